@@ -4,17 +4,19 @@ GO      ?= go
 VERSION ?= $(shell git describe --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 PKGS    := ./...
+# Without the path of the source, what was compiled in one folder serves the next one, too.
+export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
 .PHONY: build demo test check bench fuzz soak generate setup clean
 
 # The daemon carries the small binary that its tasks run under (executor/process/helper); no source tree holds it: an overlay shows it to go build.
-HELPER = CGO_ENABLED=0 $(GO) build $(1) -trimpath -ldflags '-s -w' -o $(2)/helper ./executor/process/helper \
+HELPER = CGO_ENABLED=0 $(GO) build $(1) -ldflags '-s -w' -o $(2)/helper ./executor/process/helper \
 	&& printf '{"Replace":{"%s":"%s"}}' $(CURDIR)/executor/process/payload/helper $(abspath $(2))/helper >$(2)/overlay.json
 
 build: ## static binaries into bin/
 	@mkdir -p bin/.helper
 	$(call HELPER,,bin/.helper)
-	CGO_ENABLED=0 $(GO) build -overlay bin/.helper/overlay.json -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
+	CGO_ENABLED=0 $(GO) build -overlay bin/.helper/overlay.json -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
 	@! grep -l $(TEST_CLOCK) bin/warden bin/wardenctl bin/.helper/helper || { echo 'build: the release has the clock that only tests may skew'; exit 1; }
 
 # PREFIX is where the files belong, DESTDIR a folder that stands for the root. Programs come from BIN, which `make build` fills.
@@ -23,9 +25,10 @@ BIN    ?= bin
 ZSHDIR ?= $(PREFIX)/share/zsh/site-functions
 TO      = $(DESTDIR)$(PREFIX)
 # It needs no Go where they are there; in one call with build it waits for the new ones.
-install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) ## programs, systemd unit, manual pages and shell completion, below PREFIX
+install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,$(MAKECMDGOALS)) ## programs, systemd unit, manual pages and shell completion, below PREFIX
 	@set -e; umask 022; mkdir -p $(TO)/bin $(TO)/lib/systemd/system $(TO)/share/man/man1 $(TO)/share/bash-completion/completions $(TO)/share/fish/vendor_completions.d $(DESTDIR)$(ZSHDIR); \
 		install -m 755 $(BIN)/warden $(BIN)/wardenctl $(TO)/bin/; \
+		if [ -e $(BIN)/warden-kms ]; then install -m 755 $(BIN)/warden-kms $(TO)/bin/; fi; \
 		sed 's|/usr/bin/|$(PREFIX)/bin/|' dist/warden.service >$(TO)/lib/systemd/system/warden.service; \
 		for p in warden wardenctl; do \
 			$(BIN)/$$p man --dir $(TO)/share/man/man1; \
@@ -38,6 +41,10 @@ install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) ## programs, 
 bin/warden:
 	$(MAKE) build
 
+kms: ## bin/warden-kms, which a manager needs for a key in an HSM. It needs a C compiler
+	cd kms && CGO_ENABLED=1 $(GO) build -ldflags '$(LDFLAGS)' -o $(abspath $(BIN))/warden-kms .
+.PHONY: kms
+
 package: build ## a Debian package, bin/warden_VERSION_ARCHITECTURE.deb
 	@dist/debian/package.sh bin bin
 .PHONY: package
@@ -49,12 +56,13 @@ image: build ## an image of the two programs, for this machine's Docker Engine
 
 # The test build differs in two things: certificates may live for seconds (limits_wardentest.go), and tests can skew its clock (test/bed/clock).
 TEST_BIN   ?= bin/test
+TEST_VERSION ?= test
 TEST_CLOCK := WARDEN_TEST_CLOCK
 bin/test/warden: FORCE
 	@mkdir -p $(TEST_BIN)/.helper
 	$(call HELPER,-tags wardentest,$(TEST_BIN)/.helper)
 	$(GO) run ./test/bed/clock $(TEST_BIN)/.helper/overlay.json
-	CGO_ENABLED=0 $(GO) build -overlay $(TEST_BIN)/.helper/overlay.json -tags wardentest -trimpath -ldflags '-s -w -X main.version=test' -o $(TEST_BIN)/ ./cmd/...
+	CGO_ENABLED=0 $(GO) build -overlay $(TEST_BIN)/.helper/overlay.json -tags wardentest -ldflags '-s -w -X main.version=$(TEST_VERSION)' -o $(TEST_BIN)/ ./cmd/...
 	@grep -q $(TEST_CLOCK) $(TEST_BIN)/warden && grep -q $(TEST_CLOCK) $(TEST_BIN)/wardenctl || { echo 'bin/test/warden: its clock cannot be skewed'; exit 1; }
 .PHONY: FORCE
 FORCE:
@@ -74,9 +82,16 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,redis-server,redis-server redis-tools)
 	@$(call INSTALL,ip,iproute2)
 	@$(call INSTALL,nft,nftables)
+	@$(call INSTALL,openssl,openssl)
+	@$(call INSTALL,softhsm2-util,softhsm2)
+	@$(call INSTALL,gcc,gcc libc6-dev)
 	@$(call INSTALL,haproxy,haproxy)
 	@$(call INSTALL,nginx,nginx-light)
+	@$(call INSTALL,pg_ctlcluster,postgresql)
+	@$(call INSTALL,mariadbd,mariadb-server)
+	@$(call INSTALL,rabbitmq-server,rabbitmq-server)
 	@$(call INSTALL,linux.uml,user-mode-linux)
+	@test/e2e/firewalls.sh bin/firewalls
 
 setup-engine: ## the Docker Engine that tests start engines of their own with
 	@$(call INSTALL,dockerd,docker.io containerd)
@@ -85,20 +100,23 @@ setup-engine: ## the Docker Engine that tests start engines of their own with
 demo: setup build ## the main job, in about a minute
 	@./demo/demo.sh
 
+# A kernel with autogroups shares the processors among sessions (setsid). Each daemon and task has its own session. Each test program gets one, too:
+# otherwise all of them together get the share of one task. setpriv and timeout pass a Ctrl-C on.
+OWN_SESSION := setsid --fork --wait setpriv --pdeathsig INT timeout 0
 # $(1): the arguments of go test. Its tests, with all that they leave behind, get a folder for temporary files of their own.
-RUNTESTS = cd tools && $(GO) build -o ../bin/tools/ ./testreport && cd .. && WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/tools/testreport $(GO) test -vet=off -race -shuffle=on -json $(1)
+RUNTESTS = cd tools && $(GO) build -o ../bin/tools/ ./testreport && cd .. && WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/tools/testreport $(GO) test -vet=off -race -shuffle=on -json -exec '$(OWN_SESSION)' $(1)
 
 # Its folder is the root of their image.
 containers: build ## three managers and two workers as containers on this machine's Docker Engine, until Ctrl-C
 	@mkdir -p bin/containers/bin && cp bin/warden bin/wardenctl bin/containers/bin/
-	@CGO_ENABLED=0 $(GO) build -trimpath -o bin/containers/bin/host ./test/bed/containers
-	@CGO_ENABLED=0 $(GO) build -trimpath -o bin/containers/bin/app ./test/bed/testdata/app
-	@CGO_ENABLED=0 $(GO) build -trimpath -o bin/containers/bin/echo ./test/bed/echo
+	@CGO_ENABLED=0 $(GO) build -o bin/containers/bin/host ./test/bed/containers
+	@CGO_ENABLED=0 $(GO) build -o bin/containers/bin/app ./test/bed/testdata/app
+	@CGO_ENABLED=0 $(GO) build -o bin/containers/bin/echo ./test/bed/echo
 	@test/bed/containers/containers.sh bin/containers
 .PHONY: containers
 
 test: setup setup-engine check bin/test/warden ## everything
-	@$(call RUNTESTS,-count=1 -timeout 30m $(PKGS))
+	@$(call RUNTESTS,-count=1 -p 4 -parallel 4 -timeout 60m $(PKGS))
 
 # One test until it fails or has passed 20 times: `make flake RUN=TestUnlock PKGS=./daemon`. The machine should have other work meanwhile.
 RUN   ?= .
@@ -112,6 +130,7 @@ check: peers-check ## formatting, vet, lint, generated code fresh
 	$(GO) vet -tags wardentest . ./daemon ./manager
 	cd tools && $(GO) vet ./... && $(GO) test -vet=off -race ./...
 	cd tools && $(GO) build -o ../bin/tools/ honnef.co/go/tools/cmd/staticcheck && cd .. && bin/tools/staticcheck $(PKGS)
+	cd kms && $(GO) vet ./... && ../bin/tools/staticcheck ./... && $(GO) test -vet=off -count=1 ./...
 	@rm -rf bin/_fresh && mkdir -p bin/_fresh && cp api/*.proto bin/_fresh/ && (cd tools && $(GO) run ./genproto ../bin/_fresh) \
 		&& for f in bin/_fresh/*.go; do cmp -s $$f api/$$(basename $$f) || { echo "check: api/$$(basename $$f) is not what its definition generates: run make generate"; exit 1; }; done
 
@@ -134,8 +153,8 @@ peers-check: ## vet, and the tests that run no cluster, of test/bench/peers, whi
 	cd test/bench/peers && $(GO) vet ./... && $(GO) test -vet=off -short ./...
 .PHONY: peers-check
 
-guest: setup bin/test/warden ## all tests of the process executor on a kernel with cgroup v2, with systemd and without, where `make test` runs some
-	@WARDEN_GUEST_ALL=1 WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/guest -count=1 -v -timeout 4h
+guest: setup bin/test/warden ## the tests RUN of the process executor, else all, on a kernel with cgroup v2, with systemd and without
+	@WARDEN_GUEST_RUN='$(RUN)' WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/guest -run TestAll -count=1 -v -timeout 4h
 .PHONY: guest
 
 # Each target begins with its seeds, with what test/fuzz/testdata has for it, and with what earlier runs found (in Go's build cache).

@@ -243,6 +243,9 @@ func TestFiguresStandInBenchmarks(t *testing.T) {
 func TestDependenciesAreExplained(t *testing.T) {
 	imported := map[string]bool{}
 	sources(t, func(path, text string) {
+		if strings.HasPrefix(path, "test/bench/peers/") {
+			return // a module of its own
+		}
 		f, err := parser.ParseFile(token.NewFileSet(), path, text, parser.ImportsOnly)
 		if err != nil {
 			t.Fatal(err)
@@ -491,11 +494,12 @@ type shell struct {
 	cmd *exec.Cmd
 }
 
+// newShell starts a shell on a host of its own as far as the network goes: services change it.
 func newShell(t *testing.T, dir string) *shell {
 	t.Helper()
-	cmd := exec.Command("bash")
+	cmd := exec.Command("bash", "-c", "ip link set lo up; exec bash")
 	cmd.Dir = dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: syscall.CLONE_NEWNET}
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

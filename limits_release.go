@@ -11,6 +11,11 @@ const LeafTTLMin = time.Hour
 // test build shortens it.
 const PinStale = 10 * time.Minute
 
+// OfflineLimitMin is the shortest time without a manager after which a zone can have the tasks of a node end. A node that loses its
+// manager without a word notices after 15 s, may dial the dead one once more for HandshakeTimeout, and waits up to 5 s before it tries again: half
+// of this is enough for a change of leader, or for a manager that restarts. The test build lowers it.
+const OfflineLimitMin = time.Minute
+
 // Snapshots of the replicated state: how often it is looked whether one is due, after how many entries it is, and how many
 // entries are kept behind it for followers that lag. The test build takes them early, so that tests meet them.
 const (

@@ -12,6 +12,9 @@ const LeafTTLMin = 5 * time.Second
 // PinStale in the test build.
 const PinStale = 5 * time.Second
 
+// OfflineLimitMin in the test build: longer than a node takes to hear from a manager again that was restarted.
+const OfflineLimitMin = 5 * time.Second
+
 // Snapshots in the test build.
 const (
 	SnapshotInterval  = 2 * time.Second

@@ -8,4 +8,19 @@ package warden
 //	1  the rules of the first release
 //	2  see the rules that ask for it: grep "version() >= 2" store
 //	3  networks, addresses and published ports
-const ApplyVersion = 3
+//	4  what a task's program finds around it (api.Container), configs, volumes, where tasks run (api.Placement), further addresses of nodes, which operators add,
+//	   how long the tasks of a zone go on without a manager, nodes that move to another zone in steps, and roots that change
+const ApplyVersion = 4
+
+// The versions from which on the state has a feature. What an operator asks for is refused before, and a node that knows a lower version does not
+// honour it.
+const (
+	NetworksVersion   = 3 // networks, addresses and published ports
+	ContainersVersion = 4 // what a task's program finds around it, configs, volumes, logins for registries, where tasks run
+	AddressesVersion  = 4 // further addresses of nodes
+	MovesVersion      = 4 // nodes are drained and wiped before they change their zone
+	ServingVersion    = 4 // certificates of workers are for server authentication, too
+	OfflineVersion    = 4 // zones whose tasks end on a node that is cut off for too long
+	ApprovalsVersion  = 4 // approvals of nodes that were away for long
+	RootsVersion      = 4 // root rotation, and root keys outside the state
+)

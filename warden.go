@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -121,6 +122,11 @@ func CheckLabels(what string, labels map[string]string) error {
 	return nil
 }
 
+// Printable reports whether s is valid UTF-8 without control characters or others that nobody sees.
+func Printable(s string) bool {
+	return utf8.ValidString(s) && strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) < 0
+}
+
 // Clip returns what a message quotes of a text: of more than 80 bytes the beginning, in whole characters, and "…".
 func Clip(s string) string {
 	const most = 80
@@ -155,3 +161,23 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// FormatSpan writes the length of a time for messages, without its sign: to the second, or in days from two days on.
+func FormatSpan(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d = d.Abs(); d >= 2*day {
+		return fmt.Sprintf("%d days", d/day)
+	}
+	return d.Round(time.Second).String()
+}
+
+// FormatSkew says how a clock that is ahead by d relates to another: "5m0s ahead of", "72h0m0s behind". Scripts read the duration in `wardenctl status`.
+func FormatSkew(d time.Duration) string {
+	if d = d.Round(time.Second); d < 0 {
+		return d.Abs().String() + " behind"
+	}
+	return d.String() + " ahead of"
+}
+
+// Nanos is t.UnixNano for times that others have chosen: after the year 2262 it stays at its maximum. A certificate that never ends says 9999.
+func Nanos(t time.Time) int64 { return int64(t.Sub(time.Unix(0, 0))) }

@@ -67,6 +67,9 @@ func (r *Registrar) Token(id string) (key [32]byte, rule tokens.Rule, ok bool) {
 	if t.RevokedNs != 0 {
 		rule.RevokedAt = time.Unix(0, t.RevokedNs)
 	}
+	if left := r.cfg.Store.View().Cluster().OldRoot(t.RootHash).GetLeftNs(); left != 0 {
+		rule.RootLeftAt = time.Unix(0, left)
+	}
 	return key, rule, true
 }
 
@@ -83,13 +86,16 @@ func joined(v *store.View, tokenID string, keyHash [32]byte) *api.Node {
 // Admit creates the node that a valid token admits and issues its leaf, in one command with the token's use. Role and zone
 // come from the token (I1). A repeat of a join gets the same node and leaf.
 func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant, error) {
+	if a.Approve {
+		return r.approve(ctx, a)
+	}
 	op := "admitting a node by token " + a.TokenID
 	v := r.cfg.Store.View() // one: the use that a repeat finds taken may be its own
 	if n := joined(v, a.TokenID, a.KeyHash); n != nil {
 		if a.Withdraw {
 			return r.withdraw(ctx, n)
 		}
-		return r.grant(n)
+		return r.grant(ctx, n, a)
 	}
 	if a.Withdraw {
 		return nil, warden.Errorf(warden.CodeNotFound, op, "no node has joined with this token and key")
@@ -106,6 +112,10 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsedUp, op, "the token allows %d uses, and all of them are used up", t.UsesMax),
 			"create another with `wardenctl swarm join-token "+t.Role.Word()+"`")
 	}
+	if a.ApplyVersion < warden.RootsVersion && v.Cluster().GetRootRotation().UnderWay() {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "the cluster is replacing its root CA, and this host's version of Warden cannot follow that"),
+			"install the version of Warden that the managers run")
+	}
 	if t.Role == api.Role_ROLE_MANAGER {
 		if err := v.KnowsRules(a.ApplyVersion); err != nil {
 			return nil, warden.Wrap(op, err)
@@ -120,11 +130,10 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
 	n := &api.Node{
 		Id: warden.NewID(), Hostname: a.Hostname, Role: t.Role, DesiredRole: t.Role, Zone: t.Zone, Ip: a.IP.String(),
 		Availability: a.Availability, TokenId: t.Id, KeyHash: a.KeyHash[:], JoinKeyHash: a.KeyHash[:],
-		LeafRole: t.Role, LeafGeneration: v.Cluster().IssuingGeneration,
+		LeafRole: t.Role,
 	}
 	if n.Zone == "" {
 		n.Zone = warden.DefaultZone
@@ -142,12 +151,9 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	if n.Role == api.Role_ROLE_MANAGER {
 		n.Address = a.Advertise // the join door has checked and completed it
 	}
-	vetted, err := issueInto(authority, n, a.Parsed, time.Duration(v.Cluster().LeafTtlNs), now)
-	if err != nil {
+	if err := issueFirst(authority, n, a, v); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	notBefore, notAfter := vetted.Validity()
-	n.LeafNotBeforeNs, n.LeafNotAfterNs = notBefore.UnixNano(), notAfter.UnixNano()
 	res, err := r.cfg.Propose(ctx, &api.Command{
 		Actor:     &api.Actor{Kind: "node", Name: n.Id, Via: r.cfg.NodeID},
 		RequestId: warden.NewID(), // a repeat that crosses this one is told by its key, which no two nodes share
@@ -173,7 +179,7 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 		return nil, warden.Hint(warden.Errorf(warden.CodeWrongKey, op, "the key of the request belongs to another node"),
 			"a node joins with a new key each time: run the join again")
 	}
-	return r.grant(first) // package join logs it, or the loss of the reply
+	return r.grant(ctx, first, a) // package join logs it, or the loss of the reply
 }
 
 // withdraw takes the node's join back, which could not finish it.
@@ -192,24 +198,66 @@ func (r *Registrar) withdraw(ctx context.Context, n *api.Node) (*api.JoinGrant, 
 	return &api.JoinGrant{NodeId: n.Id, Withdrawn: true}, nil
 }
 
-func (r *Registrar) grant(n *api.Node) (*api.JoinGrant, error) {
-	v := r.cfg.Store.View()
-	authority, err := r.cfg.Keys.Authority(v.Cluster())
-	if err != nil {
-		return nil, err
+// grant answers the join of a node that is recorded. If the issuing CA was replaced meanwhile, the node gets a leaf of the new one: the chain of the old one is gone.
+func (r *Registrar) grant(ctx context.Context, n *api.Node, a join.Admission) (*api.JoinGrant, error) {
+	for id := n.Id; ; {
+		v := r.cfg.Store.View()
+		authority, err := r.cfg.Keys.Authority(v.Cluster())
+		if err != nil {
+			return nil, err
+		}
+		if n = v.Node(id); n == nil {
+			return nil, warden.Errorf(warden.CodeEvicted, "admitting node "+id, "it was removed")
+		}
+		if n.LeafGeneration == v.Cluster().IssuingGeneration || n.Description != nil || len(n.NextKeyHash) > 0 || !bytes.Equal(n.KeyHash, a.KeyHash[:]) { // or it has got its first leaf
+			return &api.JoinGrant{
+				ClusterId: v.Cluster().Id, NodeId: n.Id, Chain: authority.Chain(n.Leaf), Role: n.LeafRole, Zone: n.LeafZone,
+				Lock: clusterkeys.LockStateOf(v.Cluster()), Managers: peers.List(v),
+			}, nil
+		}
+		next := api.Clone(n)
+		if err := issueFirst(authority, next, a, v); err != nil {
+			return nil, err
+		}
+		res, err := r.cfg.Propose(ctx, r.command(store.Put(next, n.Meta.Version)))
+		if err != nil && warden.CodeOf(err) != warden.CodeConflict {
+			return nil, err
+		}
+		if err := r.Seen(ctx, res); err != nil {
+			return nil, err
+		}
 	}
-	return &api.JoinGrant{
-		ClusterId: v.Cluster().Id, NodeId: n.Id, Chain: authority.Chain(n.Leaf), Role: n.LeafRole, Zone: n.LeafZone,
-		Lock: clusterkeys.LockStateOf(v.Cluster()), Managers: peers.List(r.cfg.Store.View()),
-	}, nil
 }
 
-// issueInto issues the leaf that n's record describes, and sets it there. Only the CSR's public key is used.
-func issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, ttl time.Duration, now time.Time) (*ca.Vetted, error) {
-	vetted, err := authority.Vet(ca.Request{Parsed: csr, NodeID: n.Id, Role: n.LeafRole.Word(), Zone: n.LeafZone, TTL: ttl}, now)
+// issueFirst issues the leaf that a node joins with, and sets it in n.
+func issueFirst(authority *ca.Authority, n *api.Node, a join.Admission, v *store.View) error {
+	n.LeafGeneration = v.Cluster().IssuingGeneration
+	vetted, err := issueInto(authority, n, a.Parsed, v, a.ApplyVersion, time.Now())
+	if err != nil {
+		return err
+	}
+	notBefore, notAfter := vetted.Validity()
+	n.LeafNotBeforeNs, n.LeafNotAfterNs = notBefore.UnixNano(), notAfter.UnixNano()
+	return nil
+}
+
+// issueInto issues the leaf that n's record describes, and sets it there. Only the CSR's public key is used. known is the newest apply version that the node
+// knows.
+func issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, v *store.View, known uint32, now time.Time) (*ca.Vetted, error) {
+	vetted, err := authority.Vet(ca.Request{
+		Parsed: csr, NodeID: n.Id, Role: n.LeafRole.Word(), Zone: n.LeafZone, TTL: time.Duration(v.Cluster().LeafTtlNs),
+		ClientOnly: min(known, v.ApplyVersion()) < warden.ServingVersion,
+	}, now)
 	if err != nil {
 		return nil, err
 	}
-	n.Leaf, err = authority.Issue(vetted)
-	return vetted, err
+	if n.Leaf, err = authority.Issue(vetted); err != nil {
+		return nil, err
+	}
+	if v.ApplyVersion() >= warden.ServingVersion {
+		_, end := vetted.Validity()
+		n.Issued = clusterkeys.Remember(n.Issued, &api.IssuedCertificate{Serial: vetted.Serial(), NotAfterNs: end.UnixNano(), Generation: n.LeafGeneration}, now)
+		n.Issued = n.Issued[max(0, len(n.Issued)-warden.IssuedMax):]
+	}
+	return vetted, nil
 }

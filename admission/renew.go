@@ -52,7 +52,7 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		if next.LeafDekGeneration = 0; next.LeafRole == api.Role_ROLE_MANAGER {
 			next.LeafDekGeneration = v.Cluster().DekGeneration
 		}
-		if _, err := issueInto(authority, next, parsed, time.Duration(v.Cluster().LeafTtlNs), time.Now()); err != nil {
+		if _, err := issueInto(authority, next, parsed, v, n.GetDescription().GetApplyVersion(), time.Now()); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 		res, err := r.cfg.Propose(ctx, r.command(store.Put(next, n.Meta.Version)))

@@ -10,7 +10,7 @@
 // Evict leave none. States of a task move forward only.
 //
 // It trusts the manager that Dial authenticated to say what to run, within the bounds that Assignment checks, and the
-// executor to keep tasks apart. Reference: api/node.proto.
+// executor to keep tasks apart. If it hears no manager for longer than its zone allows, the tasks end. Reference: api/node.proto.
 package agent
 
 import (
@@ -42,17 +42,19 @@ const (
 	textMax        = 1 << 10          // bytes of a report's message, and of its error
 )
 
-// Config is what an Agent needs of the rest. All fields but Network are required; the functions may be called at once from several
+// Config is what an Agent needs of the rest. All fields but Network and Offline are required; the functions may be called at once from several
 // goroutines.
 type Config struct {
-	NodeID   string
-	Zone     func() string // in the node's own leaf, at the time of the call
-	Executor executor.Executor
-	Network  Network // nil: this node connects no tasks
-	Describe func() *api.NodeDescription
-	Dial     func(ctx context.Context) (net.Conn, string, error) // picks the next manager and returns its node ID; the agent backs off
-	Renew    func() (csr []byte, err error)                      // makes a pending key
-	Install  func(*api.InstallRequest) error                     // durable when it returns; the agent then redials
+	NodeID    string
+	ClusterID string
+	Zone      func() string // in the node's own leaf, at the time of the call
+	Executor  executor.Executor
+	Network   Network // nil: this node connects no tasks
+	Offline   Offline // nil: tasks go on without a manager for ever
+	Describe  func() *api.NodeDescription
+	Dial      func(ctx context.Context) (net.Conn, string, error) // picks the next manager and returns its node ID; the agent backs off
+	Renew     func() (csr []byte, err error)                      // makes a pending key
+	Install   func(*api.InstallRequest) error                     // durable when it returns; the agent then redials
 
 	SetManagers func(*api.ManagerList)  // the list has changed
 	Evicted     func(*api.EvictRequest) // called once, after all tasks were stopped and wiped; Run returns after it
@@ -69,14 +71,15 @@ type Agent struct {
 
 	partOnce sync.Once     // closes parted
 	sessions atomic.Uint64 // made so far
+	waiting  atomic.Bool   // for an approval, as a manager last said
 
-	listing  sync.Mutex // held across SetManagers; taken before mu
+	keeping  sync.Mutex // held across SetManagers and SetLimit; taken before mu
 	mu       sync.Mutex // guards all below; never held across a call of executor or Config
 	adopted  bool
 	closed   bool            // StopAll was called: no new tasks
 	life     context.Context // that tasks live under: Run's, or StopAll's; nil: nobody attends them
 	runEnded chan struct{}   // closed when the Run that set life has ended
-	changed  chan struct{}   // closed and replaced when a task is gone
+	changed  chan struct{}   // closed and replaced when a task has ended or is gone; see wake
 	parting  parting
 	tasks    map[string]*task
 	watchers map[*watcher]struct{}
@@ -84,6 +87,7 @@ type Agent struct {
 	next     *session // a newer one that has not sent a set yet
 
 	hostForbidden bool               // tasks that would share the node's network are refused
+	taskPolicy    *api.TaskPolicy    // … and those that it does not allow
 	feeding       *feeding           // nil: no manager sends sets of the network
 	connection    *api.NetworkReport // as the network last said it; replaced, never changed
 	plane         bool               // the network's process runs
@@ -99,6 +103,9 @@ type watcher struct {
 
 // New returns an Agent without tasks.
 func New(cfg Config) *Agent {
+	if cfg.Offline == nil {
+		cfg.Offline = forEver{}
+	}
 	return &Agent{cfg: cfg, starts: make(chan struct{}, startsMax), changed: make(chan struct{}), parted: make(chan struct{}),
 		tasks: map[string]*task{}, secrets: heldSecrets{values: map[string]sensitive.Bytes{}}, watchers: map[*watcher]struct{}{}, connection: &api.NetworkReport{}}
 }
@@ -114,6 +121,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	life, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ended := make(chan struct{})
+	cut := a.cfg.Offline.Await(atOnce, nil) // from before the daemon started
+	a.cutOff(cut)
 	a.mu.Lock()
 	if a.closed { // it left, or was evicted, as soon as it had started
 		a.mu.Unlock()
@@ -129,6 +138,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.mu.Unlock()
 
+	a.lives.Go(func() { a.watchOffline(life, cut) }) // ends with life
 	a.watchNetwork(life)
 	err := a.dial(ctx)
 
@@ -163,7 +173,12 @@ func (a *Agent) adopt(ctx context.Context) error {
 	for _, e := range found {
 		t := newTask(a, e.ID(), nil)
 		t.exec = e
-		t.status = &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Message: "adopted", TimeNs: time.Now().UnixNano()}
+		t.health = healthOf(e)
+		t.attached = a.cfg.Network != nil && e.Netns() != ""
+		t.status = &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Message: "adopted", TimeNs: time.Now().UnixNano(), Health: api.Health(t.health.State)}
+		if t.health.State == executor.HealthStarting {
+			t.status.State = api.TaskState_TASK_STARTING
+		}
 		a.tasks[t.id] = t
 		a.cfg.Logger.Info("adopted task", "task_id", t.id)
 	}
@@ -249,7 +264,7 @@ func (a *Agent) StopAll(ctx context.Context) error {
 	}
 	a.mu.Lock()
 	for _, t := range a.tasks {
-		if t.stopping && t.exec != nil { // perhaps with a longer grace: told to hurry
+		if (t.stopping || t.isIll) && t.exec != nil { // perhaps with a longer grace: told to hurry
 			go t.exec.Stop(ctx, evictGrace) // ends with the task or ctx; live looks after the outcome
 		}
 		t.grace = evictGrace
@@ -312,8 +327,7 @@ func (a *Agent) forget(t *task) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.tasks, t.id)
-	close(a.changed)
-	a.changed = make(chan struct{})
+	a.wake()
 	a.cfg.Logger.Info("removed task", "task_id", t.id)
 }
 

@@ -18,6 +18,7 @@ const (
 	keyHashesMax         = 2                      // current and next
 	distrustedIssuersMax = 1024
 	modeDefault          = 0o400
+	configModeDefault    = 0o444
 )
 
 // Assignment is what one session has assigned to a node: the sum of its sets. The zero value but for NodeID is a session
@@ -32,7 +33,7 @@ type Assignment struct {
 	Complete bool   // the complete set has been taken
 	Zone     string
 	Tasks    map[string]*api.Task // by ID
-	Secrets  map[string]bool      // "<secret id>@<version>" of those that the node holds
+	Secrets  map[string]bool      // "<secret id>@<version>" of those that the node holds, configs among them
 }
 
 // Take checks the set against what came before and adds it; on an error nothing is changed. Values of secrets are not kept.
@@ -85,7 +86,7 @@ func (a *Assignment) secrets(set *api.AssignmentSet) error {
 		switch {
 		case !warden.ValidID(m.GetSecretId()) || m.GetVersion() == 0:
 			return invalid("a secret has no valid ID or version")
-		case len(m.GetData()) > warden.SecretBytesMax:
+		case len(m.GetData()) > warden.ConfigBytesMax, !m.GetConfig() && len(m.GetData()) > warden.SecretBytesMax:
 			return tooLarge("the value of secret %s", id)
 		case a.Secrets[id]:
 			return invalid("secret %s is in the set twice", id)
@@ -138,14 +139,15 @@ func (a *Assignment) tasks(set *api.AssignmentSet) error {
 	return nil
 }
 
-// sameSpec reports whether the specs are the same, but for the time to stop, which an order to stop may set anew.
+// sameSpec reports whether the specs are the same, but for the time to stop, which an order to stop may set anew, and newer versions of secrets and
+// configs that are replaced in place.
 func sameSpec(old, next *api.Task) bool {
 	spec := old.GetSpec()
 	if grace := next.GetSpec().GetStopGraceNs(); spec != nil && spec.GetStopGraceNs() != grace && next.GetDesiredState() == api.TaskState_TASK_SHUTDOWN {
 		spec = proto.CloneOf(spec)
 		spec.StopGraceNs = grace
 	}
-	return proto.Equal(spec, next.GetSpec())
+	return api.MayRefresh(spec, next.GetSpec())
 }
 
 // checkTask refuses a task that is not this node's or not well-formed.
@@ -166,9 +168,9 @@ func (a *Assignment) checkTask(task *api.Task) error {
 	if err := taskspec.Check(spec.Values(0)); err != nil {
 		return warden.Wrap("task "+id, err)
 	}
-	for _, ref := range spec.GetSecrets() {
+	for _, ref := range spec.Files() {
 		if !warden.ValidID(ref.GetSecretId()) || ref.GetVersion() == 0 {
-			return invalid("task %s refers to a secret without a valid ID and version", id)
+			return invalid("task %s refers to a secret or config without a valid ID and version", id)
 		}
 	}
 	return nil
@@ -179,8 +181,11 @@ func checkManagers(list *api.ManagerList) error {
 	if len(list.GetManagers()) > warden.ManagersMax {
 		return tooLarge("the number of managers")
 	}
-	if n := len(list.GetDistrustedIssuers()); n%32 != 0 || n > 32*distrustedIssuersMax {
+	if n := len(list.GetDistrustedIssuers()); n%32 != 0 || n > 32*distrustedIssuersMax || len(list.GetDistrustedKeys()) > n {
 		return invalid("the list of distrusted issuers is malformed")
+	}
+	if len(list.GetOldRoots()) > warden.HandoversMax {
+		return tooLarge("the number of old roots")
 	}
 	for _, m := range list.GetManagers() {
 		if !warden.ValidID(m.GetNodeId()) || m.GetAddress() == "" || len(m.GetAddress()) > addressMax || len(m.GetKeyHashes()) > keyHashesMax {

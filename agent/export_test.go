@@ -6,6 +6,12 @@ import (
 	"warden/api"
 )
 
+// Times that the shortest offline limit has to leave room for.
+const (
+	SilenceMax     = silenceMax
+	DialBackoffMax = dialBackoffMax
+)
+
 // Assign serves a stream of assignment sets as a session of its own.
 func (a *Agent) Assign(stream grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
 	return newSession(a, "manager").Assign(stream)

@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -21,6 +22,7 @@ type fakeExecutor struct {
 	files   []executor.SecretFile        // of all starts
 	hold    chan struct{}                // Start of image "slow" waits for it
 	fail    error                        // what Adopt gives
+	deleted []string                     // volumes
 }
 
 var _ executor.Executor = (*fakeExecutor)(nil)
@@ -29,9 +31,9 @@ func newFakeExecutor() *fakeExecutor {
 	return &fakeExecutor{tasks: map[string]*fakeTask{}, secrets: map[string]map[string]string{}, hold: make(chan struct{})}
 }
 
-func (e *fakeExecutor) Name() string                  { return "fake" }
-func (e *fakeExecutor) SecretMounts() string          { return "detached" }
-func (e *fakeExecutor) Abilities() []executor.Ability { return nil }
+func (e *fakeExecutor) Name() string                                   { return "fake" }
+func (e *fakeExecutor) SecretMounts() string                           { return "detached" }
+func (e *fakeExecutor) Ability(string) (a executor.Ability, able bool) { return a, false }
 
 // Start runs an image: "host" until it is stopped, "exit0" and "exit3" not at all, "invalid" and "broken" can't be started,
 // "slow" when it is let.
@@ -62,7 +64,10 @@ func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Tas
 			return nil, err
 		}
 	}
-	t := &fakeTask{e: e, id: s.TaskID, ended: make(chan struct{}), stubborn: s.Image == "stubborn"}
+	t := &fakeTask{e: e, id: s.TaskID, ended: make(chan struct{}), stubborn: s.Image == "stubborn", own: cmp.Or(s.StopGrace, warden.StopGraceDefault)}
+	if s.Image == "checked" {
+		t.health, t.known = make(chan executor.Health), executor.Health{State: executor.HealthStarting}
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.tasks[t.id], e.secrets[t.id] = t, values
@@ -100,6 +105,12 @@ func (e *fakeExecutor) starts() int {
 	return len(e.started)
 }
 
+func (e *fakeExecutor) task(id string) *fakeTask {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.tasks[id]
+}
+
 type fakeTask struct {
 	e        *fakeExecutor
 	id       string
@@ -107,7 +118,12 @@ type fakeTask struct {
 	ended    chan struct{}
 	exit     executor.Exit // set before ended is closed
 	stubborn bool          // ends only when it is killed
+	own      time.Duration // its spec's grace
 	grace    time.Duration // of the last Stop; guarded by e.mu
+	signals  []string      // of refreshes; guarded by e.mu
+
+	health chan executor.Health // what the checks of image "checked" say; else nil
+	known  executor.Health      // what they said last; guarded by e.mu
 }
 
 func (t *fakeTask) end(x executor.Exit) {
@@ -120,16 +136,35 @@ func (t *fakeTask) end(x executor.Exit) {
 func (t *fakeTask) ID() string    { return t.id }
 func (t *fakeTask) Netns() string { return "/netns/" + t.id }
 
-func (t *fakeTask) Wait(ctx context.Context) (executor.Exit, error) {
-	select {
-	case <-t.ended:
-		return t.exit, nil
-	case <-ctx.Done():
-		return executor.Exit{}, ctx.Err()
+// Refresh replaces the values of the secrets, and notes the signals.
+func (t *fakeTask) Refresh(_ context.Context, secrets, configs []executor.SecretFile) error {
+	t.e.mu.Lock()
+	defer t.e.mu.Unlock()
+	for _, f := range secrets {
+		if err := f.Data.Use(func(b []byte) error {
+			if t.e.secrets[t.id][f.Target] != string(b) {
+				t.e.secrets[t.id][f.Target] = string(b)
+				t.signals = append(t.signals, f.Signal)
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+func (t *fakeTask) Wait(ctx context.Context) (executor.Exit, error) {
+	if err := executor.Await(ctx, t.ended); err != nil {
+		return executor.Exit{}, err
+	}
+	return t.exit, nil
 }
 
 func (t *fakeTask) Stop(ctx context.Context, grace time.Duration) error {
+	if grace == executor.OwnGrace {
+		grace = t.own
+	}
 	t.e.mu.Lock()
 	t.grace = grace
 	t.e.mu.Unlock()
@@ -146,6 +181,26 @@ func (t *fakeTask) Stop(ctx context.Context, grace time.Duration) error {
 	}
 	t.end(executor.Exit{Code: 143, Signal: "SIGTERM"})
 	return nil
+}
+
+// Health says what the test sends; nothing for a task without a health check.
+func (t *fakeTask) Health(ctx context.Context, f func(executor.Health)) error {
+	if t.health == nil {
+		return nil
+	}
+	t.e.mu.Lock()
+	known := t.known
+	t.e.mu.Unlock()
+	for f(known); ; f(known) {
+		select {
+		case known = <-t.health:
+			t.e.mu.Lock()
+			t.known = known
+			t.e.mu.Unlock()
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 func (t *fakeTask) Logs(ctx context.Context, o executor.LogOptions, f func(executor.Line) error) error {

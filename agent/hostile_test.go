@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,7 +29,8 @@ type host struct {
 	t       *testing.T
 	exec    *fakeExecutor
 	clients chan api.SessionClient
-	refuse  bool // dials fail
+	pruned  atomic.Bool // it has removed all images
+	refuse  bool        // dials fail
 
 	mu      sync.Mutex // guards the fields below
 	dials   []time.Time
@@ -45,7 +47,7 @@ func (h *host) dialled() []time.Time {
 func newHost(t *testing.T) *host {
 	h := &host{t: t, exec: newFakeExecutor(), clients: make(chan api.SessionClient, 100)}
 	h.Agent = agent.New(agent.Config{
-		NodeID: self, Zone: func() string { return "default" }, Executor: h.exec, Logger: slog.New(slog.DiscardHandler),
+		NodeID: self, Zone: func() string { return "default" }, Executor: withImages{h.exec, &h.pruned}, Logger: slog.New(slog.DiscardHandler),
 		Describe: func() *api.NodeDescription { return &api.NodeDescription{Hostname: "h"} },
 		Dial:     h.dial,
 		Renew:    func() ([]byte, error) { return []byte("csr"), nil },

@@ -17,7 +17,7 @@ func TestLastListIsOfTheNewestSession(t *testing.T) {
 	if err := a.take(next, &api.AssignmentSet{Complete: true, Sequence: 1, Zone: warden.DefaultZone, Managers: &api.ManagerList{Index: 1}}); err != nil {
 		t.Fatal(err)
 	}
-	a.list(old, &api.ManagerList{Index: 2})
+	a.keep(old, &api.AssignmentSet{Managers: &api.ManagerList{Index: 2}})
 	if index != 1 {
 		t.Errorf("the list is that of index %d, from a session that has ended", index)
 	}

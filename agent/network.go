@@ -16,32 +16,32 @@ import (
 // Network connects the tasks of this node. The client of the network process implements it (package network/plane). Safe for concurrent use. Errors
 // have CodeUnavailable if the network process does not answer.
 type Network interface {
-	// Feed passes on what a manager sends, and back what is acknowledged: first what the process has of each scope. It returns when the
-	// manager ends the stream, or with an error after which the manager has to begin anew.
+	// Feed passes the sets of a manager on, and the acknowledgements back. The first acknowledgement says what the process has of each scope. Feed
+	// returns nil when the manager ends the stream. After an error, the manager has to start a new stream.
 	Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error
-	// Attach connects the task, whose network namespace netns opens, and returns when it can be reached and can call, and the process has
-	// taken a set with the index of the task's record or a later one (NetworkSet.index). Attaching a task again changes nothing.
+	// Attach connects the task. netns is a path that opens its network namespace. When Attach returns, the task can make and take connections, and the
+	// network state is at least as new as the record of the task. Attaching a task again changes nothing.
 	Attach(ctx context.Context, task *api.Task, netns string) error
-	// Detach takes away all of a task. One that is not attached is no error.
+	// Detach disconnects a task. It is no error if the task is not attached.
 	Detach(ctx context.Context, taskID string) error
-	// Drain returns when a task that is to stop has got no new connection for a while, or with an error where this cannot be told.
+	// Drain returns when a stopping task has got no new connection for a while. An error means that nobody can tell.
 	Drain(ctx context.Context, taskID string) error
-	// Watch calls f with the process's status, one call at a time: first all of it, then each change, until ctx ends. A status without a
-	// version says that the process does not run; the next one is all of a new process, which may have lost its tasks.
+	// Watch calls f with the status of the process, one call at a time: first with the whole status, then with each change, until ctx ends. A status
+	// without a version means that the process does not run. Then the whole status of a new process follows, which may not know the tasks.
 	Watch(ctx context.Context, f func(*api.PlaneStatus))
-	// Check has the process look for what is wrong.
+	// Check returns the problems that the process finds.
 	Check(ctx context.Context, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
 }
 
 // Times of a connected task.
 const (
-	drainTime  = 500 * time.Millisecond // from the order to stop to the signal, at least: by then other nodes have taken it out
-	drainMax   = 5 * time.Second        // … and at most, where new connections still come: a node may learn late. No longer than the grace period
-	statusWait = 3 * time.Second        // for the network's status at the start: managers are told then who is ready
-	detachTime = 15 * time.Second       // for a task to be taken out of the network
+	drainTime  = 500 * time.Millisecond // from the order to stop to the signal, at least: by then, other nodes send it nothing new
+	drainMax   = 5 * time.Second        // … and at most, if new connections still come because a node learns late. Never longer than the grace period
+	statusWait = 3 * time.Second        // for the first status of the network: managers then learn which tasks are ready
+	detachTime = 15 * time.Second       // to disconnect a task
 )
 
-// feeding is the one stream of network sets that is passed on.
+// feeding is the stream of network sets that is passed on. There is only one.
 type feeding struct {
 	session *session
 	cancel  context.CancelFunc
@@ -79,7 +79,7 @@ func (s *session) Network(stream grpc.BidiStreamingServer[api.NetworkSet, api.Ne
 	return warden.Wrap(op, err)
 }
 
-// feed makes f the stream that is passed on, once the one before has ended. false: that is of a newer session, or ctx has ended.
+// feed makes f the stream that is passed on, after it has ended the one before. It returns false if that one is of a newer session, or if ctx ends.
 func (a *Agent) feed(ctx context.Context, f *feeding) bool {
 	for ctx.Err() == nil {
 		a.mu.Lock()
@@ -102,7 +102,7 @@ func (a *Agent) feed(ctx context.Context, f *feeding) bool {
 	return false
 }
 
-// fed is the inverse of feed.
+// fed undoes feed.
 func (a *Agent) fed(f *feeding) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -169,7 +169,7 @@ func (s *session) CheckNetwork(ctx context.Context, req *api.CheckNetworkRequest
 	return reply, warden.Wrap(op, err)
 }
 
-// describe returns what this node is, with how it is connected.
+// describe returns the description of this node, with the report of its network.
 func (a *Agent) describe() *api.NodeDescription {
 	d := a.cfg.Describe()
 	if a.cfg.Network == nil {
@@ -182,8 +182,8 @@ func (a *Agent) describe() *api.NodeDescription {
 	return d
 }
 
-// watchNetwork follows the status of the network until ctx ends. It returns once the first one is known, after statusWait at the latest: what
-// managers are told before would take tasks out that are ready.
+// watchNetwork follows the status of the network until ctx ends. It returns when it has the first status, at the latest after statusWait: without it,
+// the agent would report ready tasks as not ready.
 func (a *Agent) watchNetwork(ctx context.Context) {
 	if a.cfg.Network == nil {
 		return
@@ -207,12 +207,12 @@ func (a *Agent) watchNetwork(ctx context.Context) {
 	}
 }
 
-// connected takes a status of the network.
+// connected takes over a status of the network.
 func (a *Agent) connected(ctx context.Context, s *api.PlaneStatus) {
 	var gone []string
 	a.mu.Lock()
 	if r := s.GetReport(); r != nil {
-		a.connection = &api.NetworkReport{Keys: r.GetKeys(), Tunnel: r.GetTunnel(), Trouble: oneLine(r.GetTrouble()), Ips: r.GetIps()}
+		a.connection = &api.NetworkReport{Keys: r.GetKeys(), Tunnel: r.GetTunnel(), Trouble: OneLine(r.GetTrouble()), Ips: r.GetIps()}
 	}
 	begins := s.GetVersion() != "" && !a.plane
 	a.plane = s.GetVersion() != ""
@@ -241,8 +241,8 @@ func (a *Agent) connected(ctx context.Context, s *api.PlaneStatus) {
 	}
 }
 
-// oneLine makes a text fit for a node's description.
-func oneLine(s string) string {
+// OneLine returns the text on one line, in bounds. Managers refuse the whole description of a node for a control character.
+func OneLine(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f {
 			return ' '
@@ -252,7 +252,7 @@ func oneLine(s string) string {
 	return warden.Cut(s, warden.LabelValueMax)
 }
 
-// checkNetwork refuses a task that may not be connected as it asks. Errors: CodeInvalid; CodeUnsupported where this node knows no networks.
+// checkNetwork refuses a task that cannot have the network it asks for. Errors: CodeInvalid; CodeUnsupported if this node has no networks.
 func (t *task) checkNetwork(record *api.Task) error {
 	t.a.mu.Lock()
 	forbidden := t.a.hostForbidden
@@ -270,7 +270,7 @@ func (t *task) checkNetwork(record *api.Task) error {
 	return nil
 }
 
-// connect is the executor's Connect.
+// connect implements executor.Spec.Connect.
 func (t *task) connect(ctx context.Context, netns string) error {
 	t.a.mu.Lock()
 	record, plane := t.record, t.a.planes
@@ -279,16 +279,17 @@ func (t *task) connect(ctx context.Context, netns string) error {
 	return t.a.cfg.Network.Attach(ctx, record, netns)
 }
 
-// attachAgain connects a running task that a new process may not know, or that a former daemon has started. Called with mu held.
+// attachAgain connects a running task to a network process that may not know it. Called with mu held.
 func (a *Agent) attachAgain(t *task) {
 	if a.cfg.Network == nil || a.life == nil || t.exec == nil || !t.record.GetSpec().OwnNetwork() || t.record.GetAddress() == "" || t.status.GetState().Ended() {
 		return
 	}
 	t.attached, t.plane = true, a.planes
 	life, record, exec := a.life, t.record, t.exec
-	if t.status.GetReady() { // the record may be from before that
+	if t.ready { // the record may be from before that, and the status of an adopted task, too
 		record = api.Shallow(record)
-		record.Status = t.status
+		record.Status = api.Shallow(t.status)
+		record.Status.Ready = true
 	}
 	a.lives.Go(func() { // ends with life, or with the task
 		t.insist(life, "connecting task again", func() error {
@@ -306,7 +307,7 @@ func (a *Agent) attachAgain(t *task) {
 	})
 }
 
-// detach takes the task out of the network. Where the whole node leaves the cluster, all of the network goes.
+// detach disconnects the task. It does nothing if the node leaves the cluster, because then the whole network is removed.
 func (t *task) detach(ctx context.Context) {
 	t.a.mu.Lock()
 	attached := t.attached && !t.a.closed
@@ -325,7 +326,7 @@ func (t *task) detach(ctx context.Context) {
 	t.a.mu.Unlock()
 }
 
-// drain waits until the other nodes have taken a connected task out, unless it ends meanwhile, or the whole node goes.
+// drain waits until a connected task gets no new connections. It does not wait if the task ends, or if the node leaves the cluster.
 func (t *task) drain(ctx context.Context, ended <-chan struct{}) {
 	t.a.mu.Lock()
 	waits := t.attached && !t.a.closed
@@ -340,7 +341,7 @@ func (t *task) drain(ctx context.Context, ended <-chan struct{}) {
 	quiet := make(chan time.Time)
 	go func() { // ends with ctx
 		defer close(quiet)
-		_ = t.a.cfg.Network.Drain(ctx, t.id) // where it cannot tell, drainTime has to do
+		_ = t.a.cfg.Network.Drain(ctx, t.id) // after an error, drainTime has to be enough
 	}()
 	for _, over := range []<-chan time.Time{quiet, least.C} {
 		select {
@@ -353,16 +354,10 @@ func (t *task) drain(ctx context.Context, ended <-chan struct{}) {
 	}
 }
 
-// setReady notes whether the task takes connections, and why not, and tells it. Called with mu held.
+// setReady stores whether the task listens, and if not, why, and reports a change. Called with mu held.
 func (t *task) setReady(r *api.TaskReady) {
 	t.ready, t.silence = r.GetReady(), reportable(silence(r.GetSilent()))
-	if t.status.GetState() != api.TaskState_TASK_RUNNING || t.status.GetReady() == t.ready && t.status.GetError() == t.silence {
-		return
-	}
-	status := api.Clone(t.status)
-	status.Ready, status.Error = t.ready, t.silence
-	t.status = status
-	t.a.tell(t)
+	t.retell()
 }
 
 // silence says that nothing listens on these published ports of a task; "" without ports.

@@ -7,7 +7,7 @@ import (
 	"warden/internal/sensitive"
 )
 
-// heldSecrets are the values that this node was given, by "<secret id>@<version>", in memory alone. Safe for concurrent use.
+// heldSecrets are the values of secrets and configs that this node was given, by "<secret id>@<version>", in memory alone. Safe for concurrent use.
 type heldSecrets struct {
 	mu     sync.Mutex // guards values; may be taken with Agent.mu held, never the other way round
 	values map[string]sensitive.Bytes

@@ -161,13 +161,15 @@ func graceful(server *grpc.Server) {
 }
 
 // Describe says what this node is.
-func (s *session) Describe(context.Context, *api.DescribeRequest) (*api.DescribeReply, error) {
+func (s *session) Describe(_ context.Context, req *api.DescribeRequest) (*api.DescribeReply, error) {
 	s.heard()
+	s.a.waits(req.GetNeedsApproval())
 	return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: s.a.describe()}, nil
 }
 
 // heard notes a heartbeat.
 func (s *session) heard() {
+	s.a.cfg.Offline.Heard()
 	select {
 	case s.beats <- struct{}{}:
 	default:
@@ -234,20 +236,23 @@ func (a *Agent) take(s *session, set *api.AssignmentSet) error {
 	if err := a.carryOut(s, set); err != nil {
 		return err
 	}
-	if set.GetManagers() != nil {
-		a.list(s, set.GetManagers())
-	}
+	a.keep(s, set)
 	return nil
 }
 
-// list stores the list of managers, unless another session has taken over: a manager that this node has left would have the last word.
-func (a *Agent) list(s *session, l *api.ManagerList) {
-	a.listing.Lock()
-	defer a.listing.Unlock()
+// keep stores what the node has to know without a manager, unless another session has taken over: a manager that this node has left would have the
+// last word.
+func (a *Agent) keep(s *session, set *api.AssignmentSet) {
+	a.keeping.Lock()
+	defer a.keeping.Unlock()
 	a.mu.Lock()
 	current := a.session == s
 	a.mu.Unlock()
-	if current {
+	if !current {
+		return
+	}
+	a.cfg.Offline.SetLimit(time.Duration(set.GetOfflineLimitNs()))
+	if l := set.GetManagers(); l != nil {
 		a.cfg.SetManagers(l)
 	}
 }
@@ -268,7 +273,7 @@ func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
 	if err := s.assigned.Take(set); err != nil {
 		return err
 	}
-	a.hostForbidden = set.GetHostNetworkForbidden()
+	a.hostForbidden, a.taskPolicy = set.GetHostNetworkForbidden(), set.GetTaskPolicy()
 	for _, m := range set.GetPutSecrets() {
 		a.secrets.put(versionID(m.GetSecretId(), m.GetVersion()), m.GetData())
 	}
@@ -290,6 +295,9 @@ func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
 			}
 		}
 		a.secrets.keep(s.assigned.Secrets)
+	}
+	if s.assigned.Complete {
+		a.settle()
 	}
 	return nil
 }
@@ -324,11 +332,12 @@ func (a *Agent) put(record *api.Task) {
 	if record.GetDesiredState() == api.TaskState_TASK_SHUTDOWN {
 		t.order(false)
 	}
+	t.poke()
 	a.spawn(t)
 }
 
 func newTask(a *Agent, id string, record *api.Task) *task {
-	return &task{a: a, id: id, record: record, stop: make(chan struct{}), drop: make(chan struct{}), grace: graceOf(record)}
+	return &task{a: a, id: id, record: record, stop: make(chan struct{}), drop: make(chan struct{}), ill: make(chan struct{}), news: make(chan struct{}, 1), grace: graceOf(record)}
 }
 
 // reportsBytesMax is how many bytes of reports one message carries, but for its last report: below what a manager takes.

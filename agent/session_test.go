@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -26,10 +27,14 @@ type cluster struct {
 	store  *store.Store
 	node   *api.Node
 	exec   *fakeExecutor
-	values map[string]string // of secrets, by ID
+	values map[string]string // of secrets, by ID, or by that of a version
 
 	network       agent.Network // nil: the node has none
 	hostForbidden bool          // no task may share the node's network
+	taskPolicy    *api.TaskPolicy
+	offline       agent.Offline
+	offlineLimit  time.Duration // of the zone
+	version       uint32        // the apply version; 0: the newest
 
 	dispatcher *dispatcher.Dispatcher
 	agent      *agent.Agent
@@ -39,6 +44,7 @@ type cluster struct {
 	peer      dispatcher.Peer
 	serve     context.Context // of the sessions
 	cut       context.CancelCauseFunc
+	isAway    bool // no manager can be dialled
 	installed int
 	claims    []*api.SessionClaim // that the leader was told of as the node left
 	evicted   *api.EvictRequest
@@ -55,13 +61,16 @@ func newCluster(t *testing.T, seed func(*cluster) []*api.Object) *cluster {
 	c := &cluster{t: t, node: node, exec: newFakeExecutor(), values: map[string]string{}, lease: true,
 		peer: dispatcher.Peer{NodeID: node.Id, Zone: "default", NotBefore: now, NotAfter: now.Add(warden.LeafTTLDefault), IP: "192.0.2.7"}}
 	objects := seed(c)
-	objects = append(objects, store.Wrap(node), store.Wrap(&api.Zone{Id: warden.NewID(), Name: "default", HostNetworkForbidden: c.hostForbidden}), store.Wrap(&api.Zone{Id: warden.NewID(), Name: "pci"}),
-		store.Wrap(&api.Cluster{Id: warden.NewID(), IssuingGeneration: 1, LeafTtlNs: int64(warden.LeafTTLDefault)}))
+	objects = append(objects, store.Wrap(node), store.Wrap(&api.Zone{Id: warden.NewID(), Name: "default", HostNetworkForbidden: c.hostForbidden, TaskPolicy: c.taskPolicy, OfflineLimitNs: int64(c.offlineLimit)}), store.Wrap(&api.Zone{Id: warden.NewID(), Name: "pci"}),
+		store.Wrap(&api.Cluster{Id: warden.NewID(), ApplyVersion: cmp.Or(c.version, warden.ApplyVersion), IssuingGeneration: 1, LeafTtlNs: int64(warden.LeafTTLDefault)}))
 	c.store = storetest.New(t, objects...)
 	c.serve, c.cut = context.WithCancelCause(t.Context())
 	c.dispatcher = dispatcher.New(dispatcher.Config{
 		NodeID: warden.NewID(), Store: c.store, Logger: slog.New(slog.DiscardHandler),
-		Open: func(id string, _ uint64) (sensitive.Bytes, error) {
+		Open: func(id string, version uint64) (sensitive.Bytes, error) {
+			if v, ok := c.values[store.SecretVersionID(id, version)]; ok {
+				return sensitive.New([]byte(v)), nil
+			}
 			if v, ok := c.values[id]; ok {
 				return sensitive.New([]byte(v)), nil
 			}
@@ -72,6 +81,12 @@ func newCluster(t *testing.T, seed func(*cluster) []*api.Object) *cluster {
 				return nil, errors.New("not this node's CSR")
 			}
 			return &api.InstallRequest{Chain: [][]byte{[]byte("leaf")}}, nil
+		},
+		Move: func(ctx context.Context, n *api.Node) error {
+			next := api.Clone(n)
+			next.Zone = n.NextZone
+			_, err := c.store.Propose(ctx, storetest.Command(store.Put(next, n.Meta.Version)))
+			return err
 		},
 		Report:  c.report,
 		Parting: c.parting,
@@ -87,7 +102,7 @@ func newCluster(t *testing.T, seed func(*cluster) []*api.Object) *cluster {
 
 func (c *cluster) newAgent() *agent.Agent {
 	return agent.New(agent.Config{
-		NodeID: c.node.Id, Zone: func() string { c.mu.Lock(); defer c.mu.Unlock(); return c.peer.Zone }, Executor: c.exec, Network: c.network, Logger: slog.New(slog.DiscardHandler),
+		NodeID: c.node.Id, Zone: func() string { c.mu.Lock(); defer c.mu.Unlock(); return c.peer.Zone }, Executor: c.exec, Network: c.network, Offline: c.offline, Logger: slog.New(slog.DiscardHandler),
 		Describe: func() *api.NodeDescription { return &api.NodeDescription{Hostname: "n1", NanoCpus: 2e9} },
 		Dial:     c.dial,
 		Renew:    func() ([]byte, error) { return []byte("csr"), nil },
@@ -106,8 +121,11 @@ func (c *cluster) newAgent() *agent.Agent {
 func (c *cluster) dial(context.Context) (net.Conn, string, error) {
 	near, far := net.Pipe()
 	c.mu.Lock()
-	ctx, peer := c.serve, c.peer
+	ctx, peer, isAway := c.serve, c.peer, c.isAway
 	c.mu.Unlock()
+	if isAway {
+		return nil, "", errors.New("no manager answers")
+	}
 	go func() {
 		err := c.dispatcher.Serve(ctx, far, peer)
 		c.mu.Lock()
@@ -210,9 +228,14 @@ func (c *cluster) setDesired(id string, state api.TaskState) {
 	c.await("the change of desired state", func() bool {
 		next := api.Clone(c.store.View().Task(id))
 		next.DesiredState = state
-		_, err := c.store.Propose(c.t.Context(), storetest.Command(store.Put(next, next.GetMeta().GetVersion())))
-		return err == nil
+		return c.tryPut(next)
 	})
+}
+
+// tryPut reports whether the change of a record is committed: somebody else may be faster.
+func (c *cluster) tryPut(next store.Record) bool {
+	_, err := c.store.Propose(c.t.Context(), storetest.Command(store.Put(next, next.GetMeta().GetVersion())))
+	return err == nil
 }
 
 // remove deletes the record of an ended task, as the orchestrator does in time.
@@ -335,6 +358,7 @@ func TestI6SecretsStayInTheirZone(t *testing.T) {
 	var forbidden, moved, good *api.Task
 	var goodID string
 	c := newCluster(t, func(c *cluster) []*api.Object {
+		c.version = 3 // later ones let the node change its zone only when its tasks have ended
 		pci, free := c.secret("pci-key", "canary-pci", "pci"), c.secret("free", "canary-free")
 		goodID = free[0].GetSecret().GetId()
 		forbidden, moved, good = c.task("host", pci[0].GetSecret().GetId()), c.task("host"), c.task("host", goodID)
@@ -430,6 +454,18 @@ func TestRenewal(t *testing.T) {
 	c.run()
 	c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
 	c.await("the end of the first session", func() bool { c.mu.Lock(); defer c.mu.Unlock(); return c.installed == 1 && len(c.served) == 1 })
+}
+
+// TestNeedsApproval: a node that was off for too long knows that it waits, and for as long as it does.
+func TestNeedsApproval(t *testing.T) {
+	c := newCluster(t, func(*cluster) []*api.Object { return nil })
+	c.peer.RenewOnly, c.peer.NotAfter = true, time.Now().Add(-2*warden.ExpiredKept)
+	c.run()
+	c.await("being told", c.agent.NeedsApproval)
+	n := api.Clone(c.store.View().Node(c.node.Id))
+	n.ApprovedNs = 1
+	storetest.Propose(t, c.store, store.Put(n, n.Meta.Version))
+	c.await("the renewal", func() bool { return !c.agent.NeedsApproval() })
 }
 
 // TestEvict: a live session whose context is cancelled with CodeEvicted, and a node that dials in with a tombstone: both

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"warden"
 	"warden/api"
 	"warden/executor"
+	"warden/taskspec"
 )
 
 // Back-off of stopping and wiping a task, which is tried until it works.
@@ -23,6 +26,8 @@ type task struct {
 	id   string
 	stop chan struct{} // closed: it has to end
 	drop chan struct{} // closed: it has to end, and all of it has to go
+	ill  chan struct{} // closed: it is unhealthy
+	news chan struct{} // capacity 1: the record has changed
 	exec executor.Task // nil until it was started; written by live under Agent.mu, read by live, and under Agent.mu elsewhere
 
 	// The fields below are guarded by Agent.mu.
@@ -31,10 +36,16 @@ type task struct {
 	stopping, dropping bool            // the channels above are closed
 	grace              time.Duration
 	living             bool   // a goroutine runs live
+	settled            bool   // since it came, the manager has named all tasks of this node
 	attached           bool   // it was, or is being, connected to the network
 	plane              uint64 // Agent.planes when it was
-	ready              bool   // it takes connections, as the network last said
+	ready              bool   // it listens, as the network last said
 	silence            string // on which published ports nothing listens, as it last said
+	refreshes          uint32 // of the record whose versions of secrets and configs it has
+	stale              string // why it does not have those of its record yet
+	health             executor.Health
+	isIll              bool // ill is closed
+	cut                *Cut // it was told to end for this
 }
 
 // order makes the task end, and go where drop is set. Called with Agent.mu held.
@@ -90,6 +101,12 @@ func (t *task) begin(ctx context.Context) {
 		t.set(api.TaskState_TASK_SHUTDOWN, "stopped before it was started", "")
 		return
 	}
+	if !t.awaitVolumes(ctx) {
+		if t.told() {
+			t.set(api.TaskState_TASK_SHUTDOWN, "stopped before it was started", "")
+		}
+		return
+	}
 	t.set(api.TaskState_TASK_ACCEPTED, "accepted", "")
 	select {
 	case t.a.starts <- struct{}{}:
@@ -104,13 +121,17 @@ func (t *task) begin(ctx context.Context) {
 	started, err := t.start(ctx)
 	switch {
 	case err == nil:
+		health := healthOf(started)
 		t.a.mu.Lock()
-		t.exec = started
+		t.exec, t.health = started, health
 		if t.attached && t.plane != t.a.planes {
 			t.a.attachAgain(t)
 		}
+		t.retell()
 		t.a.mu.Unlock()
-		t.set(api.TaskState_TASK_RUNNING, "running", "")
+		if health.State == executor.HealthUnchecked { // else it runs once it is healthy, as in Docker: see feel
+			t.set(api.TaskState_TASK_RUNNING, "running", "")
+		}
 	case ctx.Err() != nil: // nothing is left of it; the next daemon starts it, or says that it is lost where "starting" was reported
 	case t.told():
 		t.set(api.TaskState_TASK_SHUTDOWN, "stopped while it was started", "")
@@ -124,15 +145,23 @@ func (t *task) begin(ctx context.Context) {
 // start has the executor start the task, unless it is told to stop meanwhile. No copy of a secret is left when it returns.
 func (t *task) start(ctx context.Context) (executor.Task, error) {
 	t.a.mu.Lock()
-	record := t.record
+	record, policy := t.record, t.a.taskPolicy
+	spec, err := t.spec(record) // with the lock held: the next record may come without the versions that this one names
+	t.refreshes = record.GetRefreshes()
 	t.a.mu.Unlock()
+	defer wipe(spec)
+	if err := policy.Check(record.GetSpec(), nil); err != nil {
+		return nil, warden.Recode(warden.CodeInvalid, "", err)
+	}
 	if err := t.checkNetwork(record); err != nil {
 		return nil, err
 	}
-	spec, err := t.spec(record)
-	defer wipe(spec)
 	if err != nil {
 		return nil, err
+	}
+	for i := range spec.Mounts {
+		m := &spec.Mounts[i]
+		m.Allowed, m.Cluster, m.Zone, m.Node = policy.GetBindMounts(), t.a.cfg.ClusterID, record.GetSpec().GetZone(), t.a.cfg.NodeID
 	}
 	if record.GetSpec().OwnNetwork() {
 		spec.Connect = t.connect
@@ -161,9 +190,13 @@ func onClose(ctx context.Context, c <-chan struct{}, f func()) (settled func()) 
 
 // attend waits for the running task's end and brings it about when it is ordered.
 func (t *task) attend(ctx context.Context) {
+	var beside sync.WaitGroup
+	defer beside.Wait()
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	over := make(chan struct{}) // closed after end was set
+	beside.Go(func() { t.follow(waitCtx) }) // ends with waitCtx
+	beside.Go(func() { t.check(waitCtx) })  // … or when the task is ill
+	over := make(chan struct{})             // closed after end was set
 	var end struct {
 		exit executor.Exit
 		err  error
@@ -172,6 +205,7 @@ func (t *task) attend(ctx context.Context) {
 		defer close(over)
 		end.exit, end.err = t.exec.Wait(waitCtx)
 	}()
+	isIll, hadEnded := false, false
 	select {
 	case <-over:
 		if ctx.Err() != nil && end.err != nil {
@@ -180,6 +214,9 @@ func (t *task) attend(ctx context.Context) {
 		t.finish(end.exit, end.err)
 		return
 	case <-t.stop:
+		hadEnded = t.hadEnded()
+	case <-t.ill:
+		isIll = true
 	case <-ctx.Done():
 		<-over
 		return
@@ -190,14 +227,24 @@ func (t *task) attend(ctx context.Context) {
 	if ctx.Err() != nil && end.err != nil {
 		return
 	}
+	if isIll {
+		t.setExit(api.TaskState_TASK_FAILED, "failed", t.illness(), end.exit)
+		return
+	}
+	if hadEnded {
+		t.finish(end.exit, end.err)
+		return
+	}
 	t.setExit(api.TaskState_TASK_SHUTDOWN, "stopped", "", end.exit)
 }
 
-// finish sets the state of a task that ended without being told to.
+// finish sets the state of a task that ended without being told to by a manager.
 func (t *task) finish(exit executor.Exit, err error) {
 	switch {
 	case err != nil:
 		t.set(api.TaskState_TASK_FAILED, "lost", err.Error())
+	case t.endedByCut(exit):
+		t.setExit(api.TaskState_TASK_SHUTDOWN, "stopped", "", exit)
 	case exit.Error != "":
 		t.setExit(api.TaskState_TASK_FAILED, "failed", exit.Error, exit)
 	case exit.OutOfMemory && (exit.Signal != "" || exit.Code != 0):
@@ -252,43 +299,69 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	if state <= t.status.GetState() {
 		return
 	}
-	if state == api.TaskState_TASK_RUNNING {
-		problem = t.silence
+	switch {
+	case state == api.TaskState_TASK_RUNNING:
+		problem = t.problem()
+	case state == api.TaskState_TASK_SHUTDOWN && t.cut != nil:
+		problem = t.cut.reason()
 	}
-	t.status = &api.TaskStatus{State: state, Message: reportable(message), Error: reportable(problem), ExitCode: int32(exit.Code), TimeNs: at.UnixNano(),
-		Ready: t.ready && state == api.TaskState_TASK_RUNNING}
+	t.status = &api.TaskStatus{State: state, Message: reportable(message), Error: reportable(problem), ExitCode: int32(exit.Code), TimeNs: at.UnixNano(), Refreshes: t.refreshes,
+		Ready: t.serves() && state == api.TaskState_TASK_RUNNING, Health: api.Health(t.health.State)}
 	t.a.tell(t)
+	if state.Ended() {
+		t.a.wake()
+	}
 	t.a.cfg.Logger.Info("task changed state", "task_id", t.id, "state", state.Word(), "error", t.status.GetError())
 }
 
-// spec returns what the executor needs, with copies of the secrets that are the caller's to wipe. Errors: CodeInvalid where
-// the task needs a secret that this node was not given; CodeTooLarge.
+// spec returns what the executor needs, with copies of the secrets and configs that are the caller's to wipe. Errors: CodeInvalid
+// where the task needs one that this node was not given; CodeTooLarge.
 func (t *task) spec(record *api.Task) (executor.Spec, error) {
 	s := record.GetSpec()
 	spec := executor.Spec{TaskID: record.GetId(), ServiceName: record.GetServiceName(), Program: s.Values(0).Program}
 	spec.StopGrace = graceOf(record)
-	bytesTotal := 0
-	for _, ref := range s.GetSecrets() {
-		data, held := t.a.secrets.copy(versionID(ref.GetSecretId(), ref.GetVersion()))
-		if !held {
-			return spec, invalid("this node has not received version %d of secret %q", ref.GetVersion(), ref.GetSecretName())
-		}
-		spec.Secrets = append(spec.Secrets, executor.SecretFile{Target: ref.GetTarget(), UID: ref.GetUid(), GID: ref.GetGid(),
-			Mode: cmp.Or(ref.GetMode(), modeDefault), Data: data})
-		if bytesTotal += data.Len(); bytesTotal > warden.TaskSecretsMax {
-			return spec, tooLarge("the sum of the task's secrets")
+	for i := range spec.Mounts {
+		m := &spec.Mounts[i]
+		if m.Type == taskspec.MountVolume {
+			m.Source = taskspec.VolumeName(m.Source, record.GetServiceName(), record.GetSlot())
 		}
 	}
-	return spec, nil
+	var err error
+	if spec.Secrets, err = t.files(s.GetSecrets(), "secret", modeDefault, warden.TaskSecretsMax); err == nil {
+		spec.Configs, err = t.files(s.GetConfigs(), "config", configModeDefault, warden.TaskConfigsMax)
+	}
+	spec.Login = t.a.login(record.GetLogin())
+	return spec, err
+}
+
+// files returns what the references mean, as far as there was no error.
+func (t *task) files(refs []*api.SecretReference, noun string, mode uint32, bytesMax int) (files []executor.SecretFile, err error) {
+	total := 0
+	for _, ref := range refs {
+		data, held := t.a.secrets.copy(versionID(ref.GetSecretId(), ref.GetVersion()))
+		if !held {
+			return files, invalid("this node has not received version %d of %s %q", ref.GetVersion(), noun, ref.GetSecretName())
+		}
+		files = append(files, executor.SecretFile{Target: ref.GetTarget(), UID: ref.GetUid(), GID: ref.GetGid(), Mode: cmp.Or(ref.GetMode(), mode), Data: data, Signal: ref.GetSignal()})
+		if total += data.Len(); total > bytesMax {
+			return files, tooLarge("the sum of the task's %ss", noun)
+		}
+	}
+	return files, nil
 }
 
 func wipe(spec executor.Spec) {
-	for _, s := range spec.Secrets {
-		s.Data.Wipe()
+	for _, f := range slices.Concat(spec.Secrets, spec.Configs) {
+		f.Data.Wipe()
 	}
+	spec.Login.Password.Wipe()
 }
 
+// graceOf returns how long the task may take to stop. One that a former daemon has started and no manager has named takes its own time.
 func graceOf(record *api.Task) time.Duration {
+	if record == nil {
+		return executor.OwnGrace
+	}
 	if ns := record.GetSpec().GetStopGraceNs(); ns > 0 {
 		return time.Duration(ns)
 	}

@@ -7,6 +7,9 @@ import (
 	"strings"
 )
 
+// VolumeDriver is Docker's word for volumes that are folders of their nodes, as all are.
+const VolumeDriver = "local"
+
 // SecretNamesMax is how many services SecretUsers names.
 const SecretNamesMax = 3
 
@@ -36,6 +39,9 @@ var filters = map[Kind][]filter{
 			return strings.HasPrefix(l.Object.GetService().GetSpec().GetName(), want)
 		}},
 		{"label", func(l *Line, want string) bool { return hasLabel(l.Object.GetService().GetSpec().GetLabels(), want) }},
+		{"mode", func(l *Line, want string) bool {
+			return strings.EqualFold(l.Object.GetService().GetSpec().GetMode().Word(), want)
+		}},
 		{"zone", func(l *Line, want string) bool {
 			return strings.EqualFold(l.Object.GetService().GetSpec().GetTask().GetZone(), want)
 		}},
@@ -56,12 +62,30 @@ var filters = map[Kind][]filter{
 		}},
 		{"label", func(l *Line, want string) bool { return hasLabel(l.Object.GetTask().GetSpec().GetLabels(), want) }},
 	},
-	Kind_KIND_SECRET: {
-		{"id", func(l *Line, want string) bool { return strings.HasPrefix(l.Object.GetSecret().GetId(), want) }},
-		{"name", func(l *Line, want string) bool { return strings.HasPrefix(l.Object.GetSecret().GetName(), want) }},
-		{"label", func(l *Line, want string) bool { return hasLabel(l.Object.GetSecret().GetLabels(), want) }},
-		{"zone", func(l *Line, want string) bool { return slices.Contains(l.Object.GetSecret().GetZones(), want) }},
+	Kind_KIND_SECRET: secretFilters((*Object).GetSecret),
+	Kind_KIND_CONFIG: secretFilters((*Object).GetConfig),
+	Kind_KIND_VOLUME: {
+		{"name", func(l *Line, want string) bool { return strings.HasPrefix(l.Object.GetVolume().GetName(), want) }},
+		{"label", func(l *Line, want string) bool { return hasLabel(l.Object.GetVolume().GetLabels(), want) }},
+		{"node", func(l *Line, want string) bool {
+			return strings.EqualFold(l.Hostname, want) || strings.HasPrefix(l.Object.GetVolume().GetNodeId(), want)
+		}},
+		{"service", func(l *Line, want string) bool { return slices.Contains(l.Services, want) }},
+		{"dangling", func(l *Line, want string) bool {
+			return strings.EqualFold(fmt.Sprint(len(l.Services) == 0), want) || want == map[bool]string{true: "1", false: "0"}[len(l.Services) == 0]
+		}},
+		{"driver", func(l *Line, want string) bool { return want == VolumeDriver }},
 	},
+}
+
+// secretFilters returns the filters of secrets or configs.
+func secretFilters(of func(*Object) *Secret) []filter {
+	return []filter{
+		{"id", func(l *Line, want string) bool { return strings.HasPrefix(of(l.Object).GetId(), want) }},
+		{"name", func(l *Line, want string) bool { return strings.HasPrefix(of(l.Object).GetName(), want) }},
+		{"label", func(l *Line, want string) bool { return hasLabel(of(l.Object).GetLabels(), want) }},
+		{"zone", func(l *Line, want string) bool { return slices.Contains(of(l.Object).GetZones(), want) }},
+	}
 }
 
 func hasPrefixFold(s, prefix string) bool {

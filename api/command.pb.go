@@ -161,6 +161,9 @@ type Operation struct {
 	//	*Operation_ReportTask
 	//	*Operation_DescribeNode
 	//	*Operation_AdvanceUpdate
+	//	*Operation_RollBack
+	//	*Operation_CountNodes
+	//	*Operation_Rebalance
 	//	*Operation_WithdrawJoin
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
@@ -258,6 +261,33 @@ func (x *Operation) GetAdvanceUpdate() *AdvanceUpdate {
 	return nil
 }
 
+func (x *Operation) GetRollBack() *RollBack {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_RollBack); ok {
+			return x.RollBack
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetCountNodes() *CountNodes {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_CountNodes); ok {
+			return x.CountNodes
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetRebalance() *Rebalance {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_Rebalance); ok {
+			return x.Rebalance
+		}
+	}
+	return nil
+}
+
 func (x *Operation) GetWithdrawJoin() *WithdrawJoin {
 	if x != nil {
 		if x, ok := x.Of.(*Operation_WithdrawJoin); ok {
@@ -295,6 +325,18 @@ type Operation_AdvanceUpdate struct {
 	AdvanceUpdate *AdvanceUpdate `protobuf:"bytes,6,opt,name=advance_update,json=advanceUpdate,proto3,oneof"`
 }
 
+type Operation_RollBack struct {
+	RollBack *RollBack `protobuf:"bytes,7,opt,name=roll_back,json=rollBack,proto3,oneof"` // this and the next two: from apply version 4 on
+}
+
+type Operation_CountNodes struct {
+	CountNodes *CountNodes `protobuf:"bytes,8,opt,name=count_nodes,json=countNodes,proto3,oneof"`
+}
+
+type Operation_Rebalance struct {
+	Rebalance *Rebalance `protobuf:"bytes,9,opt,name=rebalance,proto3,oneof"`
+}
+
 type Operation_WithdrawJoin struct {
 	WithdrawJoin *WithdrawJoin `protobuf:"bytes,20,opt,name=withdraw_join,json=withdrawJoin,proto3,oneof"` // from apply version 2 on
 }
@@ -311,9 +353,15 @@ func (*Operation_DescribeNode) isOperation_Of() {}
 
 func (*Operation_AdvanceUpdate) isOperation_Of() {}
 
+func (*Operation_RollBack) isOperation_Of() {}
+
+func (*Operation_CountNodes) isOperation_Of() {}
+
+func (*Operation_Rebalance) isOperation_Of() {}
+
 func (*Operation_WithdrawJoin) isOperation_Of() {}
 
-// Put writes one object. expect is the version it must have now; 0: it must not exist.
+// Put writes one object. expect is the version that the object must have now; 0: it must not exist.
 type Put struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Object        *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
@@ -366,7 +414,7 @@ func (x *Put) GetExpect() uint64 {
 	return 0
 }
 
-// Delete removes one object. expect is the version it must have now.
+// Delete removes one object. expect is the version that the object must have now.
 type Delete struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
@@ -427,8 +475,8 @@ func (x *Delete) GetExpect() uint64 {
 	return 0
 }
 
-// UseToken takes one use of a token, and is refused where it is revoked, expired at the command's time or used up.
-// It carries no version, so that concurrent joins don't conflict.
+// UseToken counts one use of a token. It is refused if the token is revoked, used up, or expired at the command's time.
+// It has no version, so concurrent joins do not conflict.
 type UseToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TokenId       string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
@@ -473,8 +521,8 @@ func (x *UseToken) GetTokenId() string {
 	return ""
 }
 
-// ReportTask moves the observed state of a task forward. Refers to a task that is gone, to another node's, or to an earlier
-// state: skipped, not an error, since reports cross with commands.
+// ReportTask moves the observed state of a task forward. Reports cross with commands. So a report is skipped, without an error, if the
+// task is gone or belongs to another node, or if the state is older.
 type ReportTask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -535,7 +583,8 @@ func (x *ReportTask) GetStatus() *TaskStatus {
 	return nil
 }
 
-// DescribeNode stores what a node says of itself and the address it was seen at. Skipped where the node is gone.
+// DescribeNode stores what a node reports about itself, and the IP address that a manager saw. Empty fields change nothing. It is skipped if
+// the node is gone.
 type DescribeNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -596,8 +645,8 @@ func (x *DescribeNode) GetIp() string {
 	return ""
 }
 
-// AdvanceUpdate moves the update of a service on, from apply version 2 on. Refers to one that has ended, or that another has
-// followed: skipped, as a report is.
+// AdvanceUpdate stores the progress of a service's update, from apply version 2 on. It is skipped if that update has ended, or if a newer
+// one has followed.
 type AdvanceUpdate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
@@ -674,8 +723,177 @@ func (x *AdvanceUpdate) GetMessage() string {
 	return ""
 }
 
-// WithdrawJoin takes back the join of a node that could not finish it: the node is gone for ever, and the token gets its use back. Refused
-// where a manager has ever had a session with the node.
+// RollBack gives a service the spec again that worked before its last update, with the versions of secrets and configs that its tasks had. The number of
+// tasks stays. expect is the version that the service must have now.
+type RollBack struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Expect        uint64                 `protobuf:"varint,2,opt,name=expect,proto3" json:"expect,omitempty"`
+	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"` // why, where nobody asked for it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RollBack) Reset() {
+	*x = RollBack{}
+	mi := &file_command_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RollBack) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RollBack) ProtoMessage() {}
+
+func (x *RollBack) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RollBack.ProtoReflect.Descriptor instead.
+func (*RollBack) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RollBack) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *RollBack) GetExpect() uint64 {
+	if x != nil {
+		return x.Expect
+	}
+	return 0
+}
+
+func (x *RollBack) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// Rebalance begins an update of a service that changes no spec: tasks that other nodes should have move there. expect is the version that the service
+// must have now.
+type Rebalance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Expect        uint64                 `protobuf:"varint,2,opt,name=expect,proto3" json:"expect,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rebalance) Reset() {
+	*x = Rebalance{}
+	mi := &file_command_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rebalance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rebalance) ProtoMessage() {}
+
+func (x *Rebalance) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
+func (*Rebalance) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Rebalance) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *Rebalance) GetExpect() uint64 {
+	if x != nil {
+		return x.Expect
+	}
+	return 0
+}
+
+// CountNodes notes how many nodes fit a global service. It is skipped if the service is gone.
+type CountNodes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Nodes         uint64                 `protobuf:"varint,2,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountNodes) Reset() {
+	*x = CountNodes{}
+	mi := &file_command_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountNodes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountNodes) ProtoMessage() {}
+
+func (x *CountNodes) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
+func (*CountNodes) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *CountNodes) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *CountNodes) GetNodes() uint64 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+// WithdrawJoin takes back the join of a node that could not finish it. The node's ID is never used again, and the token gets its use back.
+// It is refused if a manager has ever had a session with the node.
 type WithdrawJoin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -685,7 +903,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +915,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +928,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{9}
+	return file_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -720,7 +938,7 @@ func (x *WithdrawJoin) GetNodeId() string {
 	return ""
 }
 
-// Result is what applying a command gave. Kept for the last requests, so that a repeated request ID gets the same one.
+// Result is the result of applying a command. Those of the last requests are kept, so that a repeated request ID gets the same result.
 type Result struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -734,7 +952,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +964,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +977,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{10}
+	return file_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -805,7 +1023,7 @@ type SnapshotHeader struct {
 	TimeNs  int64                  `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // last command time
 	Objects uint64                 `protobuf:"varint,4,opt,name=objects,proto3" json:"objects,omitempty"`
 	Results uint64                 `protobuf:"varint,5,opt,name=results,proto3" json:"results,omitempty"`
-	// Where the next one is looked for, so that none is used again soon. From apply version 3 on.
+	// Where the search for a free block, node number and port begins, so that freed ones are not used again soon. From apply version 3 on.
 	NextBlock      uint32 `protobuf:"varint,6,opt,name=next_block,json=nextBlock,proto3" json:"next_block,omitempty"` // IPv4 address as a number
 	NextNodeNumber uint32 `protobuf:"varint,7,opt,name=next_node_number,json=nextNodeNumber,proto3" json:"next_node_number,omitempty"`
 	NextPort       uint32 `protobuf:"varint,8,opt,name=next_port,json=nextPort,proto3" json:"next_port,omitempty"`
@@ -815,7 +1033,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +1045,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +1058,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{11}
+	return file_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -909,7 +1127,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1139,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1152,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{12}
+	return file_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -967,7 +1185,7 @@ const file_command_proto_rawDesc = "" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x124\n" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
-	"operations\"\x93\x03\n" +
+	"operations\"\xb7\x04\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -975,7 +1193,11 @@ const file_command_proto_rawDesc = "" +
 	"\vreport_task\x18\x04 \x01(\v2\x15.warden.v1.ReportTaskH\x00R\n" +
 	"reportTask\x12>\n" +
 	"\rdescribe_node\x18\x05 \x01(\v2\x17.warden.v1.DescribeNodeH\x00R\fdescribeNode\x12A\n" +
-	"\x0eadvance_update\x18\x06 \x01(\v2\x18.warden.v1.AdvanceUpdateH\x00R\radvanceUpdate\x12>\n" +
+	"\x0eadvance_update\x18\x06 \x01(\v2\x18.warden.v1.AdvanceUpdateH\x00R\radvanceUpdate\x122\n" +
+	"\troll_back\x18\a \x01(\v2\x13.warden.v1.RollBackH\x00R\brollBack\x128\n" +
+	"\vcount_nodes\x18\b \x01(\v2\x15.warden.v1.CountNodesH\x00R\n" +
+	"countNodes\x124\n" +
+	"\trebalance\x18\t \x01(\v2\x14.warden.v1.RebalanceH\x00R\trebalance\x12>\n" +
 	"\rwithdraw_join\x18\x14 \x01(\v2\x17.warden.v1.WithdrawJoinH\x00R\fwithdrawJoinB\x04\n" +
 	"\x02of\"H\n" +
 	"\x03Put\x12)\n" +
@@ -1002,7 +1224,21 @@ const file_command_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12,\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x16.warden.v1.UpdateStateR\x05state\x12\x16\n" +
 	"\x06steady\x18\x04 \x01(\bR\x06steady\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage\"'\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"[\n" +
+	"\bRollBack\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
+	"\x06expect\x18\x02 \x01(\x04R\x06expect\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"B\n" +
+	"\tRebalance\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
+	"\x06expect\x18\x02 \x01(\x04R\x06expect\"A\n" +
+	"\n" +
+	"CountNodes\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x14\n" +
+	"\x05nodes\x18\x02 \x01(\x04R\x05nodes\"'\n" +
 	"\fWithdrawJoin\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"v\n" +
 	"\x06Result\x12\x14\n" +
@@ -1039,7 +1275,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),           // 0: warden.v1.Actor
 	(*Command)(nil),         // 1: warden.v1.Command
@@ -1050,15 +1286,18 @@ var file_command_proto_goTypes = []any{
 	(*ReportTask)(nil),      // 6: warden.v1.ReportTask
 	(*DescribeNode)(nil),    // 7: warden.v1.DescribeNode
 	(*AdvanceUpdate)(nil),   // 8: warden.v1.AdvanceUpdate
-	(*WithdrawJoin)(nil),    // 9: warden.v1.WithdrawJoin
-	(*Result)(nil),          // 10: warden.v1.Result
-	(*SnapshotHeader)(nil),  // 11: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),    // 12: warden.v1.StoredResult
-	(*Object)(nil),          // 13: warden.v1.Object
-	(Kind)(0),               // 14: warden.v1.Kind
-	(*TaskStatus)(nil),      // 15: warden.v1.TaskStatus
-	(*NodeDescription)(nil), // 16: warden.v1.NodeDescription
-	(UpdateState)(0),        // 17: warden.v1.UpdateState
+	(*RollBack)(nil),        // 9: warden.v1.RollBack
+	(*Rebalance)(nil),       // 10: warden.v1.Rebalance
+	(*CountNodes)(nil),      // 11: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),    // 12: warden.v1.WithdrawJoin
+	(*Result)(nil),          // 13: warden.v1.Result
+	(*SnapshotHeader)(nil),  // 14: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),    // 15: warden.v1.StoredResult
+	(*Object)(nil),          // 16: warden.v1.Object
+	(Kind)(0),               // 17: warden.v1.Kind
+	(*TaskStatus)(nil),      // 18: warden.v1.TaskStatus
+	(*NodeDescription)(nil), // 19: warden.v1.NodeDescription
+	(UpdateState)(0),        // 20: warden.v1.UpdateState
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -1069,18 +1308,21 @@ var file_command_proto_depIdxs = []int32{
 	6,  // 5: warden.v1.Operation.report_task:type_name -> warden.v1.ReportTask
 	7,  // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
 	8,  // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
-	9,  // 8: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	13, // 9: warden.v1.Put.object:type_name -> warden.v1.Object
-	14, // 10: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	15, // 11: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	16, // 12: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	17, // 13: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	10, // 14: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	9,  // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
+	11, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	10, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
+	12, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	16, // 12: warden.v1.Put.object:type_name -> warden.v1.Object
+	17, // 13: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	18, // 14: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	19, // 15: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	20, // 16: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	13, // 17: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -1096,6 +1338,9 @@ func file_command_proto_init() {
 		(*Operation_ReportTask)(nil),
 		(*Operation_DescribeNode)(nil),
 		(*Operation_AdvanceUpdate)(nil),
+		(*Operation_RollBack)(nil),
+		(*Operation_CountNodes)(nil),
+		(*Operation_Rebalance)(nil),
 		(*Operation_WithdrawJoin)(nil),
 	}
 	type x struct{}
@@ -1104,7 +1349,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

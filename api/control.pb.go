@@ -70,12 +70,65 @@ func (Liveness) EnumDescriptor() ([]byte, []int) {
 	return file_control_proto_rawDescGZIP(), []int{0}
 }
 
+// ZoneStep is what a node that moves to another zone has to do next.
+type ZoneStep int32
+
+const (
+	ZoneStep_ZONE_STEP_UNSPECIFIED ZoneStep = 0
+	ZoneStep_ZONE_STEP_DRAIN       ZoneStep = 1 // its tasks end
+	ZoneStep_ZONE_STEP_WIPE        ZoneStep = 2 // it removes what they had
+	ZoneStep_ZONE_STEP_REISSUE     ZoneStep = 3 // it is in the next zone, and gets its certificate for it
+)
+
+// Enum value maps for ZoneStep.
+var (
+	ZoneStep_name = map[int32]string{
+		0: "ZONE_STEP_UNSPECIFIED",
+		1: "ZONE_STEP_DRAIN",
+		2: "ZONE_STEP_WIPE",
+		3: "ZONE_STEP_REISSUE",
+	}
+	ZoneStep_value = map[string]int32{
+		"ZONE_STEP_UNSPECIFIED": 0,
+		"ZONE_STEP_DRAIN":       1,
+		"ZONE_STEP_WIPE":        2,
+		"ZONE_STEP_REISSUE":     3,
+	}
+)
+
+func (x ZoneStep) Enum() *ZoneStep {
+	p := new(ZoneStep)
+	*p = x
+	return p
+}
+
+func (x ZoneStep) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ZoneStep) Descriptor() protoreflect.EnumDescriptor {
+	return file_control_proto_enumTypes[1].Descriptor()
+}
+
+func (ZoneStep) Type() protoreflect.EnumType {
+	return &file_control_proto_enumTypes[1]
+}
+
+func (x ZoneStep) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ZoneStep.Descriptor instead.
+func (ZoneStep) EnumDescriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{1}
+}
+
 type ListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
 	References    []string               `protobuf:"bytes,2,rep,name=references,proto3" json:"references,omitempty"`
 	Local         bool                   `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"`   // from the replica of the asked manager
-	States        bool                   `protobuf:"varint,4,opt,name=states,proto3" json:"states,omitempty"` // for nodes: no records, only what the leader sees of the nodes whose IDs the references are
+	States        bool                   `protobuf:"varint,4,opt,name=states,proto3" json:"states,omitempty"` // for nodes: only what the leader sees of them, without records; the references are IDs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,8 +196,8 @@ type ListReply struct {
 	Objects       []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
 	Nodes         []*NodeState           `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"` // for nodes: what the leader sees, in the order of objects
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	Uses          []*SecretUse           `protobuf:"bytes,4,rep,name=uses,proto3" json:"uses,omitempty"`         // for secrets: their versions, by secret in the order of objects, oldest first
-	Networks      []*NetworkUse          `protobuf:"bytes,5,rep,name=networks,proto3" json:"networks,omitempty"` // for networks: who is in them, in the order of objects
+	Uses          []*SecretUse           `protobuf:"bytes,4,rep,name=uses,proto3" json:"uses,omitempty"`         // for secrets and configs: their versions, by secret in the order of objects, oldest first
+	Networks      []*NetworkUse          `protobuf:"bytes,5,rep,name=networks,proto3" json:"networks,omitempty"` // for networks: the services in them, in the order of objects
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -335,7 +388,7 @@ func (x *NetworkMember) GetAliases() []string {
 	return nil
 }
 
-// SecretUse is one version of a secret and who uses it.
+// SecretUse is one version of a secret or config and who uses it.
 type SecretUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SecretId      string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
@@ -428,7 +481,7 @@ func (x *SecretUse) GetTasks() uint32 {
 	return 0
 }
 
-// BrowseRequest asks for nodes by host name, services or secrets by name, or tasks by service and slot, the newest of a slot first.
+// BrowseRequest asks for nodes by host name, services, secrets, configs or volumes by name, or tasks by service and slot, the newest of a slot first.
 type BrowseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
@@ -632,9 +685,10 @@ type Line struct {
 	Object        *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`          // without what no list shows: certificates, and of what tasks run all but image, zone and a service's secrets
 	Node          *NodeState             `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`              // nodes
 	Rollout       *Rollout               `protobuf:"bytes,3,opt,name=rollout,proto3" json:"rollout,omitempty"`        // services
-	Hostname      string                 `protobuf:"bytes,4,opt,name=hostname,proto3" json:"hostname,omitempty"`      // tasks: of the node
+	Hostname      string                 `protobuf:"bytes,4,opt,name=hostname,proto3" json:"hostname,omitempty"`      // tasks and volumes: of the node
 	Current       *bool                  `protobuf:"varint,5,opt,name=current,proto3,oneof" json:"current,omitempty"` // tasks: whether it is what its service asks for now; none where that is gone
-	Users         *SecretUsers           `protobuf:"bytes,6,opt,name=users,proto3" json:"users,omitempty"`            // secrets
+	Users         *SecretUsers           `protobuf:"bytes,6,opt,name=users,proto3" json:"users,omitempty"`            // secrets and configs
+	Services      []string               `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`      // volumes: names of the services whose tasks have it, or wait for it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -711,6 +765,13 @@ func (x *Line) GetUsers() *SecretUsers {
 	return nil
 }
 
+func (x *Line) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
 // Rollout says how far a service's tasks are what it wants. It is derived from the records alone.
 type Rollout struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -780,7 +841,7 @@ func (x *Rollout) GetDone() uint64 {
 	return 0
 }
 
-// SecretUsers sums up who uses a secret, in whatever version.
+// SecretUsers sums up who uses a secret or config, in whatever version.
 type SecretUsers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Versions      uint32                 `protobuf:"varint,1,opt,name=versions,proto3" json:"versions,omitempty"`
@@ -860,9 +921,13 @@ type NodeState struct {
 	Reachable      bool                   `protobuf:"varint,6,opt,name=reachable,proto3" json:"reachable,omitempty"` // managers: reports to the leader
 	Raft           string                 `protobuf:"bytes,7,opt,name=raft,proto3" json:"raft,omitempty"`            // "voter", "nonvoter" or ""
 	Message        string                 `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
-	LockState      string                 `protobuf:"bytes,9,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`               // managers: "unlocked", "resealing" or "old-key"
-	UnlockKeyId    string                 `protobuf:"bytes,10,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`      // managers: what its key file is sealed under; empty: in clear
-	DekGeneration  uint64                 `protobuf:"varint,11,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"` // managers: of its DEK
+	LockState      string                 `protobuf:"bytes,9,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`                        // managers: "unlocked", "resealing" or "old-key"
+	UnlockKeyId    string                 `protobuf:"bytes,10,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`               // managers: what its key file is sealed under; empty: in clear
+	DekGeneration  uint64                 `protobuf:"varint,11,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`          // managers: of its DEK
+	WaitsAt        string                 `protobuf:"bytes,12,opt,name=waits_at,json=waitsAt,proto3" json:"waits_at,omitempty"`                             // the IP address that the node connects from while its renewal waits for approval; empty: it does not wait
+	ZoneStep       ZoneStep               `protobuf:"varint,20,opt,name=zone_step,json=zoneStep,proto3,enum=warden.v1.ZoneStep" json:"zone_step,omitempty"` // unspecified: it does not move to another zone
+	ZoneTasks      uint32                 `protobuf:"varint,21,opt,name=zone_tasks,json=zoneTasks,proto3" json:"zone_tasks,omitempty"`                      // that have yet to end before it can move
+	RenewError     string                 `protobuf:"bytes,22,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`                    // why the last renewal of its session failed
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -972,6 +1037,34 @@ func (x *NodeState) GetDekGeneration() uint64 {
 		return x.DekGeneration
 	}
 	return 0
+}
+
+func (x *NodeState) GetWaitsAt() string {
+	if x != nil {
+		return x.WaitsAt
+	}
+	return ""
+}
+
+func (x *NodeState) GetZoneStep() ZoneStep {
+	if x != nil {
+		return x.ZoneStep
+	}
+	return ZoneStep_ZONE_STEP_UNSPECIFIED
+}
+
+func (x *NodeState) GetZoneTasks() uint32 {
+	if x != nil {
+		return x.ZoneTasks
+	}
+	return 0
+}
+
+func (x *NodeState) GetRenewError() string {
+	if x != nil {
+		return x.RenewError
+	}
+	return ""
 }
 
 type ChangeReply struct {
@@ -1095,13 +1188,14 @@ func (x *ReferenceRequest) GetReference() string {
 }
 
 type UpdateClusterRequest struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	LeafTtlNs       int64                  `protobuf:"varint,1,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`                  // 0: as before
-	Autolock        *bool                  `protobuf:"varint,2,opt,name=autolock,proto3,oneof" json:"autolock,omitempty"`                                 // absent: as before
-	UnlockRecipient []byte                 `protobuf:"bytes,3,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`   // X25519 public key of a fresh unlock key, where autolock is turned on
-	AddressPoolsAdd []string               `protobuf:"bytes,4,rep,name=address_pools_add,json=addressPoolsAdd,proto3" json:"address_pools_add,omitempty"` // prefixes that the cluster may use further
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	LeafTtlNs         int64                  `protobuf:"varint,1,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`                                                        // 0: as before
+	Autolock          *bool                  `protobuf:"varint,2,opt,name=autolock,proto3,oneof" json:"autolock,omitempty"`                                                                       // absent: as before
+	UnlockRecipient   []byte                 `protobuf:"bytes,3,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`                                         // X25519 public key of a fresh unlock key, where autolock is turned on
+	AddressPoolsAdd   []string               `protobuf:"bytes,4,rep,name=address_pools_add,json=addressPoolsAdd,proto3" json:"address_pools_add,omitempty"`                                       // more prefixes for addresses of tasks and virtual IPs
+	PlacementStrategy PlacementStrategy      `protobuf:"varint,5,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"` // unspecified: as before
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UpdateClusterRequest) Reset() {
@@ -1160,6 +1254,13 @@ func (x *UpdateClusterRequest) GetAddressPoolsAdd() []string {
 		return x.AddressPoolsAdd
 	}
 	return nil
+}
+
+func (x *UpdateClusterRequest) GetPlacementStrategy() PlacementStrategy {
+	if x != nil {
+		return x.PlacementStrategy
+	}
+	return PlacementStrategy_PLACEMENT_STRATEGY_UNSPECIFIED
 }
 
 type RotateUnlockKeyRequest struct {
@@ -1278,6 +1379,135 @@ func (*RotateIssuingRequest) Descriptor() ([]byte, []int) {
 	return file_control_proto_rawDescGZIP(), []int{17}
 }
 
+type RequestIssuingRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestIssuingRequest) Reset() {
+	*x = RequestIssuingRequest{}
+	mi := &file_control_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestIssuingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestIssuingRequest) ProtoMessage() {}
+
+func (x *RequestIssuingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestIssuingRequest.ProtoReflect.Descriptor instead.
+func (*RequestIssuingRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{18}
+}
+
+// RotateCARequest has its certificates in DER. Which fields it needs depends on the place.
+type RotateCARequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Place         RootPlace              `protobuf:"varint,1,opt,name=place,proto3,enum=warden.v1.RootPlace" json:"place,omitempty"`      // of the root key from now on
+	RootCert      []byte                 `protobuf:"bytes,2,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`          // in the state or an HSM it may be empty: the cluster makes one
+	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`                                  // secret. In the state: the key of root_cert, PKCS #8. In an HSM: the URI of the key
+	IssuingCert   []byte                 `protobuf:"bytes,4,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"` // elsewhere: signed by root_cert, for the key of RequestIssuing
+	CrossCert     []byte                 `protobuf:"bytes,5,opt,name=cross_cert,json=crossCert,proto3" json:"cross_cert,omitempty"`       // optional: the same, signed by the root that is replaced
+	DeadlineNs    int64                  `protobuf:"varint,6,opt,name=deadline_ns,json=deadlineNs,proto3" json:"deadline_ns,omitempty"`   // from now; 0: the default
+	OnDeadline    OnDeadline             `protobuf:"varint,7,opt,name=on_deadline,json=onDeadline,proto3,enum=warden.v1.OnDeadline" json:"on_deadline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateCARequest) Reset() {
+	*x = RotateCARequest{}
+	mi := &file_control_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateCARequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateCARequest) ProtoMessage() {}
+
+func (x *RotateCARequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateCARequest.ProtoReflect.Descriptor instead.
+func (*RotateCARequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *RotateCARequest) GetPlace() RootPlace {
+	if x != nil {
+		return x.Place
+	}
+	return RootPlace_ROOT_PLACE_STATE
+}
+
+func (x *RotateCARequest) GetRootCert() []byte {
+	if x != nil {
+		return x.RootCert
+	}
+	return nil
+}
+
+func (x *RotateCARequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *RotateCARequest) GetIssuingCert() []byte {
+	if x != nil {
+		return x.IssuingCert
+	}
+	return nil
+}
+
+func (x *RotateCARequest) GetCrossCert() []byte {
+	if x != nil {
+		return x.CrossCert
+	}
+	return nil
+}
+
+func (x *RotateCARequest) GetDeadlineNs() int64 {
+	if x != nil {
+		return x.DeadlineNs
+	}
+	return 0
+}
+
+func (x *RotateCARequest) GetOnDeadline() OnDeadline {
+	if x != nil {
+		return x.OnDeadline
+	}
+	return OnDeadline_ON_DEADLINE_RE_ENROL
+}
+
 type RotateTunnelKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1286,7 +1516,7 @@ type RotateTunnelKeysRequest struct {
 
 func (x *RotateTunnelKeysRequest) Reset() {
 	*x = RotateTunnelKeysRequest{}
-	mi := &file_control_proto_msgTypes[18]
+	mi := &file_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1528,7 @@ func (x *RotateTunnelKeysRequest) String() string {
 func (*RotateTunnelKeysRequest) ProtoMessage() {}
 
 func (x *RotateTunnelKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[18]
+	mi := &file_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1541,7 @@ func (x *RotateTunnelKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateTunnelKeysRequest.ProtoReflect.Descriptor instead.
 func (*RotateTunnelKeysRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{18}
+	return file_control_proto_rawDescGZIP(), []int{20}
 }
 
 type CreateTokenRequest struct {
@@ -1329,7 +1559,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_control_proto_msgTypes[19]
+	mi := &file_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1571,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[19]
+	mi := &file_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1584,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{19}
+	return file_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CreateTokenRequest) GetRole() Role {
@@ -1419,7 +1649,7 @@ type CreateTokenReply struct {
 
 func (x *CreateTokenReply) Reset() {
 	*x = CreateTokenReply{}
-	mi := &file_control_proto_msgTypes[20]
+	mi := &file_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1661,7 @@ func (x *CreateTokenReply) String() string {
 func (*CreateTokenReply) ProtoMessage() {}
 
 func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[20]
+	mi := &file_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1674,7 @@ func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateTokenReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{20}
+	return file_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreateTokenReply) GetId() string {
@@ -1483,20 +1713,22 @@ func (x *CreateTokenReply) GetAddresses() []string {
 }
 
 type UpdateNodeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
-	Availability  Availability           `protobuf:"varint,2,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"` // unspecified: as before
-	LabelsAdd     map[string]string      `protobuf:"bytes,3,rep,name=labels_add,json=labelsAdd,proto3" json:"labels_add,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	LabelsRemove  []string               `protobuf:"bytes,4,rep,name=labels_remove,json=labelsRemove,proto3" json:"labels_remove,omitempty"`
-	Zone          string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`                      // empty: as before
-	Role          Role                   `protobuf:"varint,6,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"` // unspecified: as before
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Reference       string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	Availability    Availability           `protobuf:"varint,2,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"` // unspecified: as before
+	LabelsAdd       map[string]string      `protobuf:"bytes,3,rep,name=labels_add,json=labelsAdd,proto3" json:"labels_add,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	LabelsRemove    []string               `protobuf:"bytes,4,rep,name=labels_remove,json=labelsRemove,proto3" json:"labels_remove,omitempty"`
+	Zone            string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`                                              // empty: as before
+	Role            Role                   `protobuf:"varint,6,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`                         // unspecified: as before
+	AddressesAdd    []string               `protobuf:"bytes,7,rep,name=addresses_add,json=addressesAdd,proto3" json:"addresses_add,omitempty"`          // IPv4 addresses of its host that tasks must not call
+	AddressesRemove []string               `protobuf:"bytes,8,rep,name=addresses_remove,json=addressesRemove,proto3" json:"addresses_remove,omitempty"` // of those that were added
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UpdateNodeRequest) Reset() {
 	*x = UpdateNodeRequest{}
-	mi := &file_control_proto_msgTypes[21]
+	mi := &file_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1740,7 @@ func (x *UpdateNodeRequest) String() string {
 func (*UpdateNodeRequest) ProtoMessage() {}
 
 func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[21]
+	mi := &file_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1753,7 @@ func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodeRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{21}
+	return file_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UpdateNodeRequest) GetReference() string {
@@ -1566,6 +1798,20 @@ func (x *UpdateNodeRequest) GetRole() Role {
 	return Role_ROLE_UNSPECIFIED
 }
 
+func (x *UpdateNodeRequest) GetAddressesAdd() []string {
+	if x != nil {
+		return x.AddressesAdd
+	}
+	return nil
+}
+
+func (x *UpdateNodeRequest) GetAddressesRemove() []string {
+	if x != nil {
+		return x.AddressesRemove
+	}
+	return nil
+}
+
 type RemoveNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
@@ -1577,7 +1823,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_control_proto_msgTypes[22]
+	mi := &file_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1589,7 +1835,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[22]
+	mi := &file_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1602,7 +1848,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{22}
+	return file_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RemoveNodeRequest) GetReference() string {
@@ -1638,14 +1884,14 @@ type RemoveNodeReply struct {
 	Done           []string               `protobuf:"bytes,8,rep,name=done,proto3" json:"done,omitempty"`                                             // what else was done: tokens revoked, keyset rotated, …
 	Todo           []string               `protobuf:"bytes,9,rep,name=todo,proto3" json:"todo,omitempty"`                                             // what the operator has to do
 	SecretsTodo    string                 `protobuf:"bytes,11,opt,name=secrets_todo,json=secretsTodo,proto3" json:"secrets_todo,omitempty"`           // the line of todo that is done once the secrets have new values
-	OlderExposures uint32                 `protobuf:"varint,10,opt,name=older_exposures,json=olderExposures,proto3" json:"older_exposures,omitempty"` // left out of exposures, which has the newest version of each secret then: one message does not hold all
+	OlderExposures uint32                 `protobuf:"varint,10,opt,name=older_exposures,json=olderExposures,proto3" json:"older_exposures,omitempty"` // how many are left out because one message cannot hold all; exposures then has the newest version of each secret
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RemoveNodeReply) Reset() {
 	*x = RemoveNodeReply{}
-	mi := &file_control_proto_msgTypes[23]
+	mi := &file_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +1903,7 @@ func (x *RemoveNodeReply) String() string {
 func (*RemoveNodeReply) ProtoMessage() {}
 
 func (x *RemoveNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[23]
+	mi := &file_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +1916,7 @@ func (x *RemoveNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeReply.ProtoReflect.Descriptor instead.
 func (*RemoveNodeReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{23}
+	return file_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RemoveNodeReply) GetId() string {
@@ -1755,13 +2001,15 @@ type CreateZoneRequest struct {
 	Name                 string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	HostNetworkForbidden bool                   `protobuf:"varint,2,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"`
 	HostPorts            []*HostPort            `protobuf:"bytes,3,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`
+	TaskPolicy           *TaskPolicy            `protobuf:"bytes,4,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`
+	OfflineLimitNs       int64                  `protobuf:"varint,5,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"` // as in Zone
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
 
 func (x *CreateZoneRequest) Reset() {
 	*x = CreateZoneRequest{}
-	mi := &file_control_proto_msgTypes[24]
+	mi := &file_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +2021,7 @@ func (x *CreateZoneRequest) String() string {
 func (*CreateZoneRequest) ProtoMessage() {}
 
 func (x *CreateZoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[24]
+	mi := &file_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +2034,7 @@ func (x *CreateZoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateZoneRequest.ProtoReflect.Descriptor instead.
 func (*CreateZoneRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{24}
+	return file_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreateZoneRequest) GetName() string {
@@ -1810,19 +2058,41 @@ func (x *CreateZoneRequest) GetHostPorts() []*HostPort {
 	return nil
 }
 
+func (x *CreateZoneRequest) GetTaskPolicy() *TaskPolicy {
+	if x != nil {
+		return x.TaskPolicy
+	}
+	return nil
+}
+
+func (x *CreateZoneRequest) GetOfflineLimitNs() int64 {
+	if x != nil {
+		return x.OfflineLimitNs
+	}
+	return 0
+}
+
 type UpdateZoneRequest struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
 	Reference            string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
 	HostNetworkForbidden *bool                  `protobuf:"varint,2,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3,oneof" json:"host_network_forbidden,omitempty"` // absent: as before
 	HostPortsRemove      []*HostPort            `protobuf:"bytes,3,rep,name=host_ports_remove,json=hostPortsRemove,proto3" json:"host_ports_remove,omitempty"`                       // removed before others are added
 	HostPortsAdd         []*HostPort            `protobuf:"bytes,4,rep,name=host_ports_add,json=hostPortsAdd,proto3" json:"host_ports_add,omitempty"`
+	Confinement          Confinement            `protobuf:"varint,5,opt,name=confinement,proto3,enum=warden.v1.Confinement" json:"confinement,omitempty"` // unspecified: as before
+	CapabilityAdd        []string               `protobuf:"bytes,6,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`    // as for a service: what is added is no longer dropped, and the other way round; "RESET" empties a list
+	CapabilityDrop       []string               `protobuf:"bytes,7,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"`
+	ImagesRemove         []string               `protobuf:"bytes,8,rep,name=images_remove,json=imagesRemove,proto3" json:"images_remove,omitempty"`                // removed before others are added
+	ImagesAdd            []string               `protobuf:"bytes,9,rep,name=images_add,json=imagesAdd,proto3" json:"images_add,omitempty"`                         // "*": any image, in place of the whole list
+	BindMountsRemove     []string               `protobuf:"bytes,10,rep,name=bind_mounts_remove,json=bindMountsRemove,proto3" json:"bind_mounts_remove,omitempty"` // removed before others are added
+	BindMountsAdd        []string               `protobuf:"bytes,11,rep,name=bind_mounts_add,json=bindMountsAdd,proto3" json:"bind_mounts_add,omitempty"`
+	OfflineLimitNs       *int64                 `protobuf:"varint,12,opt,name=offline_limit_ns,json=offlineLimitNs,proto3,oneof" json:"offline_limit_ns,omitempty"` // absent: as before; 0: none
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
 	*x = UpdateZoneRequest{}
-	mi := &file_control_proto_msgTypes[25]
+	mi := &file_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +2104,7 @@ func (x *UpdateZoneRequest) String() string {
 func (*UpdateZoneRequest) ProtoMessage() {}
 
 func (x *UpdateZoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[25]
+	mi := &file_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +2117,7 @@ func (x *UpdateZoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateZoneRequest.ProtoReflect.Descriptor instead.
 func (*UpdateZoneRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{25}
+	return file_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UpdateZoneRequest) GetReference() string {
@@ -1878,6 +2148,62 @@ func (x *UpdateZoneRequest) GetHostPortsAdd() []*HostPort {
 	return nil
 }
 
+func (x *UpdateZoneRequest) GetConfinement() Confinement {
+	if x != nil {
+		return x.Confinement
+	}
+	return Confinement_CONFINEMENT_UNSPECIFIED
+}
+
+func (x *UpdateZoneRequest) GetCapabilityAdd() []string {
+	if x != nil {
+		return x.CapabilityAdd
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetCapabilityDrop() []string {
+	if x != nil {
+		return x.CapabilityDrop
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetImagesRemove() []string {
+	if x != nil {
+		return x.ImagesRemove
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetImagesAdd() []string {
+	if x != nil {
+		return x.ImagesAdd
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetBindMountsRemove() []string {
+	if x != nil {
+		return x.BindMountsRemove
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetBindMountsAdd() []string {
+	if x != nil {
+		return x.BindMountsAdd
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetOfflineLimitNs() int64 {
+	if x != nil && x.OfflineLimitNs != nil {
+		return *x.OfflineLimitNs
+	}
+	return 0
+}
+
 type CreateNetworkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1891,7 +2217,7 @@ type CreateNetworkRequest struct {
 
 func (x *CreateNetworkRequest) Reset() {
 	*x = CreateNetworkRequest{}
-	mi := &file_control_proto_msgTypes[26]
+	mi := &file_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +2229,7 @@ func (x *CreateNetworkRequest) String() string {
 func (*CreateNetworkRequest) ProtoMessage() {}
 
 func (x *CreateNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[26]
+	mi := &file_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2242,7 @@ func (x *CreateNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateNetworkRequest.ProtoReflect.Descriptor instead.
 func (*CreateNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{26}
+	return file_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CreateNetworkRequest) GetName() string {
@@ -1956,14 +2282,14 @@ func (x *CreateNetworkRequest) GetSubnet() string {
 
 type DiagnoseNetworkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Services      []string               `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"` // references: none, the one that is called, or the one that calls and the one that is called
+	Services      []string               `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"` // references: none, or the service that is called, or first its caller and then itself
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DiagnoseNetworkRequest) Reset() {
 	*x = DiagnoseNetworkRequest{}
-	mi := &file_control_proto_msgTypes[27]
+	mi := &file_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2301,7 @@ func (x *DiagnoseNetworkRequest) String() string {
 func (*DiagnoseNetworkRequest) ProtoMessage() {}
 
 func (x *DiagnoseNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[27]
+	mi := &file_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2314,7 @@ func (x *DiagnoseNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseNetworkRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{27}
+	return file_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DiagnoseNetworkRequest) GetServices() []string {
@@ -2002,13 +2328,14 @@ type DiagnoseNetworkReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Findings      []*NodeFinding         `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"` // none: nothing is wrong
 	Nodes         uint32                 `protobuf:"varint,2,opt,name=nodes,proto3" json:"nodes,omitempty"`      // that were asked
+	Notes         []*NodeFinding         `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`       // what an operator should know, though nothing is wrong
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DiagnoseNetworkReply) Reset() {
 	*x = DiagnoseNetworkReply{}
-	mi := &file_control_proto_msgTypes[28]
+	mi := &file_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2020,7 +2347,7 @@ func (x *DiagnoseNetworkReply) String() string {
 func (*DiagnoseNetworkReply) ProtoMessage() {}
 
 func (x *DiagnoseNetworkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[28]
+	mi := &file_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2033,7 +2360,7 @@ func (x *DiagnoseNetworkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseNetworkReply.ProtoReflect.Descriptor instead.
 func (*DiagnoseNetworkReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{28}
+	return file_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DiagnoseNetworkReply) GetFindings() []*NodeFinding {
@@ -2050,10 +2377,17 @@ func (x *DiagnoseNetworkReply) GetNodes() uint32 {
 	return 0
 }
 
-// NodeFinding is a finding and the node that it is about.
+func (x *DiagnoseNetworkReply) GetNotes() []*NodeFinding {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+// NodeFinding is a finding, and the node that it is about.
 type NodeFinding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // empty: of the cluster's state
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // empty: it is about the cluster
 	Hostname      string                 `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
 	Finding       *NetworkFinding        `protobuf:"bytes,3,opt,name=finding,proto3" json:"finding,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2062,7 +2396,7 @@ type NodeFinding struct {
 
 func (x *NodeFinding) Reset() {
 	*x = NodeFinding{}
-	mi := &file_control_proto_msgTypes[29]
+	mi := &file_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2074,7 +2408,7 @@ func (x *NodeFinding) String() string {
 func (*NodeFinding) ProtoMessage() {}
 
 func (x *NodeFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[29]
+	mi := &file_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2087,7 +2421,7 @@ func (x *NodeFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFinding.ProtoReflect.Descriptor instead.
 func (*NodeFinding) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{29}
+	return file_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NodeFinding) GetNodeId() string {
@@ -2120,7 +2454,7 @@ type CreateServiceRequest struct {
 
 func (x *CreateServiceRequest) Reset() {
 	*x = CreateServiceRequest{}
-	mi := &file_control_proto_msgTypes[30]
+	mi := &file_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2466,7 @@ func (x *CreateServiceRequest) String() string {
 func (*CreateServiceRequest) ProtoMessage() {}
 
 func (x *CreateServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[30]
+	mi := &file_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2145,7 +2479,7 @@ func (x *CreateServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServiceRequest.ProtoReflect.Descriptor instead.
 func (*CreateServiceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{30}
+	return file_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CreateServiceRequest) GetSpec() *ServiceSpec {
@@ -2158,7 +2492,7 @@ func (x *CreateServiceRequest) GetSpec() *ServiceSpec {
 type UpdateServiceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // of the service that the spec was made from; another one now: conflict
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // of the service, as the spec is based on it; if it has another one now, the call fails with a conflict
 	Spec          *ServiceSpec           `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2166,7 +2500,7 @@ type UpdateServiceRequest struct {
 
 func (x *UpdateServiceRequest) Reset() {
 	*x = UpdateServiceRequest{}
-	mi := &file_control_proto_msgTypes[31]
+	mi := &file_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2512,7 @@ func (x *UpdateServiceRequest) String() string {
 func (*UpdateServiceRequest) ProtoMessage() {}
 
 func (x *UpdateServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[31]
+	mi := &file_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2525,7 @@ func (x *UpdateServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateServiceRequest.ProtoReflect.Descriptor instead.
 func (*UpdateServiceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{31}
+	return file_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UpdateServiceRequest) GetReference() string {
@@ -2225,7 +2559,7 @@ type ScaleServiceRequest struct {
 
 func (x *ScaleServiceRequest) Reset() {
 	*x = ScaleServiceRequest{}
-	mi := &file_control_proto_msgTypes[32]
+	mi := &file_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2571,7 @@ func (x *ScaleServiceRequest) String() string {
 func (*ScaleServiceRequest) ProtoMessage() {}
 
 func (x *ScaleServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[32]
+	mi := &file_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2584,7 @@ func (x *ScaleServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleServiceRequest.ProtoReflect.Descriptor instead.
 func (*ScaleServiceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{32}
+	return file_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ScaleServiceRequest) GetReference() string {
@@ -2267,6 +2601,367 @@ func (x *ScaleServiceRequest) GetReplicas() uint64 {
 	return 0
 }
 
+type NodeImagesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"` // of the node
+	Prune         bool                   `protobuf:"varint,2,opt,name=prune,proto3" json:"prune,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeImagesRequest) Reset() {
+	*x = NodeImagesRequest{}
+	mi := &file_control_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeImagesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeImagesRequest) ProtoMessage() {}
+
+func (x *NodeImagesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeImagesRequest.ProtoReflect.Descriptor instead.
+func (*NodeImagesRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *NodeImagesRequest) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+func (x *NodeImagesRequest) GetPrune() bool {
+	if x != nil {
+		return x.Prune
+	}
+	return false
+}
+
+type ResolveImageRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Image         string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
+	Zone          string                 `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"` // of the service; empty: the default zone. Only registries whose images it allows are asked
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveImageRequest) Reset() {
+	*x = ResolveImageRequest{}
+	mi := &file_control_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveImageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveImageRequest) ProtoMessage() {}
+
+func (x *ResolveImageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveImageRequest.ProtoReflect.Descriptor instead.
+func (*ResolveImageRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *ResolveImageRequest) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *ResolveImageRequest) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+type ResolveImageReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Image         string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`         // "nginx:1.27@sha256:…"
+	Warning       string                 `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"`     // why it has no digest; empty: it has one, or needs none
+	Platforms     []string               `protobuf:"bytes,3,rep,name=platforms,proto3" json:"platforms,omitempty"` // "linux/amd64": those that it is made for; none: unknown
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveImageReply) Reset() {
+	*x = ResolveImageReply{}
+	mi := &file_control_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveImageReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveImageReply) ProtoMessage() {}
+
+func (x *ResolveImageReply) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveImageReply.ProtoReflect.Descriptor instead.
+func (*ResolveImageReply) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *ResolveImageReply) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *ResolveImageReply) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
+func (x *ResolveImageReply) GetPlatforms() []string {
+	if x != nil {
+		return x.Platforms
+	}
+	return nil
+}
+
+type ExplainPlacementRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"` // of a service
+	Spec          *ServiceSpec           `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`           // of one that does not exist yet, in the place of a reference
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExplainPlacementRequest) Reset() {
+	*x = ExplainPlacementRequest{}
+	mi := &file_control_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExplainPlacementRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExplainPlacementRequest) ProtoMessage() {}
+
+func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExplainPlacementRequest.ProtoReflect.Descriptor instead.
+func (*ExplainPlacementRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ExplainPlacementRequest) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+func (x *ExplainPlacementRequest) GetSpec() *ServiceSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+type ExplainPlacementReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []*NodeVerdict         `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`                     // in the order in which they would get tasks, then those that do not fit: who comes nearest first
+	LeftOut       uint32                 `protobuf:"varint,2,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // so many more that one message cannot hold
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExplainPlacementReply) Reset() {
+	*x = ExplainPlacementReply{}
+	mi := &file_control_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExplainPlacementReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExplainPlacementReply) ProtoMessage() {}
+
+func (x *ExplainPlacementReply) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExplainPlacementReply.ProtoReflect.Descriptor instead.
+func (*ExplainPlacementReply) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ExplainPlacementReply) GetNodes() []*NodeVerdict {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *ExplainPlacementReply) GetLeftOut() uint32 {
+	if x != nil {
+		return x.LeftOut
+	}
+	return 0
+}
+
+// NodeVerdict says whether a node would take a task.
+type NodeVerdict struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Hostname      string                 `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Zone          string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	Tasks         uint32                 `protobuf:"varint,4,opt,name=tasks,proto3" json:"tasks,omitempty"` // of the service that it has
+	Fits          bool                   `protobuf:"varint,5,opt,name=fits,proto3" json:"fits,omitempty"`
+	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`                              // why it does not fit
+	ReasonClass   string                 `protobuf:"bytes,7,opt,name=reason_class,json=reasonClass,proto3" json:"reason_class,omitempty"` // the same in one word, as in TaskStatus
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeVerdict) Reset() {
+	*x = NodeVerdict{}
+	mi := &file_control_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeVerdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeVerdict) ProtoMessage() {}
+
+func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
+func (*NodeVerdict) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *NodeVerdict) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *NodeVerdict) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *NodeVerdict) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *NodeVerdict) GetTasks() uint32 {
+	if x != nil {
+		return x.Tasks
+	}
+	return 0
+}
+
+func (x *NodeVerdict) GetFits() bool {
+	if x != nil {
+		return x.Fits
+	}
+	return false
+}
+
+func (x *NodeVerdict) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *NodeVerdict) GetReasonClass() string {
+	if x != nil {
+		return x.ReasonClass
+	}
+	return ""
+}
+
 type CreateSecretRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2279,7 +2974,7 @@ type CreateSecretRequest struct {
 
 func (x *CreateSecretRequest) Reset() {
 	*x = CreateSecretRequest{}
-	mi := &file_control_proto_msgTypes[33]
+	mi := &file_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2291,7 +2986,7 @@ func (x *CreateSecretRequest) String() string {
 func (*CreateSecretRequest) ProtoMessage() {}
 
 func (x *CreateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[33]
+	mi := &file_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2304,7 +2999,7 @@ func (x *CreateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecretRequest.ProtoReflect.Descriptor instead.
 func (*CreateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{33}
+	return file_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CreateSecretRequest) GetName() string {
@@ -2335,6 +3030,74 @@ func (x *CreateSecretRequest) GetData() []byte {
 	return nil
 }
 
+type LogInRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Registry      string                 `protobuf:"bytes,1,opt,name=registry,proto3" json:"registry,omitempty"` // as for docker login; empty: docker.io
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	Zones         []string               `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"` // whose nodes may get the password; none: as before, or all
+	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`   // the password
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogInRequest) Reset() {
+	*x = LogInRequest{}
+	mi := &file_control_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogInRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogInRequest) ProtoMessage() {}
+
+func (x *LogInRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogInRequest.ProtoReflect.Descriptor instead.
+func (*LogInRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *LogInRequest) GetRegistry() string {
+	if x != nil {
+		return x.Registry
+	}
+	return ""
+}
+
+func (x *LogInRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *LogInRequest) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+func (x *LogInRequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 type RotateSecretRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
@@ -2345,7 +3108,7 @@ type RotateSecretRequest struct {
 
 func (x *RotateSecretRequest) Reset() {
 	*x = RotateSecretRequest{}
-	mi := &file_control_proto_msgTypes[34]
+	mi := &file_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +3120,7 @@ func (x *RotateSecretRequest) String() string {
 func (*RotateSecretRequest) ProtoMessage() {}
 
 func (x *RotateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[34]
+	mi := &file_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +3133,7 @@ func (x *RotateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateSecretRequest.ProtoReflect.Descriptor instead.
 func (*RotateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{34}
+	return file_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RotateSecretRequest) GetReference() string {
@@ -2392,14 +3155,15 @@ type RotateSecretReply struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	Services      []string               `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"` // names of those whose tasks are replaced
+	Services      []string               `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`   // names of those whose tasks are replaced
+	Refreshed     []string               `protobuf:"bytes,5,rep,name=refreshed,proto3" json:"refreshed,omitempty"` // names of those whose running tasks get the new version in place
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RotateSecretReply) Reset() {
 	*x = RotateSecretReply{}
-	mi := &file_control_proto_msgTypes[35]
+	mi := &file_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +3175,7 @@ func (x *RotateSecretReply) String() string {
 func (*RotateSecretReply) ProtoMessage() {}
 
 func (x *RotateSecretReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[35]
+	mi := &file_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +3188,7 @@ func (x *RotateSecretReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateSecretReply.ProtoReflect.Descriptor instead.
 func (*RotateSecretReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{35}
+	return file_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RotateSecretReply) GetId() string {
@@ -2455,6 +3219,133 @@ func (x *RotateSecretReply) GetServices() []string {
 	return nil
 }
 
+func (x *RotateSecretReply) GetRefreshed() []string {
+	if x != nil {
+		return x.Refreshed
+	}
+	return nil
+}
+
+type CreateVolumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"` // reference; empty: the manager that was asked
+	Labels        map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateVolumeRequest) Reset() {
+	*x = CreateVolumeRequest{}
+	mi := &file_control_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateVolumeRequest) ProtoMessage() {}
+
+func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateVolumeRequest.ProtoReflect.Descriptor instead.
+func (*CreateVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *CreateVolumeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CreateVolumeRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *CreateVolumeRequest) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+type RemoveVolumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"` // a name
+	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`           // reference; empty: the only node that has it
+	Force         bool                   `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`        // also if a task waits for it; and if its node does not answer: then the data stays there
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveVolumeRequest) Reset() {
+	*x = RemoveVolumeRequest{}
+	mi := &file_control_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveVolumeRequest) ProtoMessage() {}
+
+func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
+func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *RemoveVolumeRequest) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+func (x *RemoveVolumeRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *RemoveVolumeRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2463,7 +3354,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_control_proto_msgTypes[36]
+	mi := &file_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +3366,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[36]
+	mi := &file_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +3379,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{36}
+	return file_control_proto_rawDescGZIP(), []int{47}
 }
 
 type TaskProblem struct {
@@ -2504,7 +3395,7 @@ type TaskProblem struct {
 
 func (x *TaskProblem) Reset() {
 	*x = TaskProblem{}
-	mi := &file_control_proto_msgTypes[37]
+	mi := &file_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2516,7 +3407,7 @@ func (x *TaskProblem) String() string {
 func (*TaskProblem) ProtoMessage() {}
 
 func (x *TaskProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[37]
+	mi := &file_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2529,7 +3420,7 @@ func (x *TaskProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskProblem.ProtoReflect.Descriptor instead.
 func (*TaskProblem) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{37}
+	return file_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TaskProblem) GetTaskId() string {
@@ -2591,8 +3482,8 @@ type StatusReply struct {
 	Nodes                []*NodeState           `protobuf:"bytes,20,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Facts                *Facts                 `protobuf:"bytes,21,opt,name=facts,proto3" json:"facts,omitempty"` // of the daemon that was asked
 	Networks             uint32                 `protobuf:"varint,22,opt,name=networks,proto3" json:"networks,omitempty"`
-	ServicesHostNetwork  uint32                 `protobuf:"varint,23,opt,name=services_host_network,json=servicesHostNetwork,proto3" json:"services_host_network,omitempty"`    // whose tasks share their nodes' network, asked for or by default
-	ServicesNetworkUnset uint32                 `protobuf:"varint,24,opt,name=services_network_unset,json=servicesNetworkUnset,proto3" json:"services_network_unset,omitempty"` // whose spec says nothing of a network, as before apply version 3
+	ServicesHostNetwork  uint32                 `protobuf:"varint,23,opt,name=services_host_network,json=servicesHostNetwork,proto3" json:"services_host_network,omitempty"`    // whose tasks use the host network, asked for or by default
+	ServicesNetworkUnset uint32                 `protobuf:"varint,24,opt,name=services_network_unset,json=servicesNetworkUnset,proto3" json:"services_network_unset,omitempty"` // whose tasks are on the engine's default bridge: images from before apply version 3
 	AddressPools         []string               `protobuf:"bytes,25,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                            // prefixes for the addresses of tasks and virtual IPs
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -2600,7 +3491,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_control_proto_msgTypes[38]
+	mi := &file_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2612,7 +3503,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[38]
+	mi := &file_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2625,7 +3516,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{38}
+	return file_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StatusReply) GetClusterId() string {
@@ -2819,7 +3710,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_control_proto_msgTypes[39]
+	mi := &file_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2831,7 +3722,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[39]
+	mi := &file_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2844,7 +3735,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{39}
+	return file_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Facts) GetTimeNs() int64 {
@@ -2902,7 +3793,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_control_proto_msgTypes[40]
+	mi := &file_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2914,7 +3805,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[40]
+	mi := &file_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2927,7 +3818,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{40}
+	return file_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Histogram) GetBounds() []float64 {
@@ -2968,7 +3859,7 @@ type TaskCount struct {
 
 func (x *TaskCount) Reset() {
 	*x = TaskCount{}
-	mi := &file_control_proto_msgTypes[41]
+	mi := &file_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3871,7 @@ func (x *TaskCount) String() string {
 func (*TaskCount) ProtoMessage() {}
 
 func (x *TaskCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[41]
+	mi := &file_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3884,7 @@ func (x *TaskCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCount.ProtoReflect.Descriptor instead.
 func (*TaskCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{41}
+	return file_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TaskCount) GetState() string {
@@ -3021,7 +3912,7 @@ type RefusalCount struct {
 
 func (x *RefusalCount) Reset() {
 	*x = RefusalCount{}
-	mi := &file_control_proto_msgTypes[42]
+	mi := &file_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3033,7 +3924,7 @@ func (x *RefusalCount) String() string {
 func (*RefusalCount) ProtoMessage() {}
 
 func (x *RefusalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[42]
+	mi := &file_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3046,7 +3937,7 @@ func (x *RefusalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalCount.ProtoReflect.Descriptor instead.
 func (*RefusalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{42}
+	return file_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RefusalCount) GetDoor() string {
@@ -3081,7 +3972,7 @@ type RenewalCount struct {
 
 func (x *RenewalCount) Reset() {
 	*x = RenewalCount{}
-	mi := &file_control_proto_msgTypes[43]
+	mi := &file_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3984,7 @@ func (x *RenewalCount) String() string {
 func (*RenewalCount) ProtoMessage() {}
 
 func (x *RenewalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[43]
+	mi := &file_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3997,7 @@ func (x *RenewalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewalCount.ProtoReflect.Descriptor instead.
 func (*RenewalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{43}
+	return file_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RenewalCount) GetReason() string {
@@ -3140,7 +4031,7 @@ type ReasonCount struct {
 
 func (x *ReasonCount) Reset() {
 	*x = ReasonCount{}
-	mi := &file_control_proto_msgTypes[44]
+	mi := &file_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3152,7 +4043,7 @@ func (x *ReasonCount) String() string {
 func (*ReasonCount) ProtoMessage() {}
 
 func (x *ReasonCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[44]
+	mi := &file_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3165,7 +4056,7 @@ func (x *ReasonCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReasonCount.ProtoReflect.Descriptor instead.
 func (*ReasonCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{44}
+	return file_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReasonCount) GetReason() string {
@@ -3204,7 +4095,7 @@ type NodeFacts struct {
 
 func (x *NodeFacts) Reset() {
 	*x = NodeFacts{}
-	mi := &file_control_proto_msgTypes[45]
+	mi := &file_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +4107,7 @@ func (x *NodeFacts) String() string {
 func (*NodeFacts) ProtoMessage() {}
 
 func (x *NodeFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[45]
+	mi := &file_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +4120,7 @@ func (x *NodeFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFacts.ProtoReflect.Descriptor instead.
 func (*NodeFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{45}
+	return file_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *NodeFacts) GetState() string {
@@ -3340,16 +4231,16 @@ type ManagerFacts struct {
 	Alarms            uint64                 `protobuf:"varint,12,opt,name=alarms,proto3" json:"alarms,omitempty"`                                                // raised here and still counting
 	Raft              *RaftFacts             `protobuf:"bytes,13,opt,name=raft,proto3" json:"raft,omitempty"`
 	NetworkPeers      uint64                 `protobuf:"varint,20,opt,name=network_peers,json=networkPeers,proto3" json:"network_peers,omitempty"` // nodes whose tasks others can reach, by its replica
-	NetworkSets       uint64                 `protobuf:"varint,21,opt,name=network_sets,json=networkSets,proto3" json:"network_sets,omitempty"`    // that nodes took from it
-	NetworkBytes      uint64                 `protobuf:"varint,22,opt,name=network_bytes,json=networkBytes,proto3" json:"network_bytes,omitempty"` // of them
-	NetworkLag        *Histogram             `protobuf:"bytes,23,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`        // from a change to a node's having it
+	NetworkSets       uint64                 `protobuf:"varint,21,opt,name=network_sets,json=networkSets,proto3" json:"network_sets,omitempty"`    // of network state, that nodes took from it
+	NetworkBytes      uint64                 `protobuf:"varint,22,opt,name=network_bytes,json=networkBytes,proto3" json:"network_bytes,omitempty"` // of these sets
+	NetworkLag        *Histogram             `protobuf:"bytes,23,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`        // from a change until a node has it
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ManagerFacts) Reset() {
 	*x = ManagerFacts{}
-	mi := &file_control_proto_msgTypes[46]
+	mi := &file_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3361,7 +4252,7 @@ func (x *ManagerFacts) String() string {
 func (*ManagerFacts) ProtoMessage() {}
 
 func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[46]
+	mi := &file_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3374,7 +4265,7 @@ func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerFacts.ProtoReflect.Descriptor instead.
 func (*ManagerFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{46}
+	return file_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ManagerFacts) GetReady() bool {
@@ -3519,7 +4410,7 @@ type RaftFacts struct {
 
 func (x *RaftFacts) Reset() {
 	*x = RaftFacts{}
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3531,7 +4422,7 @@ func (x *RaftFacts) String() string {
 func (*RaftFacts) ProtoMessage() {}
 
 func (x *RaftFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3544,7 +4435,7 @@ func (x *RaftFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftFacts.ProtoReflect.Descriptor instead.
 func (*RaftFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{47}
+	return file_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RaftFacts) GetTerm() uint64 {
@@ -3683,7 +4574,7 @@ type ClusterFacts struct {
 
 func (x *ClusterFacts) Reset() {
 	*x = ClusterFacts{}
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3695,7 +4586,7 @@ func (x *ClusterFacts) String() string {
 func (*ClusterFacts) ProtoMessage() {}
 
 func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3708,7 +4599,7 @@ func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFacts.ProtoReflect.Descriptor instead.
 func (*ClusterFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{48}
+	return file_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ClusterFacts) GetRootNotAfterNs() int64 {
@@ -3881,7 +4772,7 @@ type LeaderFacts struct {
 
 func (x *LeaderFacts) Reset() {
 	*x = LeaderFacts{}
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3893,7 +4784,7 @@ func (x *LeaderFacts) String() string {
 func (*LeaderFacts) ProtoMessage() {}
 
 func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3906,7 +4797,7 @@ func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderFacts.ProtoReflect.Descriptor instead.
 func (*LeaderFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{49}
+	return file_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LeaderFacts) GetManagers() []*ManagerLock {
@@ -3970,7 +4861,7 @@ type ManagerLock struct {
 
 func (x *ManagerLock) Reset() {
 	*x = ManagerLock{}
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3982,7 +4873,7 @@ func (x *ManagerLock) String() string {
 func (*ManagerLock) ProtoMessage() {}
 
 func (x *ManagerLock) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3995,7 +4886,7 @@ func (x *ManagerLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerLock.ProtoReflect.Descriptor instead.
 func (*ManagerLock) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{50}
+	return file_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ManagerLock) GetNodeId() string {
@@ -4038,7 +4929,7 @@ type ControlLogsRequest struct {
 
 func (x *ControlLogsRequest) Reset() {
 	*x = ControlLogsRequest{}
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4050,7 +4941,7 @@ func (x *ControlLogsRequest) String() string {
 func (*ControlLogsRequest) ProtoMessage() {}
 
 func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4063,7 +4954,7 @@ func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlLogsRequest.ProtoReflect.Descriptor instead.
 func (*ControlLogsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{51}
+	return file_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ControlLogsRequest) GetReferences() []string {
@@ -4104,7 +4995,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4116,7 +5007,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4129,7 +5020,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{52}
+	return file_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *EventsRequest) GetKinds() []Kind {
@@ -4162,7 +5053,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4174,7 +5065,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4187,7 +5078,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{53}
+	return file_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -4237,6 +5128,94 @@ func (x *Event) GetDetail() string {
 		return x.Detail
 	}
 	return ""
+}
+
+type RevocationListRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Root          bool                   `protobuf:"varint,1,opt,name=root,proto3" json:"root,omitempty"` // the root CA's list, of issuing CAs; else the issuing CA's, of nodes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevocationListRequest) Reset() {
+	*x = RevocationListRequest{}
+	mi := &file_control_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevocationListRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevocationListRequest) ProtoMessage() {}
+
+func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevocationListRequest.ProtoReflect.Descriptor instead.
+func (*RevocationListRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *RevocationListRequest) GetRoot() bool {
+	if x != nil {
+		return x.Root
+	}
+	return false
+}
+
+type RevocationListPart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // of the list in DER
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevocationListPart) Reset() {
+	*x = RevocationListPart{}
+	mi := &file_control_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevocationListPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevocationListPart) ProtoMessage() {}
+
+func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevocationListPart.ProtoReflect.Descriptor instead.
+func (*RevocationListPart) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *RevocationListPart) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
 }
 
 var File_control_proto protoreflect.FileDescriptor
@@ -4293,14 +5272,15 @@ const file_control_proto_rawDesc = "" +
 	"\vBrowseReply\x12%\n" +
 	"\x05lines\x18\x01 \x03(\v2\x0f.warden.v1.LineR\x05lines\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
-	"\boutdated\x18\x03 \x01(\bR\boutdated\"\xfe\x01\n" +
+	"\boutdated\x18\x03 \x01(\bR\boutdated\"\x9a\x02\n" +
 	"\x04Line\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12(\n" +
 	"\x04node\x18\x02 \x01(\v2\x14.warden.v1.NodeStateR\x04node\x12,\n" +
 	"\arollout\x18\x03 \x01(\v2\x12.warden.v1.RolloutR\arollout\x12\x1a\n" +
 	"\bhostname\x18\x04 \x01(\tR\bhostname\x12\x1d\n" +
 	"\acurrent\x18\x05 \x01(\bH\x00R\acurrent\x88\x01\x01\x12,\n" +
-	"\x05users\x18\x06 \x01(\v2\x16.warden.v1.SecretUsersR\x05usersB\n" +
+	"\x05users\x18\x06 \x01(\v2\x16.warden.v1.SecretUsersR\x05users\x12\x1a\n" +
+	"\bservices\x18\a \x03(\tR\bservicesB\n" +
 	"\n" +
 	"\b_current\"g\n" +
 	"\aRollout\x12\x14\n" +
@@ -4312,7 +5292,7 @@ const file_control_proto_rawDesc = "" +
 	"\bversions\x18\x01 \x01(\rR\bversions\x12\x1a\n" +
 	"\bservices\x18\x02 \x01(\rR\bservices\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12\x14\n" +
-	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xe5\x02\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xf2\x03\n" +
 	"\tNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12/\n" +
 	"\bliveness\x18\x02 \x01(\x0e2\x13.warden.v1.LivenessR\bliveness\x12'\n" +
@@ -4326,7 +5306,13 @@ const file_control_proto_rawDesc = "" +
 	"lock_state\x18\t \x01(\tR\tlockState\x12\"\n" +
 	"\runlock_key_id\x18\n" +
 	" \x01(\tR\vunlockKeyId\x12%\n" +
-	"\x0edek_generation\x18\v \x01(\x04R\rdekGeneration\"\x92\x01\n" +
+	"\x0edek_generation\x18\v \x01(\x04R\rdekGeneration\x12\x19\n" +
+	"\bwaits_at\x18\f \x01(\tR\awaitsAt\x120\n" +
+	"\tzone_step\x18\x14 \x01(\x0e2\x13.warden.v1.ZoneStepR\bzoneStep\x12\x1d\n" +
+	"\n" +
+	"zone_tasks\x18\x15 \x01(\rR\tzoneTasks\x12\x1f\n" +
+	"\vrenew_error\x18\x16 \x01(\tR\n" +
+	"renewError\"\x92\x01\n" +
 	"\vChangeReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -4334,17 +5320,30 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xbb\x01\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\x88\x02\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
 	"\x10unlock_recipient\x18\x03 \x01(\fR\x0funlockRecipient\x12*\n" +
-	"\x11address_pools_add\x18\x04 \x03(\tR\x0faddressPoolsAddB\v\n" +
+	"\x11address_pools_add\x18\x04 \x03(\tR\x0faddressPoolsAdd\x12K\n" +
+	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategyB\v\n" +
 	"\t_autolock\"C\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
 	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\"\x12\n" +
 	"\x10RotateDEKRequest\"\x16\n" +
-	"\x14RotateIssuingRequest\"\x19\n" +
+	"\x14RotateIssuingRequest\"\x17\n" +
+	"\x15RequestIssuingRequest\"\x89\x02\n" +
+	"\x0fRotateCARequest\x12*\n" +
+	"\x05place\x18\x01 \x01(\x0e2\x14.warden.v1.RootPlaceR\x05place\x12\x1b\n" +
+	"\troot_cert\x18\x02 \x01(\fR\brootCert\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12!\n" +
+	"\fissuing_cert\x18\x04 \x01(\fR\vissuingCert\x12\x1d\n" +
+	"\n" +
+	"cross_cert\x18\x05 \x01(\fR\tcrossCert\x12\x1f\n" +
+	"\vdeadline_ns\x18\x06 \x01(\x03R\n" +
+	"deadlineNs\x126\n" +
+	"\von_deadline\x18\a \x01(\x0e2\x15.warden.v1.OnDeadlineR\n" +
+	"onDeadline\"\x19\n" +
 	"\x17RotateTunnelKeysRequest\"\xc7\x01\n" +
 	"\x12CreateTokenRequest\x12#\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x12\x16\n" +
@@ -4360,7 +5359,7 @@ const file_control_proto_rawDesc = "" +
 	"\n" +
 	"expires_ns\x18\x03 \x01(\x03R\texpiresNs\x12\x18\n" +
 	"\arevoked\x18\x04 \x01(\rR\arevoked\x12\x1c\n" +
-	"\taddresses\x18\x05 \x03(\tR\taddresses\"\xd6\x02\n" +
+	"\taddresses\x18\x05 \x03(\tR\taddresses\"\xa6\x03\n" +
 	"\x11UpdateNodeRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12;\n" +
 	"\favailability\x18\x02 \x01(\x0e2\x17.warden.v1.AvailabilityR\favailability\x12J\n" +
@@ -4368,7 +5367,9 @@ const file_control_proto_rawDesc = "" +
 	"labels_add\x18\x03 \x03(\v2+.warden.v1.UpdateNodeRequest.LabelsAddEntryR\tlabelsAdd\x12#\n" +
 	"\rlabels_remove\x18\x04 \x03(\tR\flabelsRemove\x12\x12\n" +
 	"\x04zone\x18\x05 \x01(\tR\x04zone\x12#\n" +
-	"\x04role\x18\x06 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x1a<\n" +
+	"\x04role\x18\x06 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x12#\n" +
+	"\raddresses_add\x18\a \x03(\tR\faddressesAdd\x12)\n" +
+	"\x10addresses_remove\x18\b \x03(\tR\x0faddressesRemove\x1a<\n" +
 	"\x0eLabelsAddEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"i\n" +
@@ -4389,18 +5390,32 @@ const file_control_proto_rawDesc = "" +
 	"\x04todo\x18\t \x03(\tR\x04todo\x12!\n" +
 	"\fsecrets_todo\x18\v \x01(\tR\vsecretsTodo\x12'\n" +
 	"\x0folder_exposures\x18\n" +
-	" \x01(\rR\x0eolderExposures\"\x91\x01\n" +
+	" \x01(\rR\x0eolderExposures\"\xf3\x01\n" +
 	"\x11CreateZoneRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bR\x14hostNetworkForbidden\x122\n" +
 	"\n" +
-	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\"\x83\x02\n" +
+	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
+	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
+	"taskPolicy\x12(\n" +
+	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\xeb\x04\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bH\x00R\x14hostNetworkForbidden\x88\x01\x01\x12?\n" +
 	"\x11host_ports_remove\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\x0fhostPortsRemove\x129\n" +
-	"\x0ehost_ports_add\x18\x04 \x03(\v2\x13.warden.v1.HostPortR\fhostPortsAddB\x19\n" +
-	"\x17_host_network_forbidden\"\xf4\x01\n" +
+	"\x0ehost_ports_add\x18\x04 \x03(\v2\x13.warden.v1.HostPortR\fhostPortsAdd\x128\n" +
+	"\vconfinement\x18\x05 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
+	"\x0ecapability_add\x18\x06 \x03(\tR\rcapabilityAdd\x12'\n" +
+	"\x0fcapability_drop\x18\a \x03(\tR\x0ecapabilityDrop\x12#\n" +
+	"\rimages_remove\x18\b \x03(\tR\fimagesRemove\x12\x1d\n" +
+	"\n" +
+	"images_add\x18\t \x03(\tR\timagesAdd\x12,\n" +
+	"\x12bind_mounts_remove\x18\n" +
+	" \x03(\tR\x10bindMountsRemove\x12&\n" +
+	"\x0fbind_mounts_add\x18\v \x03(\tR\rbindMountsAdd\x12-\n" +
+	"\x10offline_limit_ns\x18\f \x01(\x03H\x01R\x0eofflineLimitNs\x88\x01\x01B\x19\n" +
+	"\x17_host_network_forbiddenB\x13\n" +
+	"\x11_offline_limit_ns\"\xf4\x01\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -4411,10 +5426,11 @@ const file_control_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"4\n" +
 	"\x16DiagnoseNetworkRequest\x12\x1a\n" +
-	"\bservices\x18\x01 \x03(\tR\bservices\"`\n" +
+	"\bservices\x18\x01 \x03(\tR\bservices\"\x8e\x01\n" +
 	"\x14DiagnoseNetworkReply\x122\n" +
 	"\bfindings\x18\x01 \x03(\v2\x16.warden.v1.NodeFindingR\bfindings\x12\x14\n" +
-	"\x05nodes\x18\x02 \x01(\rR\x05nodes\"w\n" +
+	"\x05nodes\x18\x02 \x01(\rR\x05nodes\x12,\n" +
+	"\x05notes\x18\x03 \x03(\v2\x16.warden.v1.NodeFindingR\x05notes\"w\n" +
 	"\vNodeFinding\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x123\n" +
@@ -4427,7 +5443,31 @@ const file_control_proto_rawDesc = "" +
 	"\x04spec\x18\x03 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\"O\n" +
 	"\x13ScaleServiceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x1a\n" +
-	"\breplicas\x18\x02 \x01(\x04R\breplicas\"\xd2\x01\n" +
+	"\breplicas\x18\x02 \x01(\x04R\breplicas\"G\n" +
+	"\x11NodeImagesRequest\x12\x1c\n" +
+	"\treference\x18\x01 \x01(\tR\treference\x12\x14\n" +
+	"\x05prune\x18\x02 \x01(\bR\x05prune\"?\n" +
+	"\x13ResolveImageRequest\x12\x14\n" +
+	"\x05image\x18\x01 \x01(\tR\x05image\x12\x12\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\"a\n" +
+	"\x11ResolveImageReply\x12\x14\n" +
+	"\x05image\x18\x01 \x01(\tR\x05image\x12\x18\n" +
+	"\awarning\x18\x02 \x01(\tR\awarning\x12\x1c\n" +
+	"\tplatforms\x18\x03 \x03(\tR\tplatforms\"c\n" +
+	"\x17ExplainPlacementRequest\x12\x1c\n" +
+	"\treference\x18\x01 \x01(\tR\treference\x12*\n" +
+	"\x04spec\x18\x02 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\"`\n" +
+	"\x15ExplainPlacementReply\x12,\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x16.warden.v1.NodeVerdictR\x05nodes\x12\x19\n" +
+	"\bleft_out\x18\x02 \x01(\rR\aleftOut\"\xbb\x01\n" +
+	"\vNodeVerdict\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
+	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x12\n" +
+	"\x04zone\x18\x03 \x01(\tR\x04zone\x12\x14\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\x12\x12\n" +
+	"\x04fits\x18\x05 \x01(\bR\x04fits\x12\x16\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12!\n" +
+	"\freason_class\x18\a \x01(\tR\vreasonClass\"\xd2\x01\n" +
 	"\x13CreateSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12B\n" +
 	"\x06labels\x18\x02 \x03(\v2*.warden.v1.CreateSecretRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -4435,15 +5475,32 @@ const file_control_proto_rawDesc = "" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
+	"\fLogInRequest\x12\x1a\n" +
+	"\bregistry\x18\x01 \x01(\tR\bregistry\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
+	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"G\n" +
 	"\x13RotateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"o\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\x8d\x01\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
-	"\bservices\x18\x04 \x03(\tR\bservices\"\x0f\n" +
+	"\bservices\x18\x04 \x03(\tR\bservices\x12\x1c\n" +
+	"\trefreshed\x18\x05 \x03(\tR\trefreshed\"\xbc\x01\n" +
+	"\x13CreateVolumeRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12B\n" +
+	"\x06labels\x18\x03 \x03(\v2*.warden.v1.CreateVolumeRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
+	"\x13RemoveVolumeRequest\x12\x1c\n" +
+	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\"\x0f\n" +
 	"\rStatusRequest\"\x8b\x01\n" +
 	"\vTaskProblem\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
@@ -4623,23 +5680,35 @@ const file_control_proto_rawDesc = "" +
 	"\x02id\x18\x04 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x16\n" +
 	"\x06action\x18\x06 \x01(\tR\x06action\x12\x16\n" +
-	"\x06detail\x18\a \x01(\tR\x06detail*G\n" +
+	"\x06detail\x18\a \x01(\tR\x06detail\"+\n" +
+	"\x15RevocationListRequest\x12\x12\n" +
+	"\x04root\x18\x01 \x01(\bR\x04root\"(\n" +
+	"\x12RevocationListPart\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data*G\n" +
 	"\bLiveness\x12\x14\n" +
 	"\x10LIVENESS_UNKNOWN\x10\x00\x12\x12\n" +
 	"\x0eLIVENESS_READY\x10\x01\x12\x11\n" +
-	"\rLIVENESS_DOWN\x10\x022\xed\x0e\n" +
+	"\rLIVENESS_DOWN\x10\x02*e\n" +
+	"\bZoneStep\x12\x19\n" +
+	"\x15ZONE_STEP_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fZONE_STEP_DRAIN\x10\x01\x12\x12\n" +
+	"\x0eZONE_STEP_WIPE\x10\x02\x12\x15\n" +
+	"\x11ZONE_STEP_REISSUE\x10\x032\xb0\x17\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
 	"\rUpdateCluster\x12\x1f.warden.v1.UpdateClusterRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
 	"\x0fRotateUnlockKey\x12!.warden.v1.RotateUnlockKeyRequest\x1a\x16.warden.v1.ChangeReply\x12@\n" +
 	"\tRotateDEK\x12\x1b.warden.v1.RotateDEKRequest\x1a\x16.warden.v1.ChangeReply\x12H\n" +
-	"\rRotateIssuing\x12\x1f.warden.v1.RotateIssuingRequest\x1a\x16.warden.v1.ChangeReply\x12N\n" +
+	"\rRotateIssuing\x12\x1f.warden.v1.RotateIssuingRequest\x1a\x16.warden.v1.ChangeReply\x12J\n" +
+	"\x0eRequestIssuing\x12 .warden.v1.RequestIssuingRequest\x1a\x16.warden.v1.ChangeReply\x12>\n" +
+	"\bRotateCA\x12\x1a.warden.v1.RotateCARequest\x1a\x16.warden.v1.ChangeReply\x12N\n" +
 	"\x10RotateTunnelKeys\x12\".warden.v1.RotateTunnelKeysRequest\x1a\x16.warden.v1.ChangeReply\x12I\n" +
 	"\vCreateToken\x12\x1d.warden.v1.CreateTokenRequest\x1a\x1b.warden.v1.CreateTokenReply\x12B\n" +
 	"\vRevokeToken\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
 	"\n" +
-	"UpdateNode\x12\x1c.warden.v1.UpdateNodeRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
+	"UpdateNode\x12\x1c.warden.v1.UpdateNodeRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
+	"\vApproveNode\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
 	"\n" +
 	"RemoveNode\x12\x1c.warden.v1.RemoveNodeRequest\x1a\x1a.warden.v1.RemoveNodeReply\x12B\n" +
 	"\n" +
@@ -4655,10 +5724,22 @@ const file_control_proto_rawDesc = "" +
 	"\rUpdateService\x12\x1f.warden.v1.UpdateServiceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
 	"\fScaleService\x12\x1e.warden.v1.ScaleServiceRequest\x1a\x16.warden.v1.ChangeReply\x12D\n" +
 	"\rRemoveService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
+	"\x0fRollBackService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12G\n" +
+	"\x10RebalanceService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
+	"\fResolveImage\x12\x1e.warden.v1.ResolveImageRequest\x1a\x1c.warden.v1.ResolveImageReply\x12X\n" +
+	"\x10ExplainPlacement\x12\".warden.v1.ExplainPlacementRequest\x1a .warden.v1.ExplainPlacementReply\x12>\n" +
+	"\x06Images\x12\x1c.warden.v1.NodeImagesRequest\x1a\x16.warden.v1.ImagesReply\x12F\n" +
 	"\fCreateSecret\x12\x1e.warden.v1.CreateSecretRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
 	"\fRotateSecret\x12\x1e.warden.v1.RotateSecretRequest\x1a\x1c.warden.v1.RotateSecretReply\x12C\n" +
-	"\fRemoveSecret\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12:\n" +
-	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\x12<\n" +
+	"\fRemoveSecret\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x128\n" +
+	"\x05LogIn\x12\x17.warden.v1.LogInRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
+	"\fCreateConfig\x12\x1e.warden.v1.CreateSecretRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
+	"\fRotateConfig\x12\x1e.warden.v1.RotateSecretRequest\x1a\x1c.warden.v1.RotateSecretReply\x12C\n" +
+	"\fRemoveConfig\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
+	"\fCreateVolume\x12\x1e.warden.v1.CreateVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
+	"\fRemoveVolume\x12\x1e.warden.v1.RemoveVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12:\n" +
+	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\x12S\n" +
+	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart0\x01\x12<\n" +
 	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x126\n" +
 	"\x06Events\x12\x18.warden.v1.EventsRequest\x1a\x10.warden.v1.Event0\x01B\fZ\n" +
 	"warden/apib\x06proto3"
@@ -4675,188 +5756,249 @@ func file_control_proto_rawDescGZIP() []byte {
 	return file_control_proto_rawDescData
 }
 
-var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                   // 0: warden.v1.Liveness
-	(*ListRequest)(nil),             // 1: warden.v1.ListRequest
-	(*ListReply)(nil),               // 2: warden.v1.ListReply
-	(*NetworkUse)(nil),              // 3: warden.v1.NetworkUse
-	(*NetworkMember)(nil),           // 4: warden.v1.NetworkMember
-	(*SecretUse)(nil),               // 5: warden.v1.SecretUse
-	(*BrowseRequest)(nil),           // 6: warden.v1.BrowseRequest
-	(*Filter)(nil),                  // 7: warden.v1.Filter
-	(*BrowseReply)(nil),             // 8: warden.v1.BrowseReply
-	(*Line)(nil),                    // 9: warden.v1.Line
-	(*Rollout)(nil),                 // 10: warden.v1.Rollout
-	(*SecretUsers)(nil),             // 11: warden.v1.SecretUsers
-	(*NodeState)(nil),               // 12: warden.v1.NodeState
-	(*ChangeReply)(nil),             // 13: warden.v1.ChangeReply
-	(*ReferenceRequest)(nil),        // 14: warden.v1.ReferenceRequest
-	(*UpdateClusterRequest)(nil),    // 15: warden.v1.UpdateClusterRequest
-	(*RotateUnlockKeyRequest)(nil),  // 16: warden.v1.RotateUnlockKeyRequest
-	(*RotateDEKRequest)(nil),        // 17: warden.v1.RotateDEKRequest
-	(*RotateIssuingRequest)(nil),    // 18: warden.v1.RotateIssuingRequest
-	(*RotateTunnelKeysRequest)(nil), // 19: warden.v1.RotateTunnelKeysRequest
-	(*CreateTokenRequest)(nil),      // 20: warden.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),        // 21: warden.v1.CreateTokenReply
-	(*UpdateNodeRequest)(nil),       // 22: warden.v1.UpdateNodeRequest
-	(*RemoveNodeRequest)(nil),       // 23: warden.v1.RemoveNodeRequest
-	(*RemoveNodeReply)(nil),         // 24: warden.v1.RemoveNodeReply
-	(*CreateZoneRequest)(nil),       // 25: warden.v1.CreateZoneRequest
-	(*UpdateZoneRequest)(nil),       // 26: warden.v1.UpdateZoneRequest
-	(*CreateNetworkRequest)(nil),    // 27: warden.v1.CreateNetworkRequest
-	(*DiagnoseNetworkRequest)(nil),  // 28: warden.v1.DiagnoseNetworkRequest
-	(*DiagnoseNetworkReply)(nil),    // 29: warden.v1.DiagnoseNetworkReply
-	(*NodeFinding)(nil),             // 30: warden.v1.NodeFinding
-	(*CreateServiceRequest)(nil),    // 31: warden.v1.CreateServiceRequest
-	(*UpdateServiceRequest)(nil),    // 32: warden.v1.UpdateServiceRequest
-	(*ScaleServiceRequest)(nil),     // 33: warden.v1.ScaleServiceRequest
-	(*CreateSecretRequest)(nil),     // 34: warden.v1.CreateSecretRequest
-	(*RotateSecretRequest)(nil),     // 35: warden.v1.RotateSecretRequest
-	(*RotateSecretReply)(nil),       // 36: warden.v1.RotateSecretReply
-	(*StatusRequest)(nil),           // 37: warden.v1.StatusRequest
-	(*TaskProblem)(nil),             // 38: warden.v1.TaskProblem
-	(*StatusReply)(nil),             // 39: warden.v1.StatusReply
-	(*Facts)(nil),                   // 40: warden.v1.Facts
-	(*Histogram)(nil),               // 41: warden.v1.Histogram
-	(*TaskCount)(nil),               // 42: warden.v1.TaskCount
-	(*RefusalCount)(nil),            // 43: warden.v1.RefusalCount
-	(*RenewalCount)(nil),            // 44: warden.v1.RenewalCount
-	(*ReasonCount)(nil),             // 45: warden.v1.ReasonCount
-	(*NodeFacts)(nil),               // 46: warden.v1.NodeFacts
-	(*ManagerFacts)(nil),            // 47: warden.v1.ManagerFacts
-	(*RaftFacts)(nil),               // 48: warden.v1.RaftFacts
-	(*ClusterFacts)(nil),            // 49: warden.v1.ClusterFacts
-	(*LeaderFacts)(nil),             // 50: warden.v1.LeaderFacts
-	(*ManagerLock)(nil),             // 51: warden.v1.ManagerLock
-	(*ControlLogsRequest)(nil),      // 52: warden.v1.ControlLogsRequest
-	(*EventsRequest)(nil),           // 53: warden.v1.EventsRequest
-	(*Event)(nil),                   // 54: warden.v1.Event
-	nil,                             // 55: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                             // 56: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                             // 57: warden.v1.CreateSecretRequest.LabelsEntry
-	(Kind)(0),                       // 58: warden.v1.Kind
-	(*Object)(nil),                  // 59: warden.v1.Object
-	(Role)(0),                       // 60: warden.v1.Role
-	(Availability)(0),               // 61: warden.v1.Availability
-	(*Exposure)(nil),                // 62: warden.v1.Exposure
-	(*HostPort)(nil),                // 63: warden.v1.HostPort
-	(*NetworkFinding)(nil),          // 64: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),             // 65: warden.v1.ServiceSpec
-	(*LogChunk)(nil),                // 66: warden.v1.LogChunk
+	(ZoneStep)(0),                   // 1: warden.v1.ZoneStep
+	(*ListRequest)(nil),             // 2: warden.v1.ListRequest
+	(*ListReply)(nil),               // 3: warden.v1.ListReply
+	(*NetworkUse)(nil),              // 4: warden.v1.NetworkUse
+	(*NetworkMember)(nil),           // 5: warden.v1.NetworkMember
+	(*SecretUse)(nil),               // 6: warden.v1.SecretUse
+	(*BrowseRequest)(nil),           // 7: warden.v1.BrowseRequest
+	(*Filter)(nil),                  // 8: warden.v1.Filter
+	(*BrowseReply)(nil),             // 9: warden.v1.BrowseReply
+	(*Line)(nil),                    // 10: warden.v1.Line
+	(*Rollout)(nil),                 // 11: warden.v1.Rollout
+	(*SecretUsers)(nil),             // 12: warden.v1.SecretUsers
+	(*NodeState)(nil),               // 13: warden.v1.NodeState
+	(*ChangeReply)(nil),             // 14: warden.v1.ChangeReply
+	(*ReferenceRequest)(nil),        // 15: warden.v1.ReferenceRequest
+	(*UpdateClusterRequest)(nil),    // 16: warden.v1.UpdateClusterRequest
+	(*RotateUnlockKeyRequest)(nil),  // 17: warden.v1.RotateUnlockKeyRequest
+	(*RotateDEKRequest)(nil),        // 18: warden.v1.RotateDEKRequest
+	(*RotateIssuingRequest)(nil),    // 19: warden.v1.RotateIssuingRequest
+	(*RequestIssuingRequest)(nil),   // 20: warden.v1.RequestIssuingRequest
+	(*RotateCARequest)(nil),         // 21: warden.v1.RotateCARequest
+	(*RotateTunnelKeysRequest)(nil), // 22: warden.v1.RotateTunnelKeysRequest
+	(*CreateTokenRequest)(nil),      // 23: warden.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),        // 24: warden.v1.CreateTokenReply
+	(*UpdateNodeRequest)(nil),       // 25: warden.v1.UpdateNodeRequest
+	(*RemoveNodeRequest)(nil),       // 26: warden.v1.RemoveNodeRequest
+	(*RemoveNodeReply)(nil),         // 27: warden.v1.RemoveNodeReply
+	(*CreateZoneRequest)(nil),       // 28: warden.v1.CreateZoneRequest
+	(*UpdateZoneRequest)(nil),       // 29: warden.v1.UpdateZoneRequest
+	(*CreateNetworkRequest)(nil),    // 30: warden.v1.CreateNetworkRequest
+	(*DiagnoseNetworkRequest)(nil),  // 31: warden.v1.DiagnoseNetworkRequest
+	(*DiagnoseNetworkReply)(nil),    // 32: warden.v1.DiagnoseNetworkReply
+	(*NodeFinding)(nil),             // 33: warden.v1.NodeFinding
+	(*CreateServiceRequest)(nil),    // 34: warden.v1.CreateServiceRequest
+	(*UpdateServiceRequest)(nil),    // 35: warden.v1.UpdateServiceRequest
+	(*ScaleServiceRequest)(nil),     // 36: warden.v1.ScaleServiceRequest
+	(*NodeImagesRequest)(nil),       // 37: warden.v1.NodeImagesRequest
+	(*ResolveImageRequest)(nil),     // 38: warden.v1.ResolveImageRequest
+	(*ResolveImageReply)(nil),       // 39: warden.v1.ResolveImageReply
+	(*ExplainPlacementRequest)(nil), // 40: warden.v1.ExplainPlacementRequest
+	(*ExplainPlacementReply)(nil),   // 41: warden.v1.ExplainPlacementReply
+	(*NodeVerdict)(nil),             // 42: warden.v1.NodeVerdict
+	(*CreateSecretRequest)(nil),     // 43: warden.v1.CreateSecretRequest
+	(*LogInRequest)(nil),            // 44: warden.v1.LogInRequest
+	(*RotateSecretRequest)(nil),     // 45: warden.v1.RotateSecretRequest
+	(*RotateSecretReply)(nil),       // 46: warden.v1.RotateSecretReply
+	(*CreateVolumeRequest)(nil),     // 47: warden.v1.CreateVolumeRequest
+	(*RemoveVolumeRequest)(nil),     // 48: warden.v1.RemoveVolumeRequest
+	(*StatusRequest)(nil),           // 49: warden.v1.StatusRequest
+	(*TaskProblem)(nil),             // 50: warden.v1.TaskProblem
+	(*StatusReply)(nil),             // 51: warden.v1.StatusReply
+	(*Facts)(nil),                   // 52: warden.v1.Facts
+	(*Histogram)(nil),               // 53: warden.v1.Histogram
+	(*TaskCount)(nil),               // 54: warden.v1.TaskCount
+	(*RefusalCount)(nil),            // 55: warden.v1.RefusalCount
+	(*RenewalCount)(nil),            // 56: warden.v1.RenewalCount
+	(*ReasonCount)(nil),             // 57: warden.v1.ReasonCount
+	(*NodeFacts)(nil),               // 58: warden.v1.NodeFacts
+	(*ManagerFacts)(nil),            // 59: warden.v1.ManagerFacts
+	(*RaftFacts)(nil),               // 60: warden.v1.RaftFacts
+	(*ClusterFacts)(nil),            // 61: warden.v1.ClusterFacts
+	(*LeaderFacts)(nil),             // 62: warden.v1.LeaderFacts
+	(*ManagerLock)(nil),             // 63: warden.v1.ManagerLock
+	(*ControlLogsRequest)(nil),      // 64: warden.v1.ControlLogsRequest
+	(*EventsRequest)(nil),           // 65: warden.v1.EventsRequest
+	(*Event)(nil),                   // 66: warden.v1.Event
+	(*RevocationListRequest)(nil),   // 67: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),      // 68: warden.v1.RevocationListPart
+	nil,                             // 69: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                             // 70: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                             // 71: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                             // 72: warden.v1.CreateVolumeRequest.LabelsEntry
+	(Kind)(0),                       // 73: warden.v1.Kind
+	(*Object)(nil),                  // 74: warden.v1.Object
+	(PlacementStrategy)(0),          // 75: warden.v1.PlacementStrategy
+	(RootPlace)(0),                  // 76: warden.v1.RootPlace
+	(OnDeadline)(0),                 // 77: warden.v1.OnDeadline
+	(Role)(0),                       // 78: warden.v1.Role
+	(Availability)(0),               // 79: warden.v1.Availability
+	(*Exposure)(nil),                // 80: warden.v1.Exposure
+	(*HostPort)(nil),                // 81: warden.v1.HostPort
+	(*TaskPolicy)(nil),              // 82: warden.v1.TaskPolicy
+	(Confinement)(0),                // 83: warden.v1.Confinement
+	(*NetworkFinding)(nil),          // 84: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),             // 85: warden.v1.ServiceSpec
+	(*ImagesReply)(nil),             // 86: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 87: warden.v1.LogChunk
 }
 var file_control_proto_depIdxs = []int32{
-	58, // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
-	59, // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
-	12, // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
-	5,  // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
-	3,  // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
-	4,  // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	58, // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
-	7,  // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
-	9,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	59, // 9: warden.v1.Line.object:type_name -> warden.v1.Object
-	12, // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
-	10, // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
-	11, // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
-	0,  // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	60, // 14: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	61, // 15: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	55, // 16: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	60, // 17: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	60, // 18: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	62, // 19: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	63, // 20: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	63, // 21: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	63, // 22: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	56, // 23: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	30, // 24: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	64, // 25: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	65, // 26: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	65, // 27: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	57, // 28: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	38, // 29: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	12, // 30: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	40, // 31: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	46, // 32: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	47, // 33: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	49, // 34: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	50, // 35: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	42, // 36: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	44, // 37: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	43, // 38: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	44, // 39: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	41, // 40: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	41, // 41: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	48, // 42: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	41, // 43: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	41, // 44: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	41, // 45: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	42, // 46: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	45, // 47: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	51, // 48: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	58, // 49: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	58, // 50: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	1,  // 51: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	6,  // 52: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	15, // 53: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	16, // 54: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	17, // 55: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	18, // 56: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	19, // 57: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	20, // 58: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	14, // 59: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	22, // 60: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	23, // 61: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	25, // 62: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	26, // 63: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	14, // 64: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	27, // 65: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	14, // 66: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	28, // 67: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	31, // 68: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	32, // 69: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	33, // 70: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	14, // 71: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	34, // 72: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	35, // 73: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	14, // 74: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	37, // 75: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	52, // 76: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	53, // 77: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	2,  // 78: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	8,  // 79: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	13, // 80: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	13, // 81: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	13, // 82: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	13, // 83: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	13, // 84: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	21, // 85: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	13, // 86: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	13, // 87: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	24, // 88: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	13, // 89: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	13, // 90: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	13, // 91: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	13, // 92: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	13, // 93: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	29, // 94: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	13, // 95: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	13, // 96: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	13, // 97: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	13, // 98: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	13, // 99: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	36, // 100: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	13, // 101: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	39, // 102: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	66, // 103: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	54, // 104: warden.v1.Control.Events:output_type -> warden.v1.Event
-	78, // [78:105] is the sub-list for method output_type
-	51, // [51:78] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	73,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	74,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	13,  // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
+	6,   // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
+	4,   // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
+	5,   // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
+	73,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	8,   // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
+	10,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
+	74,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
+	13,  // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
+	11,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
+	12,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
+	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
+	1,   // 14: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
+	75,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	76,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	77,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	78,  // 18: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	79,  // 19: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	69,  // 20: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	78,  // 21: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	78,  // 22: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	80,  // 23: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	81,  // 24: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	82,  // 25: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	81,  // 26: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	81,  // 27: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	83,  // 28: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	70,  // 29: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	33,  // 30: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	33,  // 31: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	84,  // 32: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	85,  // 33: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	85,  // 34: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	85,  // 35: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	42,  // 36: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	71,  // 37: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	72,  // 38: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	50,  // 39: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	13,  // 40: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	52,  // 41: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	58,  // 42: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	59,  // 43: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	61,  // 44: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	62,  // 45: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	54,  // 46: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	56,  // 47: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	55,  // 48: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	56,  // 49: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	53,  // 50: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	53,  // 51: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	60,  // 52: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	53,  // 53: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	53,  // 54: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	53,  // 55: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	54,  // 56: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	57,  // 57: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	63,  // 58: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	73,  // 59: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	73,  // 60: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	2,   // 61: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	7,   // 62: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	16,  // 63: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	17,  // 64: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	18,  // 65: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	19,  // 66: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	20,  // 67: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	21,  // 68: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	22,  // 69: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	23,  // 70: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	15,  // 71: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	25,  // 72: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	15,  // 73: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	26,  // 74: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	28,  // 75: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	29,  // 76: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	15,  // 77: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	30,  // 78: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	15,  // 79: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	31,  // 80: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	34,  // 81: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	35,  // 82: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	36,  // 83: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	15,  // 84: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	15,  // 85: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	15,  // 86: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	38,  // 87: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	40,  // 88: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	37,  // 89: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	43,  // 90: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	45,  // 91: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	15,  // 92: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	44,  // 93: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	43,  // 94: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	45,  // 95: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	15,  // 96: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	47,  // 97: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	48,  // 98: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	49,  // 99: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	67,  // 100: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	64,  // 101: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	65,  // 102: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	3,   // 103: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	9,   // 104: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	14,  // 105: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	14,  // 106: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	14,  // 107: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	14,  // 108: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 109: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 110: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	14,  // 111: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	24,  // 112: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	14,  // 113: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	14,  // 114: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	14,  // 115: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	27,  // 116: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	14,  // 117: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	14,  // 118: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	14,  // 119: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	14,  // 120: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	14,  // 121: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	32,  // 122: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	14,  // 123: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	14,  // 124: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	14,  // 125: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	14,  // 126: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	14,  // 127: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	14,  // 128: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	39,  // 129: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	41,  // 130: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	86,  // 131: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	14,  // 132: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	46,  // 133: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	14,  // 134: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	14,  // 135: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	14,  // 136: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	46,  // 137: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	14,  // 138: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	14,  // 139: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	14,  // 140: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	51,  // 141: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	68,  // 142: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	87,  // 143: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	66,  // 144: warden.v1.Control.Events:output_type -> warden.v1.Event
+	103, // [103:145] is the sub-list for method output_type
+	61,  // [61:103] is the sub-list for method input_type
+	61,  // [61:61] is the sub-list for extension type_name
+	61,  // [61:61] is the sub-list for extension extendee
+	0,   // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -4868,14 +6010,14 @@ func file_control_proto_init() {
 	file_node_proto_init()
 	file_control_proto_msgTypes[8].OneofWrappers = []any{}
 	file_control_proto_msgTypes[14].OneofWrappers = []any{}
-	file_control_proto_msgTypes[25].OneofWrappers = []any{}
+	file_control_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   57,
+			NumEnums:      2,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,10 +25,13 @@ const (
 	Control_RotateUnlockKey_FullMethodName  = "/warden.v1.Control/RotateUnlockKey"
 	Control_RotateDEK_FullMethodName        = "/warden.v1.Control/RotateDEK"
 	Control_RotateIssuing_FullMethodName    = "/warden.v1.Control/RotateIssuing"
+	Control_RequestIssuing_FullMethodName   = "/warden.v1.Control/RequestIssuing"
+	Control_RotateCA_FullMethodName         = "/warden.v1.Control/RotateCA"
 	Control_RotateTunnelKeys_FullMethodName = "/warden.v1.Control/RotateTunnelKeys"
 	Control_CreateToken_FullMethodName      = "/warden.v1.Control/CreateToken"
 	Control_RevokeToken_FullMethodName      = "/warden.v1.Control/RevokeToken"
 	Control_UpdateNode_FullMethodName       = "/warden.v1.Control/UpdateNode"
+	Control_ApproveNode_FullMethodName      = "/warden.v1.Control/ApproveNode"
 	Control_RemoveNode_FullMethodName       = "/warden.v1.Control/RemoveNode"
 	Control_CreateZone_FullMethodName       = "/warden.v1.Control/CreateZone"
 	Control_UpdateZone_FullMethodName       = "/warden.v1.Control/UpdateZone"
@@ -40,10 +43,22 @@ const (
 	Control_UpdateService_FullMethodName    = "/warden.v1.Control/UpdateService"
 	Control_ScaleService_FullMethodName     = "/warden.v1.Control/ScaleService"
 	Control_RemoveService_FullMethodName    = "/warden.v1.Control/RemoveService"
+	Control_RollBackService_FullMethodName  = "/warden.v1.Control/RollBackService"
+	Control_RebalanceService_FullMethodName = "/warden.v1.Control/RebalanceService"
+	Control_ResolveImage_FullMethodName     = "/warden.v1.Control/ResolveImage"
+	Control_ExplainPlacement_FullMethodName = "/warden.v1.Control/ExplainPlacement"
+	Control_Images_FullMethodName           = "/warden.v1.Control/Images"
 	Control_CreateSecret_FullMethodName     = "/warden.v1.Control/CreateSecret"
 	Control_RotateSecret_FullMethodName     = "/warden.v1.Control/RotateSecret"
 	Control_RemoveSecret_FullMethodName     = "/warden.v1.Control/RemoveSecret"
+	Control_LogIn_FullMethodName            = "/warden.v1.Control/LogIn"
+	Control_CreateConfig_FullMethodName     = "/warden.v1.Control/CreateConfig"
+	Control_RotateConfig_FullMethodName     = "/warden.v1.Control/RotateConfig"
+	Control_RemoveConfig_FullMethodName     = "/warden.v1.Control/RemoveConfig"
+	Control_CreateVolume_FullMethodName     = "/warden.v1.Control/CreateVolume"
+	Control_RemoveVolume_FullMethodName     = "/warden.v1.Control/RemoveVolume"
 	Control_Status_FullMethodName           = "/warden.v1.Control/Status"
+	Control_RevocationList_FullMethodName   = "/warden.v1.Control/RevocationList"
 	Control_Logs_FullMethodName             = "/warden.v1.Control/Logs"
 	Control_Events_FullMethodName           = "/warden.v1.Control/Events"
 )
@@ -52,48 +67,77 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Control is the operator's API. Every manager serves it; calls go to the leader unless local is asked for.
+// Control is the operators' API. Every manager serves it, and passes calls on to the leader unless they ask for its own copy (local).
 // A reference is an ID, an unambiguous prefix of one, or a name.
 type ControlClient interface {
-	// List returns records of one kind, without anything secret in them. No references: all of the kind, where one message holds them.
+	// List returns records of one kind, without anything secret in them. Without references it returns all, if one message can hold them.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListReply, error)
-	// Browse streams what a list of nodes, services, tasks or secrets shows, however long it is: filtered, in order, in pieces. The
-	// manager that was asked answers from its replica, once that has all that was acknowledged before the call. There is one piece at
-	// least. A list is of one moment where its reader keeps up; see control/browse.go.
+	// Browse streams a list of nodes, services, tasks, secrets, configs or volumes of any length: filtered, sorted, and in at least one piece. The manager that
+	// was asked answers from its replica, as soon as this has all changes that were acknowledged before the call. If the reader keeps up, the
+	// whole list shows one moment; see control/browse.go.
 	Browse(ctx context.Context, in *BrowseRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BrowseReply], error)
 	UpdateCluster(ctx context.Context, in *UpdateClusterRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RotateUnlockKey makes another unlock recipient the cluster's, while autolock is on. Every manager seals its keys to it,
-	// with a new DEK and a new node key. The private half never comes here: the caller made it and keeps it.
+	// RotateUnlockKey replaces the unlock key while autolock is on. Every manager makes a new DEK and a new node key, and seals them to the new
+	// unlock key. Managers get only the public half: the caller made the private one and keeps it.
 	RotateUnlockKey(ctx context.Context, in *RotateUnlockKeyRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RotateDEK has every manager make a new DEK and seal its state anew.
+	// RotateDEK has every manager make a new DEK and seal its state again.
 	RotateDEK(ctx context.Context, in *RotateDEKRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RotateIssuing makes a new issuing CA; every node gets a new leaf by itself.
+	// RotateIssuing makes a new issuing CA. Then every node automatically gets a new leaf.
 	RotateIssuing(ctx context.Context, in *RotateIssuingRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// RequestIssuing makes the key of the next issuing CA, unless one waits already. The cluster's record has its CSR.
+	RequestIssuing(ctx context.Context, in *RequestIssuingRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// RotateCA replaces the issuing CA, and the root unless the request names the present one. Then every node automatically gets a new leaf.
+	RotateCA(ctx context.Context, in *RotateCARequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// RotateTunnelKeys has every node make new keys for the traffic between nodes. No connection ends.
 	RotateTunnelKeys(ctx context.Context, in *RotateTunnelKeysRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenReply, error)
 	RevokeToken(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	UpdateNode(ctx context.Context, in *UpdateNodeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// ApproveNode lets a node renew once that was away for too long to renew by itself. The node has to be connected.
+	ApproveNode(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveNode(ctx context.Context, in *RemoveNodeRequest, opts ...grpc.CallOption) (*RemoveNodeReply, error)
 	CreateZone(ctx context.Context, in *CreateZoneRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	UpdateZone(ctx context.Context, in *UpdateZoneRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveZone(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	CreateNetwork(ctx context.Context, in *CreateNetworkRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveNetwork(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// DiagnoseNetwork says what is wrong with the network: of all nodes, for callers of one service, or between two services.
+	// DiagnoseNetwork finds problems of the network: on all nodes, for callers of one service, or between two services.
 	DiagnoseNetwork(ctx context.Context, in *DiagnoseNetworkRequest, opts ...grpc.CallOption) (*DiagnoseNetworkReply, error)
 	CreateService(ctx context.Context, in *CreateServiceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// UpdateService replaces the spec of a service; its tasks are replaced, by its update policy, where what they run changed.
+	// UpdateService replaces the spec of a service. Tasks that no longer fit it are replaced as the update policy says.
 	UpdateService(ctx context.Context, in *UpdateServiceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	ScaleService(ctx context.Context, in *ScaleServiceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveService(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// RollBackService gives a service the spec again that worked before its last update.
+	RollBackService(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// RebalanceService moves tasks of a service to nodes that should have them by now, as its update policy says.
+	RebalanceService(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// ResolveImage returns the name of an image with the digest of what its tag names at present, for the spec of a service. The manager that was
+	// asked asks the image's registry. Where that does not tell, the name comes back as it was, with the reason.
+	ResolveImage(ctx context.Context, in *ResolveImageRequest, opts ...grpc.CallOption) (*ResolveImageReply, error)
+	// ExplainPlacement says of each node whether it would take one more task of a service, or of one that does not exist yet, and why not. Nothing changes.
+	ExplainPlacement(ctx context.Context, in *ExplainPlacementRequest, opts ...grpc.CallOption) (*ExplainPlacementReply, error)
+	// Images lists the images of a node, or removes those that no task has and no service needs.
+	Images(ctx context.Context, in *NodeImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
 	CreateSecret(ctx context.Context, in *CreateSecretRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// RotateSecret adds a version and makes it the current one; tasks of services that follow it are replaced.
 	RotateSecret(ctx context.Context, in *RotateSecretRequest, opts ...grpc.CallOption) (*RotateSecretReply, error)
 	// RemoveSecret removes a secret, or with "NAME@VERSION" one version that nothing uses.
 	RemoveSecret(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// Status answers from the replica of the manager that was asked, and says what of it is the leader's knowledge.
+	// LogIn stores the password for a registry, in the place of an older one, unless the registry refuses it. RemoveSecret removes it.
+	LogIn(ctx context.Context, in *LogInRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// The same for configs.
+	CreateConfig(ctx context.Context, in *CreateSecretRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	RotateConfig(ctx context.Context, in *RotateSecretRequest, opts ...grpc.CallOption) (*RotateSecretReply, error)
+	RemoveConfig(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// CreateVolume records a volume of a node, which makes it when the first task needs it. One that the node has already stays as it is.
+	CreateVolume(ctx context.Context, in *CreateVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// RemoveVolume has a node delete a volume with its data, and then forgets it.
+	RemoveVolume(ctx context.Context, in *RemoveVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// Status answers from the replica of the manager that was asked. It asks the leader for what only the leader knows.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
+	// RevocationList returns a certificate revocation list for programs outside the cluster, in pieces. The manager that was asked signs it.
+	RevocationList(ctx context.Context, in *RevocationListRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RevocationListPart], error)
 	// Logs streams the logs of tasks, wherever they run. Events streams committed changes as this manager applies them.
 	Logs(ctx context.Context, in *ControlLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
 	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error)
@@ -176,6 +220,26 @@ func (c *controlClient) RotateIssuing(ctx context.Context, in *RotateIssuingRequ
 	return out, nil
 }
 
+func (c *controlClient) RequestIssuing(ctx context.Context, in *RequestIssuingRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RequestIssuing_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RotateCA(ctx context.Context, in *RotateCARequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RotateCA_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) RotateTunnelKeys(ctx context.Context, in *RotateTunnelKeysRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeReply)
@@ -210,6 +274,16 @@ func (c *controlClient) UpdateNode(ctx context.Context, in *UpdateNodeRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeReply)
 	err := c.cc.Invoke(ctx, Control_UpdateNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ApproveNode(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_ApproveNode_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -326,6 +400,56 @@ func (c *controlClient) RemoveService(ctx context.Context, in *ReferenceRequest,
 	return out, nil
 }
 
+func (c *controlClient) RollBackService(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RollBackService_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RebalanceService(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RebalanceService_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ResolveImage(ctx context.Context, in *ResolveImageRequest, opts ...grpc.CallOption) (*ResolveImageReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResolveImageReply)
+	err := c.cc.Invoke(ctx, Control_ResolveImage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ExplainPlacement(ctx context.Context, in *ExplainPlacementRequest, opts ...grpc.CallOption) (*ExplainPlacementReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExplainPlacementReply)
+	err := c.cc.Invoke(ctx, Control_ExplainPlacement_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) Images(ctx context.Context, in *NodeImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImagesReply)
+	err := c.cc.Invoke(ctx, Control_Images_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) CreateSecret(ctx context.Context, in *CreateSecretRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeReply)
@@ -356,6 +480,66 @@ func (c *controlClient) RemoveSecret(ctx context.Context, in *ReferenceRequest, 
 	return out, nil
 }
 
+func (c *controlClient) LogIn(ctx context.Context, in *LogInRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_LogIn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) CreateConfig(ctx context.Context, in *CreateSecretRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_CreateConfig_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RotateConfig(ctx context.Context, in *RotateSecretRequest, opts ...grpc.CallOption) (*RotateSecretReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RotateSecretReply)
+	err := c.cc.Invoke(ctx, Control_RotateConfig_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RemoveConfig(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RemoveConfig_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) CreateVolume(ctx context.Context, in *CreateVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_CreateVolume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RemoveVolume(ctx context.Context, in *RemoveVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RemoveVolume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusReply)
@@ -366,9 +550,28 @@ func (c *controlClient) Status(ctx context.Context, in *StatusRequest, opts ...g
 	return out, nil
 }
 
+func (c *controlClient) RevocationList(ctx context.Context, in *RevocationListRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RevocationListPart], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[1], Control_RevocationList_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RevocationListRequest, RevocationListPart]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_RevocationListClient = grpc.ServerStreamingClient[RevocationListPart]
+
 func (c *controlClient) Logs(ctx context.Context, in *ControlLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[1], Control_Logs_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[2], Control_Logs_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -387,7 +590,7 @@ type Control_LogsClient = grpc.ServerStreamingClient[LogChunk]
 
 func (c *controlClient) Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[2], Control_Events_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[3], Control_Events_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -408,48 +611,77 @@ type Control_EventsClient = grpc.ServerStreamingClient[Event]
 // All implementations must embed UnimplementedControlServer
 // for forward compatibility.
 //
-// Control is the operator's API. Every manager serves it; calls go to the leader unless local is asked for.
+// Control is the operators' API. Every manager serves it, and passes calls on to the leader unless they ask for its own copy (local).
 // A reference is an ID, an unambiguous prefix of one, or a name.
 type ControlServer interface {
-	// List returns records of one kind, without anything secret in them. No references: all of the kind, where one message holds them.
+	// List returns records of one kind, without anything secret in them. Without references it returns all, if one message can hold them.
 	List(context.Context, *ListRequest) (*ListReply, error)
-	// Browse streams what a list of nodes, services, tasks or secrets shows, however long it is: filtered, in order, in pieces. The
-	// manager that was asked answers from its replica, once that has all that was acknowledged before the call. There is one piece at
-	// least. A list is of one moment where its reader keeps up; see control/browse.go.
+	// Browse streams a list of nodes, services, tasks, secrets, configs or volumes of any length: filtered, sorted, and in at least one piece. The manager that
+	// was asked answers from its replica, as soon as this has all changes that were acknowledged before the call. If the reader keeps up, the
+	// whole list shows one moment; see control/browse.go.
 	Browse(*BrowseRequest, grpc.ServerStreamingServer[BrowseReply]) error
 	UpdateCluster(context.Context, *UpdateClusterRequest) (*ChangeReply, error)
-	// RotateUnlockKey makes another unlock recipient the cluster's, while autolock is on. Every manager seals its keys to it,
-	// with a new DEK and a new node key. The private half never comes here: the caller made it and keeps it.
+	// RotateUnlockKey replaces the unlock key while autolock is on. Every manager makes a new DEK and a new node key, and seals them to the new
+	// unlock key. Managers get only the public half: the caller made the private one and keeps it.
 	RotateUnlockKey(context.Context, *RotateUnlockKeyRequest) (*ChangeReply, error)
-	// RotateDEK has every manager make a new DEK and seal its state anew.
+	// RotateDEK has every manager make a new DEK and seal its state again.
 	RotateDEK(context.Context, *RotateDEKRequest) (*ChangeReply, error)
-	// RotateIssuing makes a new issuing CA; every node gets a new leaf by itself.
+	// RotateIssuing makes a new issuing CA. Then every node automatically gets a new leaf.
 	RotateIssuing(context.Context, *RotateIssuingRequest) (*ChangeReply, error)
+	// RequestIssuing makes the key of the next issuing CA, unless one waits already. The cluster's record has its CSR.
+	RequestIssuing(context.Context, *RequestIssuingRequest) (*ChangeReply, error)
+	// RotateCA replaces the issuing CA, and the root unless the request names the present one. Then every node automatically gets a new leaf.
+	RotateCA(context.Context, *RotateCARequest) (*ChangeReply, error)
 	// RotateTunnelKeys has every node make new keys for the traffic between nodes. No connection ends.
 	RotateTunnelKeys(context.Context, *RotateTunnelKeysRequest) (*ChangeReply, error)
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenReply, error)
 	RevokeToken(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	UpdateNode(context.Context, *UpdateNodeRequest) (*ChangeReply, error)
+	// ApproveNode lets a node renew once that was away for too long to renew by itself. The node has to be connected.
+	ApproveNode(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeReply, error)
 	CreateZone(context.Context, *CreateZoneRequest) (*ChangeReply, error)
 	UpdateZone(context.Context, *UpdateZoneRequest) (*ChangeReply, error)
 	RemoveZone(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	CreateNetwork(context.Context, *CreateNetworkRequest) (*ChangeReply, error)
 	RemoveNetwork(context.Context, *ReferenceRequest) (*ChangeReply, error)
-	// DiagnoseNetwork says what is wrong with the network: of all nodes, for callers of one service, or between two services.
+	// DiagnoseNetwork finds problems of the network: on all nodes, for callers of one service, or between two services.
 	DiagnoseNetwork(context.Context, *DiagnoseNetworkRequest) (*DiagnoseNetworkReply, error)
 	CreateService(context.Context, *CreateServiceRequest) (*ChangeReply, error)
-	// UpdateService replaces the spec of a service; its tasks are replaced, by its update policy, where what they run changed.
+	// UpdateService replaces the spec of a service. Tasks that no longer fit it are replaced as the update policy says.
 	UpdateService(context.Context, *UpdateServiceRequest) (*ChangeReply, error)
 	ScaleService(context.Context, *ScaleServiceRequest) (*ChangeReply, error)
 	RemoveService(context.Context, *ReferenceRequest) (*ChangeReply, error)
+	// RollBackService gives a service the spec again that worked before its last update.
+	RollBackService(context.Context, *ReferenceRequest) (*ChangeReply, error)
+	// RebalanceService moves tasks of a service to nodes that should have them by now, as its update policy says.
+	RebalanceService(context.Context, *ReferenceRequest) (*ChangeReply, error)
+	// ResolveImage returns the name of an image with the digest of what its tag names at present, for the spec of a service. The manager that was
+	// asked asks the image's registry. Where that does not tell, the name comes back as it was, with the reason.
+	ResolveImage(context.Context, *ResolveImageRequest) (*ResolveImageReply, error)
+	// ExplainPlacement says of each node whether it would take one more task of a service, or of one that does not exist yet, and why not. Nothing changes.
+	ExplainPlacement(context.Context, *ExplainPlacementRequest) (*ExplainPlacementReply, error)
+	// Images lists the images of a node, or removes those that no task has and no service needs.
+	Images(context.Context, *NodeImagesRequest) (*ImagesReply, error)
 	CreateSecret(context.Context, *CreateSecretRequest) (*ChangeReply, error)
 	// RotateSecret adds a version and makes it the current one; tasks of services that follow it are replaced.
 	RotateSecret(context.Context, *RotateSecretRequest) (*RotateSecretReply, error)
 	// RemoveSecret removes a secret, or with "NAME@VERSION" one version that nothing uses.
 	RemoveSecret(context.Context, *ReferenceRequest) (*ChangeReply, error)
-	// Status answers from the replica of the manager that was asked, and says what of it is the leader's knowledge.
+	// LogIn stores the password for a registry, in the place of an older one, unless the registry refuses it. RemoveSecret removes it.
+	LogIn(context.Context, *LogInRequest) (*ChangeReply, error)
+	// The same for configs.
+	CreateConfig(context.Context, *CreateSecretRequest) (*ChangeReply, error)
+	RotateConfig(context.Context, *RotateSecretRequest) (*RotateSecretReply, error)
+	RemoveConfig(context.Context, *ReferenceRequest) (*ChangeReply, error)
+	// CreateVolume records a volume of a node, which makes it when the first task needs it. One that the node has already stays as it is.
+	CreateVolume(context.Context, *CreateVolumeRequest) (*ChangeReply, error)
+	// RemoveVolume has a node delete a volume with its data, and then forgets it.
+	RemoveVolume(context.Context, *RemoveVolumeRequest) (*ChangeReply, error)
+	// Status answers from the replica of the manager that was asked. It asks the leader for what only the leader knows.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
+	// RevocationList returns a certificate revocation list for programs outside the cluster, in pieces. The manager that was asked signs it.
+	RevocationList(*RevocationListRequest, grpc.ServerStreamingServer[RevocationListPart]) error
 	// Logs streams the logs of tasks, wherever they run. Events streams committed changes as this manager applies them.
 	Logs(*ControlLogsRequest, grpc.ServerStreamingServer[LogChunk]) error
 	Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error
@@ -481,6 +713,12 @@ func (UnimplementedControlServer) RotateDEK(context.Context, *RotateDEKRequest) 
 func (UnimplementedControlServer) RotateIssuing(context.Context, *RotateIssuingRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RotateIssuing not implemented")
 }
+func (UnimplementedControlServer) RequestIssuing(context.Context, *RequestIssuingRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RequestIssuing not implemented")
+}
+func (UnimplementedControlServer) RotateCA(context.Context, *RotateCARequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateCA not implemented")
+}
 func (UnimplementedControlServer) RotateTunnelKeys(context.Context, *RotateTunnelKeysRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RotateTunnelKeys not implemented")
 }
@@ -492,6 +730,9 @@ func (UnimplementedControlServer) RevokeToken(context.Context, *ReferenceRequest
 }
 func (UnimplementedControlServer) UpdateNode(context.Context, *UpdateNodeRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateNode not implemented")
+}
+func (UnimplementedControlServer) ApproveNode(context.Context, *ReferenceRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ApproveNode not implemented")
 }
 func (UnimplementedControlServer) RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveNode not implemented")
@@ -526,6 +767,21 @@ func (UnimplementedControlServer) ScaleService(context.Context, *ScaleServiceReq
 func (UnimplementedControlServer) RemoveService(context.Context, *ReferenceRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveService not implemented")
 }
+func (UnimplementedControlServer) RollBackService(context.Context, *ReferenceRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RollBackService not implemented")
+}
+func (UnimplementedControlServer) RebalanceService(context.Context, *ReferenceRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RebalanceService not implemented")
+}
+func (UnimplementedControlServer) ResolveImage(context.Context, *ResolveImageRequest) (*ResolveImageReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResolveImage not implemented")
+}
+func (UnimplementedControlServer) ExplainPlacement(context.Context, *ExplainPlacementRequest) (*ExplainPlacementReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExplainPlacement not implemented")
+}
+func (UnimplementedControlServer) Images(context.Context, *NodeImagesRequest) (*ImagesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Images not implemented")
+}
 func (UnimplementedControlServer) CreateSecret(context.Context, *CreateSecretRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateSecret not implemented")
 }
@@ -535,8 +791,29 @@ func (UnimplementedControlServer) RotateSecret(context.Context, *RotateSecretReq
 func (UnimplementedControlServer) RemoveSecret(context.Context, *ReferenceRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveSecret not implemented")
 }
+func (UnimplementedControlServer) LogIn(context.Context, *LogInRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method LogIn not implemented")
+}
+func (UnimplementedControlServer) CreateConfig(context.Context, *CreateSecretRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateConfig not implemented")
+}
+func (UnimplementedControlServer) RotateConfig(context.Context, *RotateSecretRequest) (*RotateSecretReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateConfig not implemented")
+}
+func (UnimplementedControlServer) RemoveConfig(context.Context, *ReferenceRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveConfig not implemented")
+}
+func (UnimplementedControlServer) CreateVolume(context.Context, *CreateVolumeRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateVolume not implemented")
+}
+func (UnimplementedControlServer) RemoveVolume(context.Context, *RemoveVolumeRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveVolume not implemented")
+}
 func (UnimplementedControlServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedControlServer) RevocationList(*RevocationListRequest, grpc.ServerStreamingServer[RevocationListPart]) error {
+	return status.Error(codes.Unimplemented, "method RevocationList not implemented")
 }
 func (UnimplementedControlServer) Logs(*ControlLogsRequest, grpc.ServerStreamingServer[LogChunk]) error {
 	return status.Error(codes.Unimplemented, "method Logs not implemented")
@@ -666,6 +943,42 @@ func _Control_RotateIssuing_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_RequestIssuing_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RequestIssuingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RequestIssuing(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RequestIssuing_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RequestIssuing(ctx, req.(*RequestIssuingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RotateCA_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateCARequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RotateCA(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RotateCA_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RotateCA(ctx, req.(*RotateCARequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_RotateTunnelKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RotateTunnelKeysRequest)
 	if err := dec(in); err != nil {
@@ -734,6 +1047,24 @@ func _Control_UpdateNode_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).UpdateNode(ctx, req.(*UpdateNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ApproveNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ApproveNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ApproveNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ApproveNode(ctx, req.(*ReferenceRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -936,6 +1267,96 @@ func _Control_RemoveService_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_RollBackService_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RollBackService(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RollBackService_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RollBackService(ctx, req.(*ReferenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RebalanceService_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RebalanceService(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RebalanceService_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RebalanceService(ctx, req.(*ReferenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ResolveImage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResolveImageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ResolveImage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ResolveImage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ResolveImage(ctx, req.(*ResolveImageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ExplainPlacement_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExplainPlacementRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ExplainPlacement(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ExplainPlacement_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ExplainPlacement(ctx, req.(*ExplainPlacementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_Images_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NodeImagesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).Images(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_Images_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).Images(ctx, req.(*NodeImagesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_CreateSecret_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CreateSecretRequest)
 	if err := dec(in); err != nil {
@@ -990,6 +1411,114 @@ func _Control_RemoveSecret_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_LogIn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LogInRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).LogIn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_LogIn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).LogIn(ctx, req.(*LogInRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_CreateConfig_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateSecretRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).CreateConfig(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_CreateConfig_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).CreateConfig(ctx, req.(*CreateSecretRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RotateConfig_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateSecretRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RotateConfig(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RotateConfig_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RotateConfig(ctx, req.(*RotateSecretRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RemoveConfig_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RemoveConfig(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RemoveConfig_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RemoveConfig(ctx, req.(*ReferenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_CreateVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateVolumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).CreateVolume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_CreateVolume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).CreateVolume(ctx, req.(*CreateVolumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RemoveVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveVolumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RemoveVolume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RemoveVolume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RemoveVolume(ctx, req.(*RemoveVolumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StatusRequest)
 	if err := dec(in); err != nil {
@@ -1007,6 +1536,17 @@ func _Control_Status_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Control_RevocationList_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(RevocationListRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).RevocationList(m, &grpc.GenericServerStream[RevocationListRequest, RevocationListPart]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_RevocationListServer = grpc.ServerStreamingServer[RevocationListPart]
 
 func _Control_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ControlLogsRequest)
@@ -1058,6 +1598,14 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Control_RotateIssuing_Handler,
 		},
 		{
+			MethodName: "RequestIssuing",
+			Handler:    _Control_RequestIssuing_Handler,
+		},
+		{
+			MethodName: "RotateCA",
+			Handler:    _Control_RotateCA_Handler,
+		},
+		{
 			MethodName: "RotateTunnelKeys",
 			Handler:    _Control_RotateTunnelKeys_Handler,
 		},
@@ -1072,6 +1620,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UpdateNode",
 			Handler:    _Control_UpdateNode_Handler,
+		},
+		{
+			MethodName: "ApproveNode",
+			Handler:    _Control_ApproveNode_Handler,
 		},
 		{
 			MethodName: "RemoveNode",
@@ -1118,6 +1670,26 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Control_RemoveService_Handler,
 		},
 		{
+			MethodName: "RollBackService",
+			Handler:    _Control_RollBackService_Handler,
+		},
+		{
+			MethodName: "RebalanceService",
+			Handler:    _Control_RebalanceService_Handler,
+		},
+		{
+			MethodName: "ResolveImage",
+			Handler:    _Control_ResolveImage_Handler,
+		},
+		{
+			MethodName: "ExplainPlacement",
+			Handler:    _Control_ExplainPlacement_Handler,
+		},
+		{
+			MethodName: "Images",
+			Handler:    _Control_Images_Handler,
+		},
+		{
 			MethodName: "CreateSecret",
 			Handler:    _Control_CreateSecret_Handler,
 		},
@@ -1130,6 +1702,30 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Control_RemoveSecret_Handler,
 		},
 		{
+			MethodName: "LogIn",
+			Handler:    _Control_LogIn_Handler,
+		},
+		{
+			MethodName: "CreateConfig",
+			Handler:    _Control_CreateConfig_Handler,
+		},
+		{
+			MethodName: "RotateConfig",
+			Handler:    _Control_RotateConfig_Handler,
+		},
+		{
+			MethodName: "RemoveConfig",
+			Handler:    _Control_RemoveConfig_Handler,
+		},
+		{
+			MethodName: "CreateVolume",
+			Handler:    _Control_CreateVolume_Handler,
+		},
+		{
+			MethodName: "RemoveVolume",
+			Handler:    _Control_RemoveVolume_Handler,
+		},
+		{
 			MethodName: "Status",
 			Handler:    _Control_Status_Handler,
 		},
@@ -1138,6 +1734,11 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Browse",
 			Handler:       _Control_Browse_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "RevocationList",
+			Handler:       _Control_RevocationList_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// JoinRequest is the one message a joiner sends. The token's secret is proven, not sent.
+// JoinRequest is the only message that a joining node sends. It proves that the node knows the token's secret, without sending it.
 type JoinRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TokenId       string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
@@ -32,9 +32,10 @@ type JoinRequest struct {
 	Availability  Availability           `protobuf:"varint,6,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
 	TimeNs        int64                  `protobuf:"varint,7,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // the joiner's clock
 	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	ApplyVersion  uint32                 `protobuf:"varint,9,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // newest rules of the replicated state that it knows; 0: 1
-	Answers       bool                   `protobuf:"varint,20,opt,name=answers,proto3" json:"answers,omitempty"`                              // it proves its key at the address that it advertises: look there before admitting it as a manager
+	ApplyVersion  uint32                 `protobuf:"varint,9,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // newest apply version that it supports; 0 means 1
+	Answers       bool                   `protobuf:"varint,20,opt,name=answers,proto3" json:"answers,omitempty"`                              // it proves its key at the address that it advertises; the manager checks this before it admits another manager
 	Withdraw      bool                   `protobuf:"varint,21,opt,name=withdraw,proto3" json:"withdraw,omitempty"`                            // take back the join that was made with this token and key
+	Approve       bool                   `protobuf:"varint,22,opt,name=approve,proto3" json:"approve,omitempty"`                              // the CSR has the key of a node that waits for an approval, which the token is to give
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,6 +147,13 @@ func (x *JoinRequest) GetWithdraw() bool {
 	return false
 }
 
+func (x *JoinRequest) GetApprove() bool {
+	if x != nil {
+		return x.Approve
+	}
+	return false
+}
+
 // JoinReply carries a grant and its MAC, or an error.
 type JoinReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -217,6 +225,7 @@ type JoinGrant struct {
 	Lock          *LockState             `protobuf:"bytes,6,opt,name=lock,proto3" json:"lock,omitempty"`
 	Managers      *ManagerList           `protobuf:"bytes,7,opt,name=managers,proto3" json:"managers,omitempty"`
 	Withdrawn     bool                   `protobuf:"varint,20,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"` // the answer to withdraw; all else is empty
+	Approved      bool                   `protobuf:"varint,21,opt,name=approved,proto3" json:"approved,omitempty"`   // the answer to approve; there is no chain
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,6 +316,13 @@ func (x *JoinGrant) GetWithdrawn() bool {
 	return false
 }
 
+func (x *JoinGrant) GetApproved() bool {
+	if x != nil {
+		return x.Approved
+	}
+	return false
+}
+
 // ErrorDetail is how an error crosses the wire.
 type ErrorDetail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -382,7 +398,7 @@ const file_join_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"join.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"node.proto\"\xd5\x02\n" +
+	"node.proto\"\xef\x02\n" +
 	"\vJoinRequest\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x10\n" +
 	"\x03csr\x18\x02 \x01(\fR\x03csr\x12\x14\n" +
@@ -394,11 +410,12 @@ const file_join_proto_rawDesc = "" +
 	"\aversion\x18\b \x01(\tR\aversion\x12#\n" +
 	"\rapply_version\x18\t \x01(\rR\fapplyVersion\x12\x18\n" +
 	"\aanswers\x18\x14 \x01(\bR\aanswers\x12\x1a\n" +
-	"\bwithdraw\x18\x15 \x01(\bR\bwithdraw\"a\n" +
+	"\bwithdraw\x18\x15 \x01(\bR\bwithdraw\x12\x18\n" +
+	"\aapprove\x18\x16 \x01(\bR\aapprove\"a\n" +
 	"\tJoinReply\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\fR\x05grant\x12\x10\n" +
 	"\x03mac\x18\x02 \x01(\fR\x03mac\x12,\n" +
-	"\x05error\x18\x03 \x01(\v2\x16.warden.v1.ErrorDetailR\x05error\"\x8e\x02\n" +
+	"\x05error\x18\x03 \x01(\v2\x16.warden.v1.ErrorDetailR\x05error\"\xaa\x02\n" +
 	"\tJoinGrant\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -408,7 +425,8 @@ const file_join_proto_rawDesc = "" +
 	"\x04zone\x18\x05 \x01(\tR\x04zone\x12(\n" +
 	"\x04lock\x18\x06 \x01(\v2\x14.warden.v1.LockStateR\x04lock\x122\n" +
 	"\bmanagers\x18\a \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\x12\x1c\n" +
-	"\twithdrawn\x18\x14 \x01(\bR\twithdrawn\"b\n" +
+	"\twithdrawn\x18\x14 \x01(\bR\twithdrawn\x12\x1a\n" +
+	"\bapproved\x18\x15 \x01(\bR\bapproved\"b\n" +
 	"\vErrorDetail\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +

@@ -125,9 +125,14 @@ type InitRequest struct {
 	Availability      Availability           `protobuf:"varint,4,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`          // unspecified: drain
 	UnlockRecipient   []byte                 `protobuf:"bytes,5,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`          // with autolock: the X25519 public key of the unlock key, which the caller made and keeps
 	AddressPools      []string               `protobuf:"bytes,6,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                   // prefixes for the addresses of tasks and virtual IPs; none: the first usual one that overlaps no route of this host
-	AddressMaskLength uint32                 `protobuf:"varint,7,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"` // prefix length of the blocks that they are cut in; 0: the default
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	AddressMaskLength uint32                 `protobuf:"varint,7,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"` // prefix length of the blocks that the pools are cut into; 0: the default
+	RootKms           string                 `protobuf:"bytes,8,opt,name=root_kms,json=rootKms,proto3" json:"root_kms,omitempty"`                                  // the URI of the root key in an HSM
+	// A root whose key the caller keeps, its first issuing CA (both DER) and that CA's key (PKCS #8). The root names the ID of the cluster.
+	RootCert      []byte `protobuf:"bytes,9,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
+	IssuingCert   []byte `protobuf:"bytes,10,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`
+	IssuingKey    []byte `protobuf:"bytes,11,opt,name=issuing_key,json=issuingKey,proto3" json:"issuing_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InitRequest) Reset() {
@@ -207,6 +212,34 @@ func (x *InitRequest) GetAddressMaskLength() uint32 {
 		return x.AddressMaskLength
 	}
 	return 0
+}
+
+func (x *InitRequest) GetRootKms() string {
+	if x != nil {
+		return x.RootKms
+	}
+	return ""
+}
+
+func (x *InitRequest) GetRootCert() []byte {
+	if x != nil {
+		return x.RootCert
+	}
+	return nil
+}
+
+func (x *InitRequest) GetIssuingCert() []byte {
+	if x != nil {
+		return x.IssuingCert
+	}
+	return nil
+}
+
+func (x *InitRequest) GetIssuingKey() []byte {
+	if x != nil {
+		return x.IssuingKey
+	}
+	return nil
 }
 
 type InitReply struct {
@@ -343,6 +376,7 @@ type LocalJoinReply struct {
 	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Role          Role                   `protobuf:"varint,3,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
 	Zone          string                 `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
+	Approved      bool                   `protobuf:"varint,5,opt,name=approved,proto3" json:"approved,omitempty"` // the node waited for an approval, and the token has given it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -403,6 +437,13 @@ func (x *LocalJoinReply) GetZone() string {
 		return x.Zone
 	}
 	return ""
+}
+
+func (x *LocalJoinReply) GetApproved() bool {
+	if x != nil {
+		return x.Approved
+	}
+	return false
 }
 
 type LeaveRequest struct {
@@ -646,8 +687,10 @@ type InfoReply struct {
 	StateDir        string                 `protobuf:"bytes,16,opt,name=state_dir,json=stateDir,proto3" json:"state_dir,omitempty"`
 	Executor        string                 `protobuf:"bytes,17,opt,name=executor,proto3" json:"executor,omitempty"`
 	Address         string                 `protobuf:"bytes,18,opt,name=address,proto3" json:"address,omitempty"`
-	UnlockInbox     []byte                 `protobuf:"bytes,19,opt,name=unlock_inbox,json=unlockInbox,proto3" json:"unlock_inbox,omitempty"` // where locked: the daemon's one-time X25519 key for the unlock key
-	Facts           *Facts                 `protobuf:"bytes,20,opt,name=facts,proto3" json:"facts,omitempty"`                                // where asked for
+	UnlockInbox     []byte                 `protobuf:"bytes,19,opt,name=unlock_inbox,json=unlockInbox,proto3" json:"unlock_inbox,omitempty"`        // where locked: the daemon's one-time X25519 key for the unlock key
+	Facts           *Facts                 `protobuf:"bytes,20,opt,name=facts,proto3" json:"facts,omitempty"`                                       // where asked for
+	NeedsApproval   bool                   `protobuf:"varint,21,opt,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"` // a manager said that an operator has to approve the renewal of this node's leaf
+	ApplyVersion    uint32                 `protobuf:"varint,22,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`    // the newest that the daemon knows; 0 before version 4
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -822,6 +865,20 @@ func (x *InfoReply) GetFacts() *Facts {
 	return nil
 }
 
+func (x *InfoReply) GetNeedsApproval() bool {
+	if x != nil {
+		return x.NeedsApproval
+	}
+	return false
+}
+
+func (x *InfoReply) GetApplyVersion() uint32 {
+	if x != nil {
+		return x.ApplyVersion
+	}
+	return 0
+}
+
 var File_local_proto protoreflect.FileDescriptor
 
 const file_local_proto_rawDesc = "" +
@@ -832,7 +889,7 @@ const file_local_proto_rawDesc = "" +
 	"\x0eReconnectReply\x12\x1d\n" +
 	"\n" +
 	"manager_id\x18\x01 \x01(\tR\tmanagerId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xa4\x02\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xa0\x03\n" +
 	"\vInitRequest\x12\x1c\n" +
 	"\tadvertise\x18\x01 \x01(\tR\tadvertise\x12\x1a\n" +
 	"\bautolock\x18\x02 \x01(\bR\bautolock\x12\x1e\n" +
@@ -840,7 +897,13 @@ const file_local_proto_rawDesc = "" +
 	"\favailability\x18\x04 \x01(\x0e2\x17.warden.v1.AvailabilityR\favailability\x12)\n" +
 	"\x10unlock_recipient\x18\x05 \x01(\fR\x0funlockRecipient\x12#\n" +
 	"\raddress_pools\x18\x06 \x03(\tR\faddressPools\x12.\n" +
-	"\x13address_mask_length\x18\a \x01(\rR\x11addressMaskLength\"g\n" +
+	"\x13address_mask_length\x18\a \x01(\rR\x11addressMaskLength\x12\x19\n" +
+	"\broot_kms\x18\b \x01(\tR\arootKms\x12\x1b\n" +
+	"\troot_cert\x18\t \x01(\fR\brootCert\x12!\n" +
+	"\fissuing_cert\x18\n" +
+	" \x01(\fR\vissuingCert\x12\x1f\n" +
+	"\vissuing_key\x18\v \x01(\fR\n" +
+	"issuingKey\"g\n" +
 	"\tInitReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -850,13 +913,14 @@ const file_local_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12;\n" +
 	"\favailability\x18\x03 \x01(\x0e2\x17.warden.v1.AvailabilityR\favailability\x12\x1c\n" +
-	"\tadvertise\x18\x04 \x01(\tR\tadvertise\"\x81\x01\n" +
+	"\tadvertise\x18\x04 \x01(\tR\tadvertise\"\x9d\x01\n" +
 	"\x0eLocalJoinReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12#\n" +
 	"\x04role\x18\x03 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x12\x12\n" +
-	"\x04zone\x18\x04 \x01(\tR\x04zone\"$\n" +
+	"\x04zone\x18\x04 \x01(\tR\x04zone\x12\x1a\n" +
+	"\bapproved\x18\x05 \x01(\bR\bapproved\"$\n" +
 	"\fLeaveRequest\x12\x14\n" +
 	"\x05force\x18\x01 \x01(\bR\x05force\"(\n" +
 	"\n" +
@@ -868,7 +932,7 @@ const file_local_proto_rawDesc = "" +
 	"\vUnlockReply\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"#\n" +
 	"\vInfoRequest\x12\x14\n" +
-	"\x05facts\x18\x01 \x01(\bR\x05facts\"\x88\x05\n" +
+	"\x05facts\x18\x01 \x01(\bR\x05facts\"\xd4\x05\n" +
 	"\tInfoReply\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1d\n" +
 	"\n" +
@@ -891,7 +955,9 @@ const file_local_proto_rawDesc = "" +
 	"\bexecutor\x18\x11 \x01(\tR\bexecutor\x12\x18\n" +
 	"\aaddress\x18\x12 \x01(\tR\aaddress\x12!\n" +
 	"\funlock_inbox\x18\x13 \x01(\fR\vunlockInbox\x12&\n" +
-	"\x05facts\x18\x14 \x01(\v2\x10.warden.v1.FactsR\x05facts2\xed\x02\n" +
+	"\x05facts\x18\x14 \x01(\v2\x10.warden.v1.FactsR\x05facts\x12%\n" +
+	"\x0eneeds_approval\x18\x15 \x01(\bR\rneedsApproval\x12#\n" +
+	"\rapply_version\x18\x16 \x01(\rR\fapplyVersion2\xed\x02\n" +
 	"\x05Local\x124\n" +
 	"\x04Init\x12\x16.warden.v1.InitRequest\x1a\x14.warden.v1.InitReply\x12>\n" +
 	"\x04Join\x12\x1b.warden.v1.LocalJoinRequest\x1a\x19.warden.v1.LocalJoinReply\x127\n" +

@@ -21,13 +21,13 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// LineEnd says what stood behind a line in the task's output.
+// LineEnd says how a line ended in the task's output.
 type LineEnd int32
 
 const (
 	LineEnd_LINE_END_UNKNOWN LineEnd = 0 // older nodes don't say
 	LineEnd_LINE_END_NEWLINE LineEnd = 1
-	LineEnd_LINE_END_NONE    LineEnd = 2 // the next chunk of the same output goes on with the line, or the output has ended
+	LineEnd_LINE_END_NONE    LineEnd = 2 // the line continues in the next chunk of the same output, or the output has ended
 )
 
 // Enum value maps for LineEnd.
@@ -136,8 +136,12 @@ type ManagerList struct {
 	Managers          []*ManagerInfo         `protobuf:"bytes,1,rep,name=managers,proto3" json:"managers,omitempty"`
 	Index             uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                                                 // applied index of the view it was made from
 	DistrustedIssuers []byte                 `protobuf:"bytes,3,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"` // concatenated SHA-256 sums
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// As in Cluster. The roots are there only once a root was replaced.
+	DistrustedKeys []byte     `protobuf:"bytes,4,opt,name=distrusted_keys,json=distrustedKeys,proto3" json:"distrusted_keys,omitempty"`
+	RootCert       []byte     `protobuf:"bytes,5,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
+	OldRoots       []*OldRoot `protobuf:"bytes,6,rep,name=old_roots,json=oldRoots,proto3" json:"old_roots,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ManagerList) Reset() {
@@ -191,9 +195,31 @@ func (x *ManagerList) GetDistrustedIssuers() []byte {
 	return nil
 }
 
+func (x *ManagerList) GetDistrustedKeys() []byte {
+	if x != nil {
+		return x.DistrustedKeys
+	}
+	return nil
+}
+
+func (x *ManagerList) GetRootCert() []byte {
+	if x != nil {
+		return x.RootCert
+	}
+	return nil
+}
+
+func (x *ManagerList) GetOldRoots() []*OldRoot {
+	if x != nil {
+		return x.OldRoots
+	}
+	return nil
+}
+
 type DescribeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeNs        int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // the manager's clock
+	TimeNs        int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`                      // the manager's clock
+	NeedsApproval bool                   `protobuf:"varint,2,opt,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"` // the node's leaf ended so long ago that an operator has to approve its renewal
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -233,6 +259,13 @@ func (x *DescribeRequest) GetTimeNs() int64 {
 		return x.TimeNs
 	}
 	return 0
+}
+
+func (x *DescribeRequest) GetNeedsApproval() bool {
+	if x != nil {
+		return x.NeedsApproval
+	}
+	return false
 }
 
 type DescribeReply struct {
@@ -287,13 +320,14 @@ func (x *DescribeReply) GetDescription() *NodeDescription {
 	return nil
 }
 
-// SecretMaterial is one version of a secret in clear, on its way to a node's memory.
+// SecretMaterial is one version of a secret or config in clear. It is only ever in memory.
 type SecretMaterial struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SecretId      string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
 	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	Zones         []string               `protobuf:"bytes,4,rep,name=zones,proto3" json:"zones,omitempty"` // that the secret may enter, so that the node can refuse it; empty: any
+	Zones         []string               `protobuf:"bytes,4,rep,name=zones,proto3" json:"zones,omitempty"`    // that the secret may enter, so that the node can refuse it; empty: any
+	Config        bool                   `protobuf:"varint,5,opt,name=config,proto3" json:"config,omitempty"` // it is of a config, which may be larger
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -356,11 +390,18 @@ func (x *SecretMaterial) GetZones() []string {
 	return nil
 }
 
-// AssignmentSet is a part of what a node has to run. complete: with this set all that the session has sent is the whole;
-// what none of its sets named ends. Once per session.
+func (x *SecretMaterial) GetConfig() bool {
+	if x != nil {
+		return x.Config
+	}
+	return false
+}
+
+// AssignmentSet is a part of what a node has to run. One set of each session is marked as complete: with it, the manager has sent all tasks of
+// the node. The node then ends all others.
 type AssignmentSet struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
-	Sequence             uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"` // 1, 2, … within a session; another number than the next one is refused
+	Sequence             uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"` // 1, 2, … within a session; the node refuses any other order
 	Complete             bool                   `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"`
 	PutTasks             []*Task                `protobuf:"bytes,3,rep,name=put_tasks,json=putTasks,proto3" json:"put_tasks,omitempty"`
 	RemoveTasks          []string               `protobuf:"bytes,4,rep,name=remove_tasks,json=removeTasks,proto3" json:"remove_tasks,omitempty"`
@@ -368,7 +409,9 @@ type AssignmentSet struct {
 	RemoveSecrets        []string               `protobuf:"bytes,6,rep,name=remove_secrets,json=removeSecrets,proto3" json:"remove_secrets,omitempty"`                         // "<secret id>@<version>"
 	Managers             *ManagerList           `protobuf:"bytes,7,opt,name=managers,proto3" json:"managers,omitempty"`                                                        // absent: as before
 	Zone                 string                 `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`                                                                // of the node, as the manager sees it; tasks of another zone are rejected
-	HostNetworkForbidden bool                   `protobuf:"varint,9,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"` // by the zone: tasks that would share the node's network are rejected
+	HostNetworkForbidden bool                   `protobuf:"varint,9,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"` // the zone forbids the host network: the node rejects tasks that ask for it
+	TaskPolicy           *TaskPolicy            `protobuf:"bytes,10,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`                                 // of the zone: the node rejects tasks that it does not allow
+	OfflineLimitNs       int64                  `protobuf:"varint,11,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`                  // of the zone
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -466,6 +509,20 @@ func (x *AssignmentSet) GetHostNetworkForbidden() bool {
 	return false
 }
 
+func (x *AssignmentSet) GetTaskPolicy() *TaskPolicy {
+	if x != nil {
+		return x.TaskPolicy
+	}
+	return nil
+}
+
+func (x *AssignmentSet) GetOfflineLimitNs() int64 {
+	if x != nil {
+		return x.OfflineLimitNs
+	}
+	return 0
+}
+
 type AssignmentAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -555,14 +612,14 @@ func (x *WatchRequest) GetTimeNs() int64 {
 	return 0
 }
 
-// WatchReply answers a heartbeat, or says how tasks are, or both.
+// WatchReply answers a heartbeat, reports states of tasks, or both.
 type WatchReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TimeNs        int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // the node's clock where it answers a heartbeat, else 0
 	Description   *NodeDescription       `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`      // absent: as last said in this session
 	Reports       []*TaskReport          `protobuf:"bytes,3,rep,name=reports,proto3" json:"reports,omitempty"`
-	Leaving       bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"` // the node is about to leave the cluster: nothing new is for it
-	Left          bool                   `protobuf:"varint,5,opt,name=left,proto3" json:"left,omitempty"`       // its last word: nothing runs on it any more. The manager ends the stream when the leader knows
+	Leaving       bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"` // the node is about to leave the cluster, and takes no new tasks
+	Left          bool                   `protobuf:"varint,5,opt,name=left,proto3" json:"left,omitempty"`       // the node's last message: it runs no tasks. The manager ends the stream when the leader knows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -684,6 +741,78 @@ func (x *TaskReport) GetStatus() *TaskStatus {
 	return nil
 }
 
+type WipeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WipeRequest) Reset() {
+	*x = WipeRequest{}
+	mi := &file_node_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WipeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WipeRequest) ProtoMessage() {}
+
+func (x *WipeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WipeRequest.ProtoReflect.Descriptor instead.
+func (*WipeRequest) Descriptor() ([]byte, []int) {
+	return file_node_proto_rawDescGZIP(), []int{10}
+}
+
+type WipeReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WipeReply) Reset() {
+	*x = WipeReply{}
+	mi := &file_node_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WipeReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WipeReply) ProtoMessage() {}
+
+func (x *WipeReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WipeReply.ProtoReflect.Descriptor instead.
+func (*WipeReply) Descriptor() ([]byte, []int) {
+	return file_node_proto_rawDescGZIP(), []int{11}
+}
+
 type RenewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -693,7 +822,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_node_proto_msgTypes[10]
+	mi := &file_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -705,7 +834,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[10]
+	mi := &file_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -718,7 +847,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{10}
+	return file_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RenewRequest) GetReason() string {
@@ -737,7 +866,7 @@ type RenewReply struct {
 
 func (x *RenewReply) Reset() {
 	*x = RenewReply{}
-	mi := &file_node_proto_msgTypes[11]
+	mi := &file_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +878,7 @@ func (x *RenewReply) String() string {
 func (*RenewReply) ProtoMessage() {}
 
 func (x *RenewReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[11]
+	mi := &file_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +891,7 @@ func (x *RenewReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewReply.ProtoReflect.Descriptor instead.
 func (*RenewReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{11}
+	return file_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RenewReply) GetCsr() []byte {
@@ -785,7 +914,7 @@ type LockState struct {
 
 func (x *LockState) Reset() {
 	*x = LockState{}
-	mi := &file_node_proto_msgTypes[12]
+	mi := &file_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +926,7 @@ func (x *LockState) String() string {
 func (*LockState) ProtoMessage() {}
 
 func (x *LockState) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[12]
+	mi := &file_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +939,7 @@ func (x *LockState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockState.ProtoReflect.Descriptor instead.
 func (*LockState) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{12}
+	return file_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LockState) GetAutolock() bool {
@@ -861,7 +990,7 @@ type InstallRequest struct {
 
 func (x *InstallRequest) Reset() {
 	*x = InstallRequest{}
-	mi := &file_node_proto_msgTypes[13]
+	mi := &file_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +1002,7 @@ func (x *InstallRequest) String() string {
 func (*InstallRequest) ProtoMessage() {}
 
 func (x *InstallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[13]
+	mi := &file_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +1015,7 @@ func (x *InstallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallRequest.ProtoReflect.Descriptor instead.
 func (*InstallRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{13}
+	return file_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *InstallRequest) GetChain() [][]byte {
@@ -932,7 +1061,7 @@ type InstallReply struct {
 
 func (x *InstallReply) Reset() {
 	*x = InstallReply{}
-	mi := &file_node_proto_msgTypes[14]
+	mi := &file_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1073,7 @@ func (x *InstallReply) String() string {
 func (*InstallReply) ProtoMessage() {}
 
 func (x *InstallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[14]
+	mi := &file_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1086,7 @@ func (x *InstallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallReply.ProtoReflect.Descriptor instead.
 func (*InstallReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{14}
+	return file_node_proto_rawDescGZIP(), []int{16}
 }
 
 type LogsRequest struct {
@@ -965,14 +1094,14 @@ type LogsRequest struct {
 	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	Follow        bool                   `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
 	Tail          int64                  `protobuf:"varint,3,opt,name=tail,proto3" json:"tail,omitempty"`                      // -1: all
-	SinceNs       int64                  `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"` // no lines from before; older nodes send them
+	SinceNs       int64                  `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"` // leave out earlier lines; older nodes ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogsRequest) Reset() {
 	*x = LogsRequest{}
-	mi := &file_node_proto_msgTypes[15]
+	mi := &file_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1113,7 @@ func (x *LogsRequest) String() string {
 func (*LogsRequest) ProtoMessage() {}
 
 func (x *LogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[15]
+	mi := &file_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1126,7 @@ func (x *LogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsRequest.ProtoReflect.Descriptor instead.
 func (*LogsRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{15}
+	return file_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LogsRequest) GetTaskId() string {
@@ -1036,14 +1165,14 @@ type LogChunk struct {
 	Stderr        bool                   `protobuf:"varint,4,opt,name=stderr,proto3" json:"stderr,omitempty"`
 	Data          []byte                 `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"` // one line without its end
 	End           LineEnd                `protobuf:"varint,6,opt,name=end,proto3,enum=warden.v1.LineEnd" json:"end,omitempty"`
-	Notice        bool                   `protobuf:"varint,7,opt,name=notice,proto3" json:"notice,omitempty"` // data is no line: it says what is missing, and why
+	Notice        bool                   `protobuf:"varint,7,opt,name=notice,proto3" json:"notice,omitempty"` // data is not a line of the log: it says which lines are missing, and why
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogChunk) Reset() {
 	*x = LogChunk{}
-	mi := &file_node_proto_msgTypes[16]
+	mi := &file_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1055,7 +1184,7 @@ func (x *LogChunk) String() string {
 func (*LogChunk) ProtoMessage() {}
 
 func (x *LogChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[16]
+	mi := &file_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1068,7 +1197,7 @@ func (x *LogChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogChunk.ProtoReflect.Descriptor instead.
 func (*LogChunk) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{16}
+	return file_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LogChunk) GetTaskId() string {
@@ -1120,6 +1249,86 @@ func (x *LogChunk) GetNotice() bool {
 	return false
 }
 
+type DeleteVolumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteVolumeRequest) Reset() {
+	*x = DeleteVolumeRequest{}
+	mi := &file_node_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteVolumeRequest) ProtoMessage() {}
+
+func (x *DeleteVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteVolumeRequest.ProtoReflect.Descriptor instead.
+func (*DeleteVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_node_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *DeleteVolumeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type DeleteVolumeReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteVolumeReply) Reset() {
+	*x = DeleteVolumeReply{}
+	mi := &file_node_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteVolumeReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteVolumeReply) ProtoMessage() {}
+
+func (x *DeleteVolumeReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteVolumeReply.ProtoReflect.Descriptor instead.
+func (*DeleteVolumeReply) Descriptor() ([]byte, []int) {
+	return file_node_proto_rawDescGZIP(), []int{20}
+}
+
 type EvictRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1131,7 +1340,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_node_proto_msgTypes[17]
+	mi := &file_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1352,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[17]
+	mi := &file_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1156,7 +1365,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{17}
+	return file_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EvictRequest) GetNodeId() string {
@@ -1188,7 +1397,7 @@ type EvictReply struct {
 
 func (x *EvictReply) Reset() {
 	*x = EvictReply{}
-	mi := &file_node_proto_msgTypes[18]
+	mi := &file_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1409,7 @@ func (x *EvictReply) String() string {
 func (*EvictReply) ProtoMessage() {}
 
 func (x *EvictReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[18]
+	mi := &file_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,13 +1422,13 @@ func (x *EvictReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictReply.ProtoReflect.Descriptor instead.
 func (*EvictReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{18}
+	return file_node_proto_rawDescGZIP(), []int{22}
 }
 
-// NetworkSet is a part of the state that the node's network follows. package network merges sets.
+// NetworkSet is a part of the network state of a node. Package network merges the sets.
 type NetworkSet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`      // with this set the node has all up to this raft index; 0: further sets complete it
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`      // with this set, the node has all changes up to this raft index; 0: more sets follow
 	Settings      *NetworkSettings       `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"` // absent: as before
 	Scopes        []*NetworkScope        `protobuf:"bytes,3,rep,name=scopes,proto3" json:"scopes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1228,7 +1437,7 @@ type NetworkSet struct {
 
 func (x *NetworkSet) Reset() {
 	*x = NetworkSet{}
-	mi := &file_node_proto_msgTypes[19]
+	mi := &file_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1449,7 @@ func (x *NetworkSet) String() string {
 func (*NetworkSet) ProtoMessage() {}
 
 func (x *NetworkSet) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[19]
+	mi := &file_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1462,7 @@ func (x *NetworkSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkSet.ProtoReflect.Descriptor instead.
 func (*NetworkSet) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{19}
+	return file_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NetworkSet) GetIndex() uint64 {
@@ -1277,23 +1486,23 @@ func (x *NetworkSet) GetScopes() []*NetworkScope {
 	return nil
 }
 
-// NetworkSettings are what concerns the node itself.
+// NetworkSettings are the settings of the node itself.
 type NetworkSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Zone          string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
 	Number        uint32                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`                      // its own
 	Blocks        []string               `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`                        // prefixes of its tasks
-	Pools         []string               `protobuf:"bytes,5,rep,name=pools,proto3" json:"pools,omitempty"`                          // all prefixes that addresses of tasks and virtual IPs are from
-	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`                         // keys of this epoch have to exist
-	HostPorts     []*HostPort            `protobuf:"bytes,7,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"` // its services that tasks may call
+	Pools         []string               `protobuf:"bytes,5,rep,name=pools,proto3" json:"pools,omitempty"`                          // all prefixes with addresses of tasks and virtual IPs
+	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`                         // the node has to have a tunnel key of this epoch
+	HostPorts     []*HostPort            `protobuf:"bytes,7,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"` // ports of the node that its tasks may call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NetworkSettings) Reset() {
 	*x = NetworkSettings{}
-	mi := &file_node_proto_msgTypes[20]
+	mi := &file_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1514,7 @@ func (x *NetworkSettings) String() string {
 func (*NetworkSettings) ProtoMessage() {}
 
 func (x *NetworkSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[20]
+	mi := &file_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1527,7 @@ func (x *NetworkSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkSettings.ProtoReflect.Descriptor instead.
 func (*NetworkSettings) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{20}
+	return file_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NetworkSettings) GetZone() string {
@@ -1370,15 +1579,16 @@ func (x *NetworkSettings) GetHostPorts() []*HostPort {
 	return nil
 }
 
-// NetworkScope is one table of which the node has a copy: "peers/ZONE", the nodes that nodes of the zone may exchange packets with;
-// "ports/ZONE", the published services that concern them; or the ID of a network, its services and tasks.
+// NetworkScope is a part of one table that the node has a copy of. The table "peers/ZONE" has the nodes that nodes of the zone may exchange
+// packets with. "ports/ZONE" has the published services that these nodes answer for, and their tasks. The other tables have the ID of a
+// network, with its services and tasks.
 type NetworkScope struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Index          uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`     // with this part the node's copy has all changes up to this raft index; 0: further parts complete it
-	Whole          bool                   `protobuf:"varint,3,opt,name=whole,proto3" json:"whole,omitempty"`     // what the node has of it and is not in here is gone
-	Dropped        bool                   `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"` // the node has nothing to do with it any more
-	Network        *Network               `protobuf:"bytes,5,opt,name=network,proto3" json:"network,omitempty"`  // of a network; absent: as before
+	Index          uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`     // with this part, the node's copy has all changes up to this raft index; 0: more parts follow
+	Whole          bool                   `protobuf:"varint,3,opt,name=whole,proto3" json:"whole,omitempty"`     // a new copy begins: the node drops the one that it has
+	Dropped        bool                   `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"` // the node no longer needs this table
+	Network        *Network               `protobuf:"bytes,5,opt,name=network,proto3" json:"network,omitempty"`  // of the table of a network; absent: as before
 	PutPeers       []*NetworkPeer         `protobuf:"bytes,6,rep,name=put_peers,json=putPeers,proto3" json:"put_peers,omitempty"`
 	RemovePeers    []string               `protobuf:"bytes,7,rep,name=remove_peers,json=removePeers,proto3" json:"remove_peers,omitempty"` // node IDs
 	PutServices    []*ServiceEndpoint     `protobuf:"bytes,8,rep,name=put_services,json=putServices,proto3" json:"put_services,omitempty"`
@@ -1391,7 +1601,7 @@ type NetworkScope struct {
 
 func (x *NetworkScope) Reset() {
 	*x = NetworkScope{}
-	mi := &file_node_proto_msgTypes[21]
+	mi := &file_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1403,7 +1613,7 @@ func (x *NetworkScope) String() string {
 func (*NetworkScope) ProtoMessage() {}
 
 func (x *NetworkScope) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[21]
+	mi := &file_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1416,7 +1626,7 @@ func (x *NetworkScope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkScope.ProtoReflect.Descriptor instead.
 func (*NetworkScope) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{21}
+	return file_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NetworkScope) GetId() string {
@@ -1496,23 +1706,23 @@ func (x *NetworkScope) GetRemoveTasks() []string {
 	return nil
 }
 
-// NetworkPeer is a node, as others of the scope find it. The node itself is among them.
+// NetworkPeer is a node as other nodes see it. A node gets its own entry, too.
 type NetworkPeer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Number        uint32                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // its own in the pool
 	Blocks        []string               `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`   // prefixes of its tasks
-	Ips           []string               `protobuf:"bytes,5,rep,name=ips,proto3" json:"ips,omitempty"`         // where it is on the real network; traffic goes to the first
+	Ips           []string               `protobuf:"bytes,5,rep,name=ips,proto3" json:"ips,omitempty"`         // addresses on the real network, as managers know them; tunnels lead to the first
 	Keys          []*TunnelKey           `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
-	SaidIps       []string               `protobuf:"bytes,7,rep,name=said_ips,json=saidIps,proto3" json:"said_ips,omitempty"` // where it calls from, as it says itself: nothing is refused for that
+	SaidIps       []string               `protobuf:"bytes,7,rep,name=said_ips,json=saidIps,proto3" json:"said_ips,omitempty"` // more of them, as the node itself reports: nobody is refused anything because of these
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NetworkPeer) Reset() {
 	*x = NetworkPeer{}
-	mi := &file_node_proto_msgTypes[22]
+	mi := &file_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1734,7 @@ func (x *NetworkPeer) String() string {
 func (*NetworkPeer) ProtoMessage() {}
 
 func (x *NetworkPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[22]
+	mi := &file_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1747,7 @@ func (x *NetworkPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkPeer.ProtoReflect.Descriptor instead.
 func (*NetworkPeer) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{22}
+	return file_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NetworkPeer) GetNodeId() string {
@@ -1589,21 +1799,21 @@ func (x *NetworkPeer) GetSaidIps() []string {
 	return nil
 }
 
-// ServiceEndpoint is a service as others find it in one scope.
+// ServiceEndpoint is a service as one table has it.
 type ServiceEndpoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Aliases       []string               `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"`                      // in a network
 	VirtualIp     string                 `protobuf:"bytes,4,opt,name=virtual_ip,json=virtualIp,proto3" json:"virtual_ip,omitempty"` // in a network; empty with DNSRR
-	Ports         []*PortConfig          `protobuf:"bytes,5,rep,name=ports,proto3" json:"ports,omitempty"`                          // that nodes answer for it
+	Ports         []*PortConfig          `protobuf:"bytes,5,rep,name=ports,proto3" json:"ports,omitempty"`                          // published ports; only in "ports/ZONE"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServiceEndpoint) Reset() {
 	*x = ServiceEndpoint{}
-	mi := &file_node_proto_msgTypes[23]
+	mi := &file_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1825,7 @@ func (x *ServiceEndpoint) String() string {
 func (*ServiceEndpoint) ProtoMessage() {}
 
 func (x *ServiceEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[23]
+	mi := &file_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1838,7 @@ func (x *ServiceEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEndpoint.ProtoReflect.Descriptor instead.
 func (*ServiceEndpoint) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{23}
+	return file_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ServiceEndpoint) GetServiceId() string {
@@ -1679,7 +1889,7 @@ type TaskEndpoint struct {
 
 func (x *TaskEndpoint) Reset() {
 	*x = TaskEndpoint{}
-	mi := &file_node_proto_msgTypes[24]
+	mi := &file_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1901,7 @@ func (x *TaskEndpoint) String() string {
 func (*TaskEndpoint) ProtoMessage() {}
 
 func (x *TaskEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[24]
+	mi := &file_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1914,7 @@ func (x *TaskEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskEndpoint.ProtoReflect.Descriptor instead.
 func (*TaskEndpoint) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{24}
+	return file_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TaskEndpoint) GetTaskId() string {
@@ -1738,14 +1948,14 @@ func (x *TaskEndpoint) GetReady() bool {
 type NetworkAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`                                                                         // of the set; 0 in the first
-	Have          map[string]uint64      `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // in the first alone: index by scope
+	Have          map[string]uint64      `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // only in the first: the index of each table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NetworkAck) Reset() {
 	*x = NetworkAck{}
-	mi := &file_node_proto_msgTypes[25]
+	mi := &file_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1757,7 +1967,7 @@ func (x *NetworkAck) String() string {
 func (*NetworkAck) ProtoMessage() {}
 
 func (x *NetworkAck) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[25]
+	mi := &file_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1770,7 +1980,7 @@ func (x *NetworkAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAck.ProtoReflect.Descriptor instead.
 func (*NetworkAck) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{25}
+	return file_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NetworkAck) GetIndex() uint64 {
@@ -1789,7 +1999,7 @@ func (x *NetworkAck) GetHave() map[string]uint64 {
 
 type CheckNetworkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"` // of a task of this node whose way to address is in question; empty: the node in general
+	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"` // check the path from this task of the node to address; empty: check the node in general
 	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1797,7 +2007,7 @@ type CheckNetworkRequest struct {
 
 func (x *CheckNetworkRequest) Reset() {
 	*x = CheckNetworkRequest{}
-	mi := &file_node_proto_msgTypes[26]
+	mi := &file_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +2019,7 @@ func (x *CheckNetworkRequest) String() string {
 func (*CheckNetworkRequest) ProtoMessage() {}
 
 func (x *CheckNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[26]
+	mi := &file_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +2032,7 @@ func (x *CheckNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckNetworkRequest.ProtoReflect.Descriptor instead.
 func (*CheckNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{26}
+	return file_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CheckNetworkRequest) GetTaskId() string {
@@ -1842,13 +2052,14 @@ func (x *CheckNetworkRequest) GetAddress() string {
 type CheckNetworkReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Findings      []*NetworkFinding      `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
+	Notes         []*NetworkFinding      `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"` // what an operator should know, though nothing is wrong
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckNetworkReply) Reset() {
 	*x = CheckNetworkReply{}
-	mi := &file_node_proto_msgTypes[27]
+	mi := &file_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +2071,7 @@ func (x *CheckNetworkReply) String() string {
 func (*CheckNetworkReply) ProtoMessage() {}
 
 func (x *CheckNetworkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[27]
+	mi := &file_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,12 +2084,19 @@ func (x *CheckNetworkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckNetworkReply.ProtoReflect.Descriptor instead.
 func (*CheckNetworkReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{27}
+	return file_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckNetworkReply) GetFindings() []*NetworkFinding {
 	if x != nil {
 		return x.Findings
+	}
+	return nil
+}
+
+func (x *CheckNetworkReply) GetNotes() []*NetworkFinding {
+	if x != nil {
+		return x.Notes
 	}
 	return nil
 }
@@ -1889,13 +2107,14 @@ type NetworkFinding struct {
 	Class         string                 `protobuf:"bytes,1,opt,name=class,proto3" json:"class,omitempty"` // one word
 	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	Hint          string                 `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
+	PeerId        string                 `protobuf:"bytes,4,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"` // the other node, if it is about the way to one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NetworkFinding) Reset() {
 	*x = NetworkFinding{}
-	mi := &file_node_proto_msgTypes[28]
+	mi := &file_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +2126,7 @@ func (x *NetworkFinding) String() string {
 func (*NetworkFinding) ProtoMessage() {}
 
 func (x *NetworkFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[28]
+	mi := &file_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2139,7 @@ func (x *NetworkFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkFinding.ProtoReflect.Descriptor instead.
 func (*NetworkFinding) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{28}
+	return file_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NetworkFinding) GetClass() string {
@@ -1944,6 +2163,193 @@ func (x *NetworkFinding) GetHint() string {
 	return ""
 }
 
+func (x *NetworkFinding) GetPeerId() string {
+	if x != nil {
+		return x.PeerId
+	}
+	return ""
+}
+
+type ImagesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prune         bool                   `protobuf:"varint,1,opt,name=prune,proto3" json:"prune,omitempty"`
+	Keep          []string               `protobuf:"bytes,2,rep,name=keep,proto3" json:"keep,omitempty"` // images that services run or may go back to, as their specs name them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImagesRequest) Reset() {
+	*x = ImagesRequest{}
+	mi := &file_node_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImagesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImagesRequest) ProtoMessage() {}
+
+func (x *ImagesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImagesRequest.ProtoReflect.Descriptor instead.
+func (*ImagesRequest) Descriptor() ([]byte, []int) {
+	return file_node_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *ImagesRequest) GetPrune() bool {
+	if x != nil {
+		return x.Prune
+	}
+	return false
+}
+
+func (x *ImagesRequest) GetKeep() []string {
+	if x != nil {
+		return x.Keep
+	}
+	return nil
+}
+
+type ImagesReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Images        []*NodeImage           `protobuf:"bytes,1,rep,name=images,proto3" json:"images,omitempty"` // that the node has; those that it removed, with prune
+	FreedBytes    int64                  `protobuf:"varint,2,opt,name=freed_bytes,json=freedBytes,proto3" json:"freed_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImagesReply) Reset() {
+	*x = ImagesReply{}
+	mi := &file_node_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImagesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImagesReply) ProtoMessage() {}
+
+func (x *ImagesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImagesReply.ProtoReflect.Descriptor instead.
+func (*ImagesReply) Descriptor() ([]byte, []int) {
+	return file_node_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *ImagesReply) GetImages() []*NodeImage {
+	if x != nil {
+		return x.Images
+	}
+	return nil
+}
+
+func (x *ImagesReply) GetFreedBytes() int64 {
+	if x != nil {
+		return x.FreedBytes
+	}
+	return 0
+}
+
+type NodeImage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // its digest
+	Names         []string               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
+	SizeBytes     int64                  `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	UsedNs        int64                  `protobuf:"varint,4,opt,name=used_ns,json=usedNs,proto3" json:"used_ns,omitempty"` // when a task got it last; 0: not known
+	InUse         bool                   `protobuf:"varint,5,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`    // a task has it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeImage) Reset() {
+	*x = NodeImage{}
+	mi := &file_node_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeImage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeImage) ProtoMessage() {}
+
+func (x *NodeImage) ProtoReflect() protoreflect.Message {
+	mi := &file_node_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeImage.ProtoReflect.Descriptor instead.
+func (*NodeImage) Descriptor() ([]byte, []int) {
+	return file_node_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *NodeImage) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *NodeImage) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *NodeImage) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *NodeImage) GetUsedNs() int64 {
+	if x != nil {
+		return x.UsedNs
+	}
+	return 0
+}
+
+func (x *NodeImage) GetInUse() bool {
+	if x != nil {
+		return x.InUse
+	}
+	return false
+}
+
 var File_node_proto protoreflect.FileDescriptor
 
 const file_node_proto_rawDesc = "" +
@@ -1954,21 +2360,26 @@ const file_node_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1d\n" +
 	"\n" +
-	"key_hashes\x18\x03 \x03(\fR\tkeyHashes\"\x86\x01\n" +
+	"key_hashes\x18\x03 \x03(\fR\tkeyHashes\"\xfd\x01\n" +
 	"\vManagerList\x122\n" +
 	"\bmanagers\x18\x01 \x03(\v2\x16.warden.v1.ManagerInfoR\bmanagers\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12-\n" +
-	"\x12distrusted_issuers\x18\x03 \x01(\fR\x11distrustedIssuers\"*\n" +
+	"\x12distrusted_issuers\x18\x03 \x01(\fR\x11distrustedIssuers\x12'\n" +
+	"\x0fdistrusted_keys\x18\x04 \x01(\fR\x0edistrustedKeys\x12\x1b\n" +
+	"\troot_cert\x18\x05 \x01(\fR\brootCert\x12/\n" +
+	"\told_roots\x18\x06 \x03(\v2\x12.warden.v1.OldRootR\boldRoots\"Q\n" +
 	"\x0fDescribeRequest\x12\x17\n" +
-	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\"f\n" +
+	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12%\n" +
+	"\x0eneeds_approval\x18\x02 \x01(\bR\rneedsApproval\"f\n" +
 	"\rDescribeReply\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12<\n" +
-	"\vdescription\x18\x02 \x01(\v2\x1a.warden.v1.NodeDescriptionR\vdescription\"q\n" +
+	"\vdescription\x18\x02 \x01(\v2\x1a.warden.v1.NodeDescriptionR\vdescription\"\x89\x01\n" +
 	"\x0eSecretMaterial\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05zones\x18\x04 \x03(\tR\x05zones\"\xf9\x02\n" +
+	"\x05zones\x18\x04 \x03(\tR\x05zones\x12\x16\n" +
+	"\x06config\x18\x05 \x01(\bR\x06config\"\xdb\x03\n" +
 	"\rAssignmentSet\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12,\n" +
@@ -1979,7 +2390,11 @@ const file_node_proto_rawDesc = "" +
 	"\x0eremove_secrets\x18\x06 \x03(\tR\rremoveSecrets\x122\n" +
 	"\bmanagers\x18\a \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\x12\x12\n" +
 	"\x04zone\x18\b \x01(\tR\x04zone\x124\n" +
-	"\x16host_network_forbidden\x18\t \x01(\bR\x14hostNetworkForbidden\"+\n" +
+	"\x16host_network_forbidden\x18\t \x01(\bR\x14hostNetworkForbidden\x126\n" +
+	"\vtask_policy\x18\n" +
+	" \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
+	"taskPolicy\x12(\n" +
+	"\x10offline_limit_ns\x18\v \x01(\x03R\x0eofflineLimitNs\"+\n" +
 	"\rAssignmentAck\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\"'\n" +
 	"\fWatchRequest\x12\x17\n" +
@@ -1994,7 +2409,9 @@ const file_node_proto_rawDesc = "" +
 	"\n" +
 	"TaskReport\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12-\n" +
-	"\x06status\x18\x02 \x01(\v2\x15.warden.v1.TaskStatusR\x06status\"&\n" +
+	"\x06status\x18\x02 \x01(\v2\x15.warden.v1.TaskStatusR\x06status\"\r\n" +
+	"\vWipeRequest\"\v\n" +
+	"\tWipeReply\"&\n" +
 	"\fRenewRequest\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"\x1e\n" +
 	"\n" +
@@ -2027,7 +2444,10 @@ const file_node_proto_rawDesc = "" +
 	"\x06stderr\x18\x04 \x01(\bR\x06stderr\x12\x12\n" +
 	"\x04data\x18\x05 \x01(\fR\x04data\x12$\n" +
 	"\x03end\x18\x06 \x01(\x0e2\x12.warden.v1.LineEndR\x03end\x12\x16\n" +
-	"\x06notice\x18\a \x01(\bR\x06notice\"V\n" +
+	"\x06notice\x18\a \x01(\bR\x06notice\")\n" +
+	"\x13DeleteVolumeRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x13\n" +
+	"\x11DeleteVolumeReply\"V\n" +
 	"\fEvictRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x17\n" +
@@ -2092,17 +2512,33 @@ const file_node_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"H\n" +
 	"\x13CheckNetworkRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"J\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"{\n" +
 	"\x11CheckNetworkReply\x125\n" +
-	"\bfindings\x18\x01 \x03(\v2\x19.warden.v1.NetworkFindingR\bfindings\"N\n" +
+	"\bfindings\x18\x01 \x03(\v2\x19.warden.v1.NetworkFindingR\bfindings\x12/\n" +
+	"\x05notes\x18\x02 \x03(\v2\x19.warden.v1.NetworkFindingR\x05notes\"g\n" +
 	"\x0eNetworkFinding\x12\x14\n" +
 	"\x05class\x18\x01 \x01(\tR\x05class\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
-	"\x04hint\x18\x03 \x01(\tR\x04hint*H\n" +
+	"\x04hint\x18\x03 \x01(\tR\x04hint\x12\x17\n" +
+	"\apeer_id\x18\x04 \x01(\tR\x06peerId\"9\n" +
+	"\rImagesRequest\x12\x14\n" +
+	"\x05prune\x18\x01 \x01(\bR\x05prune\x12\x12\n" +
+	"\x04keep\x18\x02 \x03(\tR\x04keep\"\\\n" +
+	"\vImagesReply\x12,\n" +
+	"\x06images\x18\x01 \x03(\v2\x14.warden.v1.NodeImageR\x06images\x12\x1f\n" +
+	"\vfreed_bytes\x18\x02 \x01(\x03R\n" +
+	"freedBytes\"\x80\x01\n" +
+	"\tNodeImage\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\x12\x17\n" +
+	"\aused_ns\x18\x04 \x01(\x03R\x06usedNs\x12\x15\n" +
+	"\x06in_use\x18\x05 \x01(\bR\x05inUse*H\n" +
 	"\aLineEnd\x12\x14\n" +
 	"\x10LINE_END_UNKNOWN\x10\x00\x12\x14\n" +
 	"\x10LINE_END_NEWLINE\x10\x01\x12\x11\n" +
-	"\rLINE_END_NONE\x10\x022\xbd\x04\n" +
+	"\rLINE_END_NONE\x10\x022\xfd\x05\n" +
 	"\aSession\x12@\n" +
 	"\bDescribe\x12\x1a.warden.v1.DescribeRequest\x1a\x18.warden.v1.DescribeReply\x12@\n" +
 	"\x06Assign\x12\x18.warden.v1.AssignmentSet\x1a\x18.warden.v1.AssignmentAck(\x010\x01\x12;\n" +
@@ -2110,8 +2546,11 @@ const file_node_proto_rawDesc = "" +
 	"\x05Renew\x12\x17.warden.v1.RenewRequest\x1a\x15.warden.v1.RenewReply\x12=\n" +
 	"\aInstall\x12\x19.warden.v1.InstallRequest\x1a\x17.warden.v1.InstallReply\x12;\n" +
 	"\aNetwork\x12\x15.warden.v1.NetworkSet\x1a\x15.warden.v1.NetworkAck(\x010\x01\x12L\n" +
-	"\fCheckNetwork\x12\x1e.warden.v1.CheckNetworkRequest\x1a\x1c.warden.v1.CheckNetworkReply\x125\n" +
-	"\x04Logs\x12\x16.warden.v1.LogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x127\n" +
+	"\fCheckNetwork\x12\x1e.warden.v1.CheckNetworkRequest\x1a\x1c.warden.v1.CheckNetworkReply\x12:\n" +
+	"\x06Images\x12\x18.warden.v1.ImagesRequest\x1a\x16.warden.v1.ImagesReply\x125\n" +
+	"\x04Logs\x12\x16.warden.v1.LogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x12L\n" +
+	"\fDeleteVolume\x12\x1e.warden.v1.DeleteVolumeRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x124\n" +
+	"\x04Wipe\x12\x16.warden.v1.WipeRequest\x1a\x14.warden.v1.WipeReply\x127\n" +
 	"\x05Evict\x12\x17.warden.v1.EvictRequest\x1a\x15.warden.v1.EvictReplyB\fZ\n" +
 	"warden/apib\x06proto3"
 
@@ -2128,7 +2567,7 @@ func file_node_proto_rawDescGZIP() []byte {
 }
 
 var file_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_node_proto_goTypes = []any{
 	(LineEnd)(0),                // 0: warden.v1.LineEnd
 	(*ManagerInfo)(nil),         // 1: warden.v1.ManagerInfo
@@ -2141,82 +2580,101 @@ var file_node_proto_goTypes = []any{
 	(*WatchRequest)(nil),        // 8: warden.v1.WatchRequest
 	(*WatchReply)(nil),          // 9: warden.v1.WatchReply
 	(*TaskReport)(nil),          // 10: warden.v1.TaskReport
-	(*RenewRequest)(nil),        // 11: warden.v1.RenewRequest
-	(*RenewReply)(nil),          // 12: warden.v1.RenewReply
-	(*LockState)(nil),           // 13: warden.v1.LockState
-	(*InstallRequest)(nil),      // 14: warden.v1.InstallRequest
-	(*InstallReply)(nil),        // 15: warden.v1.InstallReply
-	(*LogsRequest)(nil),         // 16: warden.v1.LogsRequest
-	(*LogChunk)(nil),            // 17: warden.v1.LogChunk
-	(*EvictRequest)(nil),        // 18: warden.v1.EvictRequest
-	(*EvictReply)(nil),          // 19: warden.v1.EvictReply
-	(*NetworkSet)(nil),          // 20: warden.v1.NetworkSet
-	(*NetworkSettings)(nil),     // 21: warden.v1.NetworkSettings
-	(*NetworkScope)(nil),        // 22: warden.v1.NetworkScope
-	(*NetworkPeer)(nil),         // 23: warden.v1.NetworkPeer
-	(*ServiceEndpoint)(nil),     // 24: warden.v1.ServiceEndpoint
-	(*TaskEndpoint)(nil),        // 25: warden.v1.TaskEndpoint
-	(*NetworkAck)(nil),          // 26: warden.v1.NetworkAck
-	(*CheckNetworkRequest)(nil), // 27: warden.v1.CheckNetworkRequest
-	(*CheckNetworkReply)(nil),   // 28: warden.v1.CheckNetworkReply
-	(*NetworkFinding)(nil),      // 29: warden.v1.NetworkFinding
-	nil,                         // 30: warden.v1.NetworkAck.HaveEntry
-	(*NodeDescription)(nil),     // 31: warden.v1.NodeDescription
-	(*Task)(nil),                // 32: warden.v1.Task
-	(*TaskStatus)(nil),          // 33: warden.v1.TaskStatus
-	(Role)(0),                   // 34: warden.v1.Role
-	(*HostPort)(nil),            // 35: warden.v1.HostPort
-	(*Network)(nil),             // 36: warden.v1.Network
-	(*TunnelKey)(nil),           // 37: warden.v1.TunnelKey
-	(*PortConfig)(nil),          // 38: warden.v1.PortConfig
+	(*WipeRequest)(nil),         // 11: warden.v1.WipeRequest
+	(*WipeReply)(nil),           // 12: warden.v1.WipeReply
+	(*RenewRequest)(nil),        // 13: warden.v1.RenewRequest
+	(*RenewReply)(nil),          // 14: warden.v1.RenewReply
+	(*LockState)(nil),           // 15: warden.v1.LockState
+	(*InstallRequest)(nil),      // 16: warden.v1.InstallRequest
+	(*InstallReply)(nil),        // 17: warden.v1.InstallReply
+	(*LogsRequest)(nil),         // 18: warden.v1.LogsRequest
+	(*LogChunk)(nil),            // 19: warden.v1.LogChunk
+	(*DeleteVolumeRequest)(nil), // 20: warden.v1.DeleteVolumeRequest
+	(*DeleteVolumeReply)(nil),   // 21: warden.v1.DeleteVolumeReply
+	(*EvictRequest)(nil),        // 22: warden.v1.EvictRequest
+	(*EvictReply)(nil),          // 23: warden.v1.EvictReply
+	(*NetworkSet)(nil),          // 24: warden.v1.NetworkSet
+	(*NetworkSettings)(nil),     // 25: warden.v1.NetworkSettings
+	(*NetworkScope)(nil),        // 26: warden.v1.NetworkScope
+	(*NetworkPeer)(nil),         // 27: warden.v1.NetworkPeer
+	(*ServiceEndpoint)(nil),     // 28: warden.v1.ServiceEndpoint
+	(*TaskEndpoint)(nil),        // 29: warden.v1.TaskEndpoint
+	(*NetworkAck)(nil),          // 30: warden.v1.NetworkAck
+	(*CheckNetworkRequest)(nil), // 31: warden.v1.CheckNetworkRequest
+	(*CheckNetworkReply)(nil),   // 32: warden.v1.CheckNetworkReply
+	(*NetworkFinding)(nil),      // 33: warden.v1.NetworkFinding
+	(*ImagesRequest)(nil),       // 34: warden.v1.ImagesRequest
+	(*ImagesReply)(nil),         // 35: warden.v1.ImagesReply
+	(*NodeImage)(nil),           // 36: warden.v1.NodeImage
+	nil,                         // 37: warden.v1.NetworkAck.HaveEntry
+	(*OldRoot)(nil),             // 38: warden.v1.OldRoot
+	(*NodeDescription)(nil),     // 39: warden.v1.NodeDescription
+	(*Task)(nil),                // 40: warden.v1.Task
+	(*TaskPolicy)(nil),          // 41: warden.v1.TaskPolicy
+	(*TaskStatus)(nil),          // 42: warden.v1.TaskStatus
+	(Role)(0),                   // 43: warden.v1.Role
+	(*HostPort)(nil),            // 44: warden.v1.HostPort
+	(*Network)(nil),             // 45: warden.v1.Network
+	(*TunnelKey)(nil),           // 46: warden.v1.TunnelKey
+	(*PortConfig)(nil),          // 47: warden.v1.PortConfig
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
-	31, // 1: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
-	32, // 2: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
-	5,  // 3: warden.v1.AssignmentSet.put_secrets:type_name -> warden.v1.SecretMaterial
-	2,  // 4: warden.v1.AssignmentSet.managers:type_name -> warden.v1.ManagerList
-	31, // 5: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
-	10, // 6: warden.v1.WatchReply.reports:type_name -> warden.v1.TaskReport
-	33, // 7: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
-	34, // 8: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
-	13, // 9: warden.v1.InstallRequest.lock:type_name -> warden.v1.LockState
-	2,  // 10: warden.v1.InstallRequest.managers:type_name -> warden.v1.ManagerList
-	0,  // 11: warden.v1.LogChunk.end:type_name -> warden.v1.LineEnd
-	21, // 12: warden.v1.NetworkSet.settings:type_name -> warden.v1.NetworkSettings
-	22, // 13: warden.v1.NetworkSet.scopes:type_name -> warden.v1.NetworkScope
-	35, // 14: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
-	36, // 15: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
-	23, // 16: warden.v1.NetworkScope.put_peers:type_name -> warden.v1.NetworkPeer
-	24, // 17: warden.v1.NetworkScope.put_services:type_name -> warden.v1.ServiceEndpoint
-	25, // 18: warden.v1.NetworkScope.put_tasks:type_name -> warden.v1.TaskEndpoint
-	37, // 19: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
-	38, // 20: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
-	30, // 21: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
-	29, // 22: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
-	3,  // 23: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
-	6,  // 24: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
-	8,  // 25: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
-	11, // 26: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
-	14, // 27: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
-	20, // 28: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
-	27, // 29: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
-	16, // 30: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
-	18, // 31: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	4,  // 32: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 33: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 34: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	12, // 35: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	15, // 36: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	26, // 37: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	28, // 38: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	17, // 39: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	19, // 40: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	32, // [32:41] is the sub-list for method output_type
-	23, // [23:32] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	38, // 1: warden.v1.ManagerList.old_roots:type_name -> warden.v1.OldRoot
+	39, // 2: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
+	40, // 3: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
+	5,  // 4: warden.v1.AssignmentSet.put_secrets:type_name -> warden.v1.SecretMaterial
+	2,  // 5: warden.v1.AssignmentSet.managers:type_name -> warden.v1.ManagerList
+	41, // 6: warden.v1.AssignmentSet.task_policy:type_name -> warden.v1.TaskPolicy
+	39, // 7: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
+	10, // 8: warden.v1.WatchReply.reports:type_name -> warden.v1.TaskReport
+	42, // 9: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
+	43, // 10: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
+	15, // 11: warden.v1.InstallRequest.lock:type_name -> warden.v1.LockState
+	2,  // 12: warden.v1.InstallRequest.managers:type_name -> warden.v1.ManagerList
+	0,  // 13: warden.v1.LogChunk.end:type_name -> warden.v1.LineEnd
+	25, // 14: warden.v1.NetworkSet.settings:type_name -> warden.v1.NetworkSettings
+	26, // 15: warden.v1.NetworkSet.scopes:type_name -> warden.v1.NetworkScope
+	44, // 16: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
+	45, // 17: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
+	27, // 18: warden.v1.NetworkScope.put_peers:type_name -> warden.v1.NetworkPeer
+	28, // 19: warden.v1.NetworkScope.put_services:type_name -> warden.v1.ServiceEndpoint
+	29, // 20: warden.v1.NetworkScope.put_tasks:type_name -> warden.v1.TaskEndpoint
+	46, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
+	47, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
+	37, // 23: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
+	33, // 24: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
+	33, // 25: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
+	36, // 26: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
+	3,  // 27: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
+	6,  // 28: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
+	8,  // 29: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
+	13, // 30: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
+	16, // 31: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
+	24, // 32: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
+	31, // 33: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
+	34, // 34: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
+	18, // 35: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
+	20, // 36: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	11, // 37: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	22, // 38: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	4,  // 39: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 40: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	9,  // 41: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	14, // 42: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	17, // 43: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	30, // 44: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	32, // 45: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	35, // 46: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	19, // 47: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	21, // 48: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	12, // 49: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	23, // 50: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	39, // [39:51] is the sub-list for method output_type
+	27, // [27:39] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_node_proto_init() }
@@ -2231,7 +2689,7 @@ func file_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_proto_rawDesc), len(file_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   30,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

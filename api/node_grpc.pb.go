@@ -26,7 +26,10 @@ const (
 	Session_Install_FullMethodName      = "/warden.v1.Session/Install"
 	Session_Network_FullMethodName      = "/warden.v1.Session/Network"
 	Session_CheckNetwork_FullMethodName = "/warden.v1.Session/CheckNetwork"
+	Session_Images_FullMethodName       = "/warden.v1.Session/Images"
 	Session_Logs_FullMethodName         = "/warden.v1.Session/Logs"
+	Session_DeleteVolume_FullMethodName = "/warden.v1.Session/DeleteVolume"
+	Session_Wipe_FullMethodName         = "/warden.v1.Session/Wipe"
 	Session_Evict_FullMethodName        = "/warden.v1.Session/Evict"
 )
 
@@ -34,26 +37,34 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Session is served by a node over the session that it dialled; the manager that accepted is the client.
+// Session is served by a node, over the connection that the node opened to a manager. The manager is the client.
 type SessionClient interface {
-	// Describe asks what the node is, once at the start of a session; of a node that is only to renew its leaf, every few seconds.
+	// Describe returns what the node is. A manager calls it once at the start of a session, and every few seconds if the node is only to
+	// renew its leaf.
 	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*DescribeReply, error)
-	// Assign streams assignment sets to the node; the node acknowledges each by its sequence when it has taken it over.
+	// Assign streams assignment sets to the node; the node acknowledges each by its sequence when it has taken it.
 	Assign(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AssignmentSet, AssignmentAck], error)
-	// Watch streams states of tasks: first all, then each change. It carries the heartbeat, too: the manager asks every few
-	// seconds, and the node answers each. A call for each heartbeat would cost a manager of 1,000 nodes a tenth of a core.
+	// Watch streams states of tasks: first all, then each change. It also carries the heartbeat: the manager asks every few seconds, and
+	// the node answers. A separate call for each heartbeat would cost a manager of 1,000 nodes a tenth of a core.
 	Watch(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WatchRequest, WatchReply], error)
 	// Renew makes a new key on the node and returns a CSR for it.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewReply, error)
-	// Install hands over the leaf for the key of the last Renew. The node stores it durably, answers, and redials.
+	// Install gives the node the leaf for the key of the last Renew. The node stores it on disk, answers, and connects again.
 	Install(ctx context.Context, in *InstallRequest, opts ...grpc.CallOption) (*InstallReply, error)
-	// Network streams what the node needs to know of the network around its tasks: first what it lacks, then each change. The node
-	// opens the stream with an acknowledgement that says what it has. Nodes without networks answer Unimplemented.
+	// Network streams the network state that the node needs for its tasks: first what it lacks, then each change. The node begins with an
+	// acknowledgement that says what it has. Nodes whose version has no networks answer Unimplemented.
 	Network(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[NetworkSet, NetworkAck], error)
-	// CheckNetwork has the node look at its network and say what is wrong.
+	// CheckNetwork returns the problems that the node finds in its network.
 	CheckNetwork(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
+	// Images lists the images that the node has, or removes those that nobody needs.
+	Images(ctx context.Context, in *ImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
 	Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
-	// Evict is the last message a node gets: stop, wipe, forget.
+	// DeleteVolume deletes a volume of the node with its data. A manager calls it only if an operator removes the volume.
+	DeleteVolume(ctx context.Context, in *DeleteVolumeRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error)
+	// Wipe returns when nothing is left on the node of the tasks that it had, in memory or on disk, but their volumes and images. The manager has told it
+	// before to end them all. Nodes of older versions answer Unimplemented.
+	Wipe(ctx context.Context, in *WipeRequest, opts ...grpc.CallOption) (*WipeReply, error)
+	// Evict is the last message that a node gets. The node stops its tasks and deletes its keys, state and secrets.
 	Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictReply, error)
 }
 
@@ -144,6 +155,16 @@ func (c *sessionClient) CheckNetwork(ctx context.Context, in *CheckNetworkReques
 	return out, nil
 }
 
+func (c *sessionClient) Images(ctx context.Context, in *ImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImagesReply)
+	err := c.cc.Invoke(ctx, Session_Images_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *sessionClient) Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Session_ServiceDesc.Streams[3], Session_Logs_FullMethodName, cOpts...)
@@ -163,6 +184,26 @@ func (c *sessionClient) Logs(ctx context.Context, in *LogsRequest, opts ...grpc.
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Session_LogsClient = grpc.ServerStreamingClient[LogChunk]
 
+func (c *sessionClient) DeleteVolume(ctx context.Context, in *DeleteVolumeRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteVolumeReply)
+	err := c.cc.Invoke(ctx, Session_DeleteVolume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *sessionClient) Wipe(ctx context.Context, in *WipeRequest, opts ...grpc.CallOption) (*WipeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WipeReply)
+	err := c.cc.Invoke(ctx, Session_Wipe_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *sessionClient) Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(EvictReply)
@@ -177,26 +218,34 @@ func (c *sessionClient) Evict(ctx context.Context, in *EvictRequest, opts ...grp
 // All implementations must embed UnimplementedSessionServer
 // for forward compatibility.
 //
-// Session is served by a node over the session that it dialled; the manager that accepted is the client.
+// Session is served by a node, over the connection that the node opened to a manager. The manager is the client.
 type SessionServer interface {
-	// Describe asks what the node is, once at the start of a session; of a node that is only to renew its leaf, every few seconds.
+	// Describe returns what the node is. A manager calls it once at the start of a session, and every few seconds if the node is only to
+	// renew its leaf.
 	Describe(context.Context, *DescribeRequest) (*DescribeReply, error)
-	// Assign streams assignment sets to the node; the node acknowledges each by its sequence when it has taken it over.
+	// Assign streams assignment sets to the node; the node acknowledges each by its sequence when it has taken it.
 	Assign(grpc.BidiStreamingServer[AssignmentSet, AssignmentAck]) error
-	// Watch streams states of tasks: first all, then each change. It carries the heartbeat, too: the manager asks every few
-	// seconds, and the node answers each. A call for each heartbeat would cost a manager of 1,000 nodes a tenth of a core.
+	// Watch streams states of tasks: first all, then each change. It also carries the heartbeat: the manager asks every few seconds, and
+	// the node answers. A separate call for each heartbeat would cost a manager of 1,000 nodes a tenth of a core.
 	Watch(grpc.BidiStreamingServer[WatchRequest, WatchReply]) error
 	// Renew makes a new key on the node and returns a CSR for it.
 	Renew(context.Context, *RenewRequest) (*RenewReply, error)
-	// Install hands over the leaf for the key of the last Renew. The node stores it durably, answers, and redials.
+	// Install gives the node the leaf for the key of the last Renew. The node stores it on disk, answers, and connects again.
 	Install(context.Context, *InstallRequest) (*InstallReply, error)
-	// Network streams what the node needs to know of the network around its tasks: first what it lacks, then each change. The node
-	// opens the stream with an acknowledgement that says what it has. Nodes without networks answer Unimplemented.
+	// Network streams the network state that the node needs for its tasks: first what it lacks, then each change. The node begins with an
+	// acknowledgement that says what it has. Nodes whose version has no networks answer Unimplemented.
 	Network(grpc.BidiStreamingServer[NetworkSet, NetworkAck]) error
-	// CheckNetwork has the node look at its network and say what is wrong.
+	// CheckNetwork returns the problems that the node finds in its network.
 	CheckNetwork(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error)
+	// Images lists the images that the node has, or removes those that nobody needs.
+	Images(context.Context, *ImagesRequest) (*ImagesReply, error)
 	Logs(*LogsRequest, grpc.ServerStreamingServer[LogChunk]) error
-	// Evict is the last message a node gets: stop, wipe, forget.
+	// DeleteVolume deletes a volume of the node with its data. A manager calls it only if an operator removes the volume.
+	DeleteVolume(context.Context, *DeleteVolumeRequest) (*DeleteVolumeReply, error)
+	// Wipe returns when nothing is left on the node of the tasks that it had, in memory or on disk, but their volumes and images. The manager has told it
+	// before to end them all. Nodes of older versions answer Unimplemented.
+	Wipe(context.Context, *WipeRequest) (*WipeReply, error)
+	// Evict is the last message that a node gets. The node stops its tasks and deletes its keys, state and secrets.
 	Evict(context.Context, *EvictRequest) (*EvictReply, error)
 	mustEmbedUnimplementedSessionServer()
 }
@@ -229,8 +278,17 @@ func (UnimplementedSessionServer) Network(grpc.BidiStreamingServer[NetworkSet, N
 func (UnimplementedSessionServer) CheckNetwork(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckNetwork not implemented")
 }
+func (UnimplementedSessionServer) Images(context.Context, *ImagesRequest) (*ImagesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Images not implemented")
+}
 func (UnimplementedSessionServer) Logs(*LogsRequest, grpc.ServerStreamingServer[LogChunk]) error {
 	return status.Error(codes.Unimplemented, "method Logs not implemented")
+}
+func (UnimplementedSessionServer) DeleteVolume(context.Context, *DeleteVolumeRequest) (*DeleteVolumeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteVolume not implemented")
+}
+func (UnimplementedSessionServer) Wipe(context.Context, *WipeRequest) (*WipeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Wipe not implemented")
 }
 func (UnimplementedSessionServer) Evict(context.Context, *EvictRequest) (*EvictReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Evict not implemented")
@@ -349,6 +407,24 @@ func _Session_CheckNetwork_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Session_Images_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImagesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).Images(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_Images_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).Images(ctx, req.(*ImagesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Session_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(LogsRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -359,6 +435,42 @@ func _Session_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Session_LogsServer = grpc.ServerStreamingServer[LogChunk]
+
+func _Session_DeleteVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteVolumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).DeleteVolume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_DeleteVolume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).DeleteVolume(ctx, req.(*DeleteVolumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Session_Wipe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WipeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).Wipe(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_Wipe_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).Wipe(ctx, req.(*WipeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _Session_Evict_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(EvictRequest)
@@ -400,6 +512,18 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckNetwork",
 			Handler:    _Session_CheckNetwork_Handler,
+		},
+		{
+			MethodName: "Images",
+			Handler:    _Session_Images_Handler,
+		},
+		{
+			MethodName: "DeleteVolume",
+			Handler:    _Session_DeleteVolume_Handler,
+		},
+		{
+			MethodName: "Wipe",
+			Handler:    _Session_Wipe_Handler,
 		},
 		{
 			MethodName: "Evict",

@@ -40,6 +40,9 @@ const (
 	Kind_KIND_EXPOSURE       Kind = 10
 	Kind_KIND_NETWORK        Kind = 11
 	Kind_KIND_ADDRESS_BLOCK  Kind = 12
+	Kind_KIND_CONFIG         Kind = 13 // since apply version 4
+	Kind_KIND_CONFIG_VERSION Kind = 14
+	Kind_KIND_VOLUME         Kind = 15
 )
 
 // Enum value maps for Kind.
@@ -58,6 +61,9 @@ var (
 		10: "KIND_EXPOSURE",
 		11: "KIND_NETWORK",
 		12: "KIND_ADDRESS_BLOCK",
+		13: "KIND_CONFIG",
+		14: "KIND_CONFIG_VERSION",
+		15: "KIND_VOLUME",
 	}
 	Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -73,6 +79,9 @@ var (
 		"KIND_EXPOSURE":       10,
 		"KIND_NETWORK":        11,
 		"KIND_ADDRESS_BLOCK":  12,
+		"KIND_CONFIG":         13,
+		"KIND_CONFIG_VERSION": 14,
+		"KIND_VOLUME":         15,
 	}
 )
 
@@ -204,6 +213,109 @@ func (Availability) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{2}
 }
 
+// RootPlace is where the key of the root is.
+type RootPlace int32
+
+const (
+	RootPlace_ROOT_PLACE_STATE        RootPlace = 0
+	RootPlace_ROOT_PLACE_FILE         RootPlace = 1
+	RootPlace_ROOT_PLACE_HSM          RootPlace = 2
+	RootPlace_ROOT_PLACE_ORGANISATION RootPlace = 3
+)
+
+// Enum value maps for RootPlace.
+var (
+	RootPlace_name = map[int32]string{
+		0: "ROOT_PLACE_STATE",
+		1: "ROOT_PLACE_FILE",
+		2: "ROOT_PLACE_HSM",
+		3: "ROOT_PLACE_ORGANISATION",
+	}
+	RootPlace_value = map[string]int32{
+		"ROOT_PLACE_STATE":        0,
+		"ROOT_PLACE_FILE":         1,
+		"ROOT_PLACE_HSM":          2,
+		"ROOT_PLACE_ORGANISATION": 3,
+	}
+)
+
+func (x RootPlace) Enum() *RootPlace {
+	p := new(RootPlace)
+	*p = x
+	return p
+}
+
+func (x RootPlace) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RootPlace) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[3].Descriptor()
+}
+
+func (RootPlace) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[3]
+}
+
+func (x RootPlace) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RootPlace.Descriptor instead.
+func (RootPlace) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{3}
+}
+
+// OnDeadline is what becomes of the nodes that a root rotation has not reached by its deadline.
+type OnDeadline int32
+
+const (
+	OnDeadline_ON_DEADLINE_RE_ENROL OnDeadline = 0 // they come back as nodes do that were away for long
+	OnDeadline_ON_DEADLINE_EXPEL    OnDeadline = 1
+	OnDeadline_ON_DEADLINE_WAIT     OnDeadline = 2
+)
+
+// Enum value maps for OnDeadline.
+var (
+	OnDeadline_name = map[int32]string{
+		0: "ON_DEADLINE_RE_ENROL",
+		1: "ON_DEADLINE_EXPEL",
+		2: "ON_DEADLINE_WAIT",
+	}
+	OnDeadline_value = map[string]int32{
+		"ON_DEADLINE_RE_ENROL": 0,
+		"ON_DEADLINE_EXPEL":    1,
+		"ON_DEADLINE_WAIT":     2,
+	}
+)
+
+func (x OnDeadline) Enum() *OnDeadline {
+	p := new(OnDeadline)
+	*p = x
+	return p
+}
+
+func (x OnDeadline) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OnDeadline) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[4].Descriptor()
+}
+
+func (OnDeadline) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[4]
+}
+
+func (x OnDeadline) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OnDeadline.Descriptor instead.
+func (OnDeadline) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{4}
+}
+
 type Protocol int32
 
 const (
@@ -237,11 +349,11 @@ func (x Protocol) String() string {
 }
 
 func (Protocol) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[3].Descriptor()
+	return file_objects_proto_enumTypes[5].Descriptor()
 }
 
 func (Protocol) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[3]
+	return &file_objects_proto_enumTypes[5]
 }
 
 func (x Protocol) Number() protoreflect.EnumNumber {
@@ -250,7 +362,60 @@ func (x Protocol) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Protocol.Descriptor instead.
 func (Protocol) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{3}
+	return file_objects_proto_rawDescGZIP(), []int{5}
+}
+
+// OnChange says how a running task gets a new version of a secret or config that its service follows.
+type OnChange int32
+
+const (
+	OnChange_ON_CHANGE_UNSPECIFIED OnChange = 0 // RESTART
+	OnChange_ON_CHANGE_RESTART     OnChange = 1 // tasks are replaced, as the service's update policy says
+	OnChange_ON_CHANGE_SIGNAL      OnChange = 2 // the file is replaced in place, and the task's program gets a signal
+	OnChange_ON_CHANGE_NONE        OnChange = 3 // the file is replaced in place
+)
+
+// Enum value maps for OnChange.
+var (
+	OnChange_name = map[int32]string{
+		0: "ON_CHANGE_UNSPECIFIED",
+		1: "ON_CHANGE_RESTART",
+		2: "ON_CHANGE_SIGNAL",
+		3: "ON_CHANGE_NONE",
+	}
+	OnChange_value = map[string]int32{
+		"ON_CHANGE_UNSPECIFIED": 0,
+		"ON_CHANGE_RESTART":     1,
+		"ON_CHANGE_SIGNAL":      2,
+		"ON_CHANGE_NONE":        3,
+	}
+)
+
+func (x OnChange) Enum() *OnChange {
+	p := new(OnChange)
+	*p = x
+	return p
+}
+
+func (x OnChange) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OnChange) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[6].Descriptor()
+}
+
+func (OnChange) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[6]
+}
+
+func (x OnChange) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OnChange.Descriptor instead.
+func (OnChange) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{6}
 }
 
 type RestartCondition int32
@@ -289,11 +454,11 @@ func (x RestartCondition) String() string {
 }
 
 func (RestartCondition) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[4].Descriptor()
+	return file_objects_proto_enumTypes[7].Descriptor()
 }
 
 func (RestartCondition) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[4]
+	return &file_objects_proto_enumTypes[7]
 }
 
 func (x RestartCondition) Number() protoreflect.EnumNumber {
@@ -302,15 +467,117 @@ func (x RestartCondition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RestartCondition.Descriptor instead.
 func (RestartCondition) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{4}
+	return file_objects_proto_rawDescGZIP(), []int{7}
+}
+
+type MountType int32
+
+const (
+	MountType_MOUNT_TYPE_UNSPECIFIED MountType = 0
+	MountType_MOUNT_TYPE_VOLUME      MountType = 1 // a folder that its node keeps when the task ends
+	MountType_MOUNT_TYPE_BIND        MountType = 2 // a file or folder of the node itself
+	MountType_MOUNT_TYPE_TMPFS       MountType = 3 // memory that ends with the task
+)
+
+// Enum value maps for MountType.
+var (
+	MountType_name = map[int32]string{
+		0: "MOUNT_TYPE_UNSPECIFIED",
+		1: "MOUNT_TYPE_VOLUME",
+		2: "MOUNT_TYPE_BIND",
+		3: "MOUNT_TYPE_TMPFS",
+	}
+	MountType_value = map[string]int32{
+		"MOUNT_TYPE_UNSPECIFIED": 0,
+		"MOUNT_TYPE_VOLUME":      1,
+		"MOUNT_TYPE_BIND":        2,
+		"MOUNT_TYPE_TMPFS":       3,
+	}
+)
+
+func (x MountType) Enum() *MountType {
+	p := new(MountType)
+	*p = x
+	return p
+}
+
+func (x MountType) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MountType) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[8].Descriptor()
+}
+
+func (MountType) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[8]
+}
+
+func (x MountType) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MountType.Descriptor instead.
+func (MountType) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{8}
+}
+
+// Confinement is what a program may do beside its own work.
+type Confinement int32
+
+const (
+	Confinement_CONFINEMENT_UNSPECIFIED Confinement = 0 // strict
+	Confinement_CONFINEMENT_STRICT      Confinement = 1 // a user without any right, and a root that cannot be written
+	Confinement_CONFINEMENT_ORDINARY    Confinement = 2 // as ordinary images expect it: its own root, who may change to other users of the image, and a root that can be written
+)
+
+// Enum value maps for Confinement.
+var (
+	Confinement_name = map[int32]string{
+		0: "CONFINEMENT_UNSPECIFIED",
+		1: "CONFINEMENT_STRICT",
+		2: "CONFINEMENT_ORDINARY",
+	}
+	Confinement_value = map[string]int32{
+		"CONFINEMENT_UNSPECIFIED": 0,
+		"CONFINEMENT_STRICT":      1,
+		"CONFINEMENT_ORDINARY":    2,
+	}
+)
+
+func (x Confinement) Enum() *Confinement {
+	p := new(Confinement)
+	*p = x
+	return p
+}
+
+func (x Confinement) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Confinement) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[9].Descriptor()
+}
+
+func (Confinement) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[9]
+}
+
+func (x Confinement) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Confinement.Descriptor instead.
+func (Confinement) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
 type NetworkMode int32
 
 const (
 	NetworkMode_NETWORK_MODE_UNSPECIFIED NetworkMode = 0
-	NetworkMode_NETWORK_MODE_HOST        NetworkMode = 1 // shares its node's network
-	NetworkMode_NETWORK_MODE_NONE        NetworkMode = 2 // a namespace with a loopback device alone
+	NetworkMode_NETWORK_MODE_HOST        NetworkMode = 1 // the network of its node
+	NetworkMode_NETWORK_MODE_NONE        NetworkMode = 2 // a namespace with only a loopback device
 	NetworkMode_NETWORK_MODE_OWN         NetworkMode = 3 // a namespace and an address of its own
 )
 
@@ -341,11 +608,11 @@ func (x NetworkMode) String() string {
 }
 
 func (NetworkMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[5].Descriptor()
+	return file_objects_proto_enumTypes[10].Descriptor()
 }
 
 func (NetworkMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[5]
+	return &file_objects_proto_enumTypes[10]
 }
 
 func (x NetworkMode) Number() protoreflect.EnumNumber {
@@ -354,7 +621,7 @@ func (x NetworkMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NetworkMode.Descriptor instead.
 func (NetworkMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{5}
+	return file_objects_proto_rawDescGZIP(), []int{10}
 }
 
 type PublishMode int32
@@ -362,7 +629,7 @@ type PublishMode int32
 const (
 	PublishMode_PUBLISH_UNSPECIFIED PublishMode = 0
 	PublishMode_PUBLISH_INGRESS     PublishMode = 1 // every node answers
-	PublishMode_PUBLISH_HOST        PublishMode = 2 // the node of each task answers, for that task
+	PublishMode_PUBLISH_HOST        PublishMode = 2 // only the nodes of the tasks answer, each for its own task
 )
 
 // Enum value maps for PublishMode.
@@ -390,11 +657,11 @@ func (x PublishMode) String() string {
 }
 
 func (PublishMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[6].Descriptor()
+	return file_objects_proto_enumTypes[11].Descriptor()
 }
 
 func (PublishMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[6]
+	return &file_objects_proto_enumTypes[11]
 }
 
 func (x PublishMode) Number() protoreflect.EnumNumber {
@@ -403,7 +670,7 @@ func (x PublishMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PublishMode.Descriptor instead.
 func (PublishMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 type EndpointMode int32
@@ -411,7 +678,7 @@ type EndpointMode int32
 const (
 	EndpointMode_ENDPOINT_MODE_UNSPECIFIED EndpointMode = 0 // VIP
 	EndpointMode_ENDPOINT_MODE_VIP         EndpointMode = 1 // the service's name gives its virtual IP
-	EndpointMode_ENDPOINT_MODE_DNSRR       EndpointMode = 2 // … the addresses of its ready tasks
+	EndpointMode_ENDPOINT_MODE_DNSRR       EndpointMode = 2 // the service's name gives the addresses of its ready tasks
 )
 
 // Enum value maps for EndpointMode.
@@ -439,11 +706,11 @@ func (x EndpointMode) String() string {
 }
 
 func (EndpointMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[7].Descriptor()
+	return file_objects_proto_enumTypes[12].Descriptor()
 }
 
 func (EndpointMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[7]
+	return &file_objects_proto_enumTypes[12]
 }
 
 func (x EndpointMode) Number() protoreflect.EnumNumber {
@@ -452,16 +719,229 @@ func (x EndpointMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EndpointMode.Descriptor instead.
 func (EndpointMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{12}
+}
+
+// FailureAction says what becomes of an update when too many new tasks fail.
+type FailureAction int32
+
+const (
+	FailureAction_FAILURE_ACTION_UNSPECIFIED FailureAction = 0 // PAUSE
+	FailureAction_FAILURE_ACTION_PAUSE       FailureAction = 1
+	FailureAction_FAILURE_ACTION_CONTINUE    FailureAction = 2
+	FailureAction_FAILURE_ACTION_ROLLBACK    FailureAction = 3 // not of a rollback itself
+)
+
+// Enum value maps for FailureAction.
+var (
+	FailureAction_name = map[int32]string{
+		0: "FAILURE_ACTION_UNSPECIFIED",
+		1: "FAILURE_ACTION_PAUSE",
+		2: "FAILURE_ACTION_CONTINUE",
+		3: "FAILURE_ACTION_ROLLBACK",
+	}
+	FailureAction_value = map[string]int32{
+		"FAILURE_ACTION_UNSPECIFIED": 0,
+		"FAILURE_ACTION_PAUSE":       1,
+		"FAILURE_ACTION_CONTINUE":    2,
+		"FAILURE_ACTION_ROLLBACK":    3,
+	}
+)
+
+func (x FailureAction) Enum() *FailureAction {
+	p := new(FailureAction)
+	*p = x
+	return p
+}
+
+func (x FailureAction) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FailureAction) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[13].Descriptor()
+}
+
+func (FailureAction) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[13]
+}
+
+func (x FailureAction) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FailureAction.Descriptor instead.
+func (FailureAction) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{13}
+}
+
+type UpdateOrder int32
+
+const (
+	UpdateOrder_UPDATE_ORDER_UNSPECIFIED UpdateOrder = 0 // STOP_FIRST
+	UpdateOrder_UPDATE_ORDER_STOP_FIRST  UpdateOrder = 1
+	UpdateOrder_UPDATE_ORDER_START_FIRST UpdateOrder = 2 // the old task stops once the new one takes connections
+)
+
+// Enum value maps for UpdateOrder.
+var (
+	UpdateOrder_name = map[int32]string{
+		0: "UPDATE_ORDER_UNSPECIFIED",
+		1: "UPDATE_ORDER_STOP_FIRST",
+		2: "UPDATE_ORDER_START_FIRST",
+	}
+	UpdateOrder_value = map[string]int32{
+		"UPDATE_ORDER_UNSPECIFIED": 0,
+		"UPDATE_ORDER_STOP_FIRST":  1,
+		"UPDATE_ORDER_START_FIRST": 2,
+	}
+)
+
+func (x UpdateOrder) Enum() *UpdateOrder {
+	p := new(UpdateOrder)
+	*p = x
+	return p
+}
+
+func (x UpdateOrder) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (UpdateOrder) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[14].Descriptor()
+}
+
+func (UpdateOrder) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[14]
+}
+
+func (x UpdateOrder) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use UpdateOrder.Descriptor instead.
+func (UpdateOrder) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{14}
+}
+
+type PlacementStrategy int32
+
+const (
+	PlacementStrategy_PLACEMENT_STRATEGY_UNSPECIFIED PlacementStrategy = 0 // SPREAD
+	PlacementStrategy_PLACEMENT_STRATEGY_SPREAD      PlacementStrategy = 1 // to the node with the fewest tasks of the service, then with the fewest at all
+	PlacementStrategy_PLACEMENT_STRATEGY_BINPACK     PlacementStrategy = 2 // to the node with the most tasks
+	PlacementStrategy_PLACEMENT_STRATEGY_RANDOM      PlacementStrategy = 3
+)
+
+// Enum value maps for PlacementStrategy.
+var (
+	PlacementStrategy_name = map[int32]string{
+		0: "PLACEMENT_STRATEGY_UNSPECIFIED",
+		1: "PLACEMENT_STRATEGY_SPREAD",
+		2: "PLACEMENT_STRATEGY_BINPACK",
+		3: "PLACEMENT_STRATEGY_RANDOM",
+	}
+	PlacementStrategy_value = map[string]int32{
+		"PLACEMENT_STRATEGY_UNSPECIFIED": 0,
+		"PLACEMENT_STRATEGY_SPREAD":      1,
+		"PLACEMENT_STRATEGY_BINPACK":     2,
+		"PLACEMENT_STRATEGY_RANDOM":      3,
+	}
+)
+
+func (x PlacementStrategy) Enum() *PlacementStrategy {
+	p := new(PlacementStrategy)
+	*p = x
+	return p
+}
+
+func (x PlacementStrategy) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PlacementStrategy) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[15].Descriptor()
+}
+
+func (PlacementStrategy) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[15]
+}
+
+func (x PlacementStrategy) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PlacementStrategy.Descriptor instead.
+func (PlacementStrategy) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{15}
+}
+
+// ServiceMode says how many tasks a service has. The fields that depend on it are from apply version 4.
+type ServiceMode int32
+
+const (
+	ServiceMode_SERVICE_MODE_UNSPECIFIED    ServiceMode = 0 // REPLICATED
+	ServiceMode_SERVICE_MODE_REPLICATED     ServiceMode = 1
+	ServiceMode_SERVICE_MODE_GLOBAL         ServiceMode = 2 // one on each node that fits
+	ServiceMode_SERVICE_MODE_REPLICATED_JOB ServiceMode = 3 // replicas that each end with success once
+	ServiceMode_SERVICE_MODE_GLOBAL_JOB     ServiceMode = 4 // one on each node that fits, which ends with success once
+)
+
+// Enum value maps for ServiceMode.
+var (
+	ServiceMode_name = map[int32]string{
+		0: "SERVICE_MODE_UNSPECIFIED",
+		1: "SERVICE_MODE_REPLICATED",
+		2: "SERVICE_MODE_GLOBAL",
+		3: "SERVICE_MODE_REPLICATED_JOB",
+		4: "SERVICE_MODE_GLOBAL_JOB",
+	}
+	ServiceMode_value = map[string]int32{
+		"SERVICE_MODE_UNSPECIFIED":    0,
+		"SERVICE_MODE_REPLICATED":     1,
+		"SERVICE_MODE_GLOBAL":         2,
+		"SERVICE_MODE_REPLICATED_JOB": 3,
+		"SERVICE_MODE_GLOBAL_JOB":     4,
+	}
+)
+
+func (x ServiceMode) Enum() *ServiceMode {
+	p := new(ServiceMode)
+	*p = x
+	return p
+}
+
+func (x ServiceMode) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ServiceMode) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[16].Descriptor()
+}
+
+func (ServiceMode) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[16]
+}
+
+func (x ServiceMode) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ServiceMode.Descriptor instead.
+func (ServiceMode) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 type UpdateState int32
 
 const (
-	UpdateState_UPDATE_UNSPECIFIED UpdateState = 0
-	UpdateState_UPDATE_UPDATING    UpdateState = 1
-	UpdateState_UPDATE_PAUSED      UpdateState = 2 // a new task failed too soon: nothing more is replaced, and what must start runs the previous spec
-	UpdateState_UPDATE_COMPLETED   UpdateState = 3
+	UpdateState_UPDATE_UNSPECIFIED     UpdateState = 0
+	UpdateState_UPDATE_UPDATING        UpdateState = 1
+	UpdateState_UPDATE_PAUSED          UpdateState = 2 // a new task failed too soon: no more tasks are replaced, and tasks that start run the previous spec
+	UpdateState_UPDATE_COMPLETED       UpdateState = 3
+	UpdateState_UPDATE_ROLLING_BACK    UpdateState = 4 // this and the next two: the same after a rollback, from apply version 4 on
+	UpdateState_UPDATE_ROLLBACK_PAUSED UpdateState = 5
+	UpdateState_UPDATE_ROLLED_BACK     UpdateState = 6
 )
 
 // Enum value maps for UpdateState.
@@ -471,12 +951,18 @@ var (
 		1: "UPDATE_UPDATING",
 		2: "UPDATE_PAUSED",
 		3: "UPDATE_COMPLETED",
+		4: "UPDATE_ROLLING_BACK",
+		5: "UPDATE_ROLLBACK_PAUSED",
+		6: "UPDATE_ROLLED_BACK",
 	}
 	UpdateState_value = map[string]int32{
-		"UPDATE_UNSPECIFIED": 0,
-		"UPDATE_UPDATING":    1,
-		"UPDATE_PAUSED":      2,
-		"UPDATE_COMPLETED":   3,
+		"UPDATE_UNSPECIFIED":     0,
+		"UPDATE_UPDATING":        1,
+		"UPDATE_PAUSED":          2,
+		"UPDATE_COMPLETED":       3,
+		"UPDATE_ROLLING_BACK":    4,
+		"UPDATE_ROLLBACK_PAUSED": 5,
+		"UPDATE_ROLLED_BACK":     6,
 	}
 )
 
@@ -491,11 +977,11 @@ func (x UpdateState) String() string {
 }
 
 func (UpdateState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[8].Descriptor()
+	return file_objects_proto_enumTypes[17].Descriptor()
 }
 
 func (UpdateState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[8]
+	return &file_objects_proto_enumTypes[17]
 }
 
 func (x UpdateState) Number() protoreflect.EnumNumber {
@@ -504,7 +990,7 @@ func (x UpdateState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateState.Descriptor instead.
 func (UpdateState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 type TaskState int32
@@ -570,11 +1056,11 @@ func (x TaskState) String() string {
 }
 
 func (TaskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[9].Descriptor()
+	return file_objects_proto_enumTypes[18].Descriptor()
 }
 
 func (TaskState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[9]
+	return &file_objects_proto_enumTypes[18]
 }
 
 func (x TaskState) Number() protoreflect.EnumNumber {
@@ -583,10 +1069,63 @@ func (x TaskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TaskState.Descriptor instead.
 func (TaskState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
-// Meta is set by the apply alone; what a proposer puts here is ignored.
+// Health is what the checks of a task say. A task with a health check is starting, as a TaskState, until it is healthy for the first time.
+type Health int32
+
+const (
+	Health_HEALTH_UNSPECIFIED Health = 0
+	Health_HEALTH_STARTING    Health = 1 // none has succeeded yet
+	Health_HEALTH_HEALTHY     Health = 2
+	Health_HEALTH_UNHEALTHY   Health = 3 // too many have failed in a row: its node ends the task
+)
+
+// Enum value maps for Health.
+var (
+	Health_name = map[int32]string{
+		0: "HEALTH_UNSPECIFIED",
+		1: "HEALTH_STARTING",
+		2: "HEALTH_HEALTHY",
+		3: "HEALTH_UNHEALTHY",
+	}
+	Health_value = map[string]int32{
+		"HEALTH_UNSPECIFIED": 0,
+		"HEALTH_STARTING":    1,
+		"HEALTH_HEALTHY":     2,
+		"HEALTH_UNHEALTHY":   3,
+	}
+)
+
+func (x Health) Enum() *Health {
+	p := new(Health)
+	*p = x
+	return p
+}
+
+func (x Health) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Health) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[19].Descriptor()
+}
+
+func (Health) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[19]
+}
+
+func (x Health) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Health.Descriptor instead.
+func (Health) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{19}
+}
+
+// Meta is set by the apply. Values in a command are ignored.
 type Meta struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`                      // counter per object, 1 at creation
@@ -662,28 +1201,43 @@ type Cluster struct {
 	Meta                *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
 	RootCert            []byte                 `protobuf:"bytes,3,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`                              // DER
 	IssuingCert         []byte                 `protobuf:"bytes,4,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`                     // DER, the issuing CA that signs now
-	SealedRootKey       []byte                 `protobuf:"bytes,5,opt,name=sealed_root_key,json=sealedRootKey,proto3" json:"sealed_root_key,omitempty"`             // PKCS #8 under the keyset, bound to (cluster, "root-ca-key"); empty: the key is offline
+	SealedRootKey       []byte                 `protobuf:"bytes,5,opt,name=sealed_root_key,json=sealedRootKey,proto3" json:"sealed_root_key,omitempty"`             // PKCS #8 under the keyset, bound to (cluster, "root-ca-key"); empty: see root_place
 	SealedIssuingKey    []byte                 `protobuf:"bytes,6,opt,name=sealed_issuing_key,json=sealedIssuingKey,proto3" json:"sealed_issuing_key,omitempty"`    // PKCS #8 under the keyset, bound to (cluster, "issuing-ca-key")
 	IssuingGeneration   uint64                 `protobuf:"varint,7,opt,name=issuing_generation,json=issuingGeneration,proto3" json:"issuing_generation,omitempty"`  // 1 at init, raised by each rotation of the issuing CA
-	LeafTtlNs           int64                  `protobuf:"varint,8,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`                        // life of node leaves
+	LeafTtlNs           int64                  `protobuf:"varint,8,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`                        // lifetime of node leaves
 	LeafTtlChangedNs    int64                  `protobuf:"varint,9,opt,name=leaf_ttl_changed_ns,json=leafTtlChangedNs,proto3" json:"leaf_ttl_changed_ns,omitempty"` // command time of the last change of leaf_ttl_ns
 	Autolock            bool                   `protobuf:"varint,10,opt,name=autolock,proto3" json:"autolock,omitempty"`
 	UnlockRecipient     []byte                 `protobuf:"bytes,11,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"` // X25519 public key; empty where autolock is off
 	UnlockKeyId         string                 `protobuf:"bytes,12,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
 	Keyset              []byte                 `protobuf:"bytes,13,opt,name=keyset,proto3" json:"keyset,omitempty"` // Tink AEAD keyset, readable to managers only: all state on disk is sealed
 	KeysetGeneration    uint64                 `protobuf:"varint,14,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
-	ApplyVersion        uint32                 `protobuf:"varint,15,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                      // raised only when every manager supports it
-	RotatedIndex        uint64                 `protobuf:"varint,17,opt,name=rotated_index,json=rotatedIndex,proto3" json:"rotated_index,omitempty"`                      // evictions of managers up to this raft index have been followed by new keys
-	DistrustedIssuers   []byte                 `protobuf:"bytes,16,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"`        // concatenated SHA-256 sums of issuing certificates that must not be accepted any more
-	LockGeneration      uint64                 `protobuf:"varint,18,opt,name=lock_generation,json=lockGeneration,proto3" json:"lock_generation,omitempty"`                // raised by each change of autolock or of unlock_recipient
-	DekGeneration       uint64                 `protobuf:"varint,19,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`                   // a manager whose DEK and node key are of an older one makes new ones
-	DekChangedNs        int64                  `protobuf:"varint,20,opt,name=dek_changed_ns,json=dekChangedNs,proto3" json:"dek_changed_ns,omitempty"`                    // when dek_generation was raised last; set by the apply
-	RecoveredGeneration uint64                 `protobuf:"varint,30,opt,name=recovered_generation,json=recoveredGeneration,proto3" json:"recovered_generation,omitempty"` // issuing_generation when the cluster was last recovered from the loss of its managers; 0: never
-	AddressPools        []string               `protobuf:"bytes,31,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                       // prefixes that blocks of addresses are cut from; never empty from apply version 3 on
-	AddressMaskLength   uint32                 `protobuf:"varint,32,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"`     // prefix length of such a block
-	TunnelEpoch         uint64                 `protobuf:"varint,33,opt,name=tunnel_epoch,json=tunnelEpoch,proto3" json:"tunnel_epoch,omitempty"`                         // raised: all nodes make new keys for the traffic between them
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	ApplyVersion        uint32                 `protobuf:"varint,15,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                                                 // raised only when every manager supports it
+	RotatedIndex        uint64                 `protobuf:"varint,17,opt,name=rotated_index,json=rotatedIndex,proto3" json:"rotated_index,omitempty"`                                                 // the cluster has made new keys since all evictions of managers up to this raft index
+	DistrustedIssuers   []byte                 `protobuf:"bytes,16,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"`                                   // concatenated SHA-256 sums of issuing certificates that are no longer accepted
+	LockGeneration      uint64                 `protobuf:"varint,18,opt,name=lock_generation,json=lockGeneration,proto3" json:"lock_generation,omitempty"`                                           // raised by each change of autolock or of unlock_recipient
+	DekGeneration       uint64                 `protobuf:"varint,19,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`                                              // a manager with a DEK and a node key of an older generation makes new ones
+	DekChangedNs        int64                  `protobuf:"varint,20,opt,name=dek_changed_ns,json=dekChangedNs,proto3" json:"dek_changed_ns,omitempty"`                                               // when dek_generation was raised last; set by the apply
+	RecoveredGeneration uint64                 `protobuf:"varint,30,opt,name=recovered_generation,json=recoveredGeneration,proto3" json:"recovered_generation,omitempty"`                            // issuing_generation when the cluster was last recovered from the loss of its managers; 0: never
+	AddressPools        []string               `protobuf:"bytes,31,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                                                  // prefixes that blocks of addresses are cut from; never empty from apply version 3 on
+	AddressMaskLength   uint32                 `protobuf:"varint,32,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"`                                // prefix length of such a block
+	TunnelEpoch         uint64                 `protobuf:"varint,33,opt,name=tunnel_epoch,json=tunnelEpoch,proto3" json:"tunnel_epoch,omitempty"`                                                    // when it rises, all nodes make new keys for the traffic between them
+	PlacementStrategy   PlacementStrategy      `protobuf:"varint,34,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"` // of services that choose none; from apply version 4 on
+	OldIssuers          []*IssuedCertificate   `protobuf:"bytes,35,rep,name=old_issuers,json=oldIssuers,proto3" json:"old_issuers,omitempty"`                                                        // issuing CAs before the present one that have not expired; those that were replaced from apply version 4 on
+	// The rest is from apply version 4 on.
+	RootPlace      RootPlace `protobuf:"varint,36,opt,name=root_place,json=rootPlace,proto3,enum=warden.v1.RootPlace" json:"root_place,omitempty"`
+	RootKms        string    `protobuf:"bytes,37,opt,name=root_kms,json=rootKms,proto3" json:"root_kms,omitempty"`                       // the URI of the root key in an HSM, without its PIN
+	SealedRootKms  []byte    `protobuf:"bytes,38,opt,name=sealed_root_kms,json=sealedRootKms,proto3" json:"sealed_root_kms,omitempty"`   // the whole URI under the keyset, bound to (cluster, "root-ca-kms")
+	SealedNextKey  []byte    `protobuf:"bytes,39,opt,name=sealed_next_key,json=sealedNextKey,proto3" json:"sealed_next_key,omitempty"`   // the key of an issuing CA that waits for its certificate, bound to (cluster, "next-issuing-ca-key")
+	IssuingCsr     []byte    `protobuf:"bytes,40,opt,name=issuing_csr,json=issuingCsr,proto3" json:"issuing_csr,omitempty"`              // DER, for that key
+	IssuingExposed bool      `protobuf:"varint,41,opt,name=issuing_exposed,json=issuingExposed,proto3" json:"issuing_exposed,omitempty"` // a removed manager knows the key of the issuing CA
+	CrossCert      []byte    `protobuf:"bytes,42,opt,name=cross_cert,json=crossCert,proto3" json:"cross_cert,omitempty"`                 // DER: the issuing CA, signed by the root before this one; empty if that key was not at hand
+	// SHA-256 sums of the SPKI of the newest distrusted_issuers, in their order. One key can have many certificates: anybody can change an ECDSA signature.
+	DistrustedKeys []byte        `protobuf:"bytes,43,opt,name=distrusted_keys,json=distrustedKeys,proto3" json:"distrusted_keys,omitempty"`
+	OldRoots       []*OldRoot    `protobuf:"bytes,44,rep,name=old_roots,json=oldRoots,proto3" json:"old_roots,omitempty"`             // the roots before this one, the oldest first
+	OldRootKeys    []byte        `protobuf:"bytes,45,opt,name=old_root_keys,json=oldRootKeys,proto3" json:"old_root_keys,omitempty"`  // SHA-256 sums of the SPKI of replaced roots. None comes back, since its distrusted issuers are forgotten
+	RootRotation   *RootRotation `protobuf:"bytes,46,opt,name=root_rotation,json=rootRotation,proto3" json:"root_rotation,omitempty"` // the latest; absent: there was none
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -884,29 +1438,291 @@ func (x *Cluster) GetTunnelEpoch() uint64 {
 	return 0
 }
 
-// NodeDescription is what a node says of itself. Never trusted for security.
-type NodeDescription struct {
+func (x *Cluster) GetPlacementStrategy() PlacementStrategy {
+	if x != nil {
+		return x.PlacementStrategy
+	}
+	return PlacementStrategy_PLACEMENT_STRATEGY_UNSPECIFIED
+}
+
+func (x *Cluster) GetOldIssuers() []*IssuedCertificate {
+	if x != nil {
+		return x.OldIssuers
+	}
+	return nil
+}
+
+func (x *Cluster) GetRootPlace() RootPlace {
+	if x != nil {
+		return x.RootPlace
+	}
+	return RootPlace_ROOT_PLACE_STATE
+}
+
+func (x *Cluster) GetRootKms() string {
+	if x != nil {
+		return x.RootKms
+	}
+	return ""
+}
+
+func (x *Cluster) GetSealedRootKms() []byte {
+	if x != nil {
+		return x.SealedRootKms
+	}
+	return nil
+}
+
+func (x *Cluster) GetSealedNextKey() []byte {
+	if x != nil {
+		return x.SealedNextKey
+	}
+	return nil
+}
+
+func (x *Cluster) GetIssuingCsr() []byte {
+	if x != nil {
+		return x.IssuingCsr
+	}
+	return nil
+}
+
+func (x *Cluster) GetIssuingExposed() bool {
+	if x != nil {
+		return x.IssuingExposed
+	}
+	return false
+}
+
+func (x *Cluster) GetCrossCert() []byte {
+	if x != nil {
+		return x.CrossCert
+	}
+	return nil
+}
+
+func (x *Cluster) GetDistrustedKeys() []byte {
+	if x != nil {
+		return x.DistrustedKeys
+	}
+	return nil
+}
+
+func (x *Cluster) GetOldRoots() []*OldRoot {
+	if x != nil {
+		return x.OldRoots
+	}
+	return nil
+}
+
+func (x *Cluster) GetOldRootKeys() []byte {
+	if x != nil {
+		return x.OldRootKeys
+	}
+	return nil
+}
+
+func (x *Cluster) GetRootRotation() *RootRotation {
+	if x != nil {
+		return x.RootRotation
+	}
+	return nil
+}
+
+// OldRoot is a root that the cluster has replaced. All certificates are DER.
+type OldRoot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hostname      string                 `protobuf:"bytes,1,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	Os            string                 `protobuf:"bytes,2,opt,name=os,proto3" json:"os,omitempty"`
-	Arch          string                 `protobuf:"bytes,3,opt,name=arch,proto3" json:"arch,omitempty"`
-	NanoCpus      int64                  `protobuf:"varint,4,opt,name=nano_cpus,json=nanoCpus,proto3" json:"nano_cpus,omitempty"`
-	MemoryBytes   int64                  `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	EngineLabels  map[string]string      `protobuf:"bytes,6,rep,name=engine_labels,json=engineLabels,proto3" json:"engine_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Version       string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
-	Executor      string                 `protobuf:"bytes,8,opt,name=executor,proto3" json:"executor,omitempty"`
-	SecretMounts  string                 `protobuf:"bytes,9,opt,name=secret_mounts,json=secretMounts,proto3" json:"secret_mounts,omitempty"`   // "detached" or "bind": how secrets reach a task on this kernel
-	Advertise     string                 `protobuf:"bytes,10,opt,name=advertise,proto3" json:"advertise,omitempty"`                            // host:port, or :port, where it would serve as a manager
-	ApplyVersion  uint32                 `protobuf:"varint,11,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // newest rules of the replicated state that it knows; 0: 1
-	Abilities     []*Ability             `protobuf:"bytes,12,rep,name=abilities,proto3" json:"abilities,omitempty"`                            // what it can run; none from a node that says no more than its executor
-	Network       *NetworkReport         `protobuf:"bytes,13,opt,name=network,proto3" json:"network,omitempty"`                                // absent from a node that knows no networks
+	Cert          []byte                 `protobuf:"bytes,1,opt,name=cert,proto3" json:"cert,omitempty"`
+	IssuingCert   []byte                 `protobuf:"bytes,2,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"` // its last issuing CA
+	Handover      []byte                 `protobuf:"bytes,3,opt,name=handover,proto3" json:"handover,omitempty"`                          // by which that issuing CA names the next root: see ca/handover.go
+	LeftNs        int64                  `protobuf:"varint,4,opt,name=left_ns,json=leftNs,proto3" json:"left_ns,omitempty"`               // when the cluster stopped trusting it; 0: it is trusted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
+func (x *OldRoot) Reset() {
+	*x = OldRoot{}
+	mi := &file_objects_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OldRoot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OldRoot) ProtoMessage() {}
+
+func (x *OldRoot) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OldRoot.ProtoReflect.Descriptor instead.
+func (*OldRoot) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *OldRoot) GetCert() []byte {
+	if x != nil {
+		return x.Cert
+	}
+	return nil
+}
+
+func (x *OldRoot) GetIssuingCert() []byte {
+	if x != nil {
+		return x.IssuingCert
+	}
+	return nil
+}
+
+func (x *OldRoot) GetHandover() []byte {
+	if x != nil {
+		return x.Handover
+	}
+	return nil
+}
+
+func (x *OldRoot) GetLeftNs() int64 {
+	if x != nil {
+		return x.LeftNs
+	}
+	return 0
+}
+
+// RootRotation is the move of all nodes to the present root. One that begins before the last has ended takes its place.
+type RootRotation struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Generation     uint64                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"` // the first issuing_generation under the new root
+	StartedNs      int64                  `protobuf:"varint,2,opt,name=started_ns,json=startedNs,proto3" json:"started_ns,omitempty"`
+	DeadlineNs     int64                  `protobuf:"varint,3,opt,name=deadline_ns,json=deadlineNs,proto3" json:"deadline_ns,omitempty"`
+	OnDeadline     OnDeadline             `protobuf:"varint,4,opt,name=on_deadline,json=onDeadline,proto3,enum=warden.v1.OnDeadline" json:"on_deadline,omitempty"`
+	EndedNs        int64                  `protobuf:"varint,5,opt,name=ended_ns,json=endedNs,proto3" json:"ended_ns,omitempty"`                      // 0: it is under way
+	LeavingIssuers uint32                 `protobuf:"varint,6,opt,name=leaving_issuers,json=leavingIssuers,proto3" json:"leaving_issuers,omitempty"` // how many of the first distrusted_issuers are under root keys that leave at the end
+	ActorKind      string                 `protobuf:"bytes,7,opt,name=actor_kind,json=actorKind,proto3" json:"actor_kind,omitempty"`                 // who asked for it, and is the author of the removals at the deadline
+	ActorName      string                 `protobuf:"bytes,8,opt,name=actor_name,json=actorName,proto3" json:"actor_name,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RootRotation) Reset() {
+	*x = RootRotation{}
+	mi := &file_objects_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RootRotation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RootRotation) ProtoMessage() {}
+
+func (x *RootRotation) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RootRotation.ProtoReflect.Descriptor instead.
+func (*RootRotation) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RootRotation) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *RootRotation) GetStartedNs() int64 {
+	if x != nil {
+		return x.StartedNs
+	}
+	return 0
+}
+
+func (x *RootRotation) GetDeadlineNs() int64 {
+	if x != nil {
+		return x.DeadlineNs
+	}
+	return 0
+}
+
+func (x *RootRotation) GetOnDeadline() OnDeadline {
+	if x != nil {
+		return x.OnDeadline
+	}
+	return OnDeadline_ON_DEADLINE_RE_ENROL
+}
+
+func (x *RootRotation) GetEndedNs() int64 {
+	if x != nil {
+		return x.EndedNs
+	}
+	return 0
+}
+
+func (x *RootRotation) GetLeavingIssuers() uint32 {
+	if x != nil {
+		return x.LeavingIssuers
+	}
+	return 0
+}
+
+func (x *RootRotation) GetActorKind() string {
+	if x != nil {
+		return x.ActorKind
+	}
+	return ""
+}
+
+func (x *RootRotation) GetActorName() string {
+	if x != nil {
+		return x.ActorName
+	}
+	return ""
+}
+
+// NodeDescription is what a node reports about itself. Security never depends on it.
+type NodeDescription struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Hostname         string                 `protobuf:"bytes,1,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Os               string                 `protobuf:"bytes,2,opt,name=os,proto3" json:"os,omitempty"`
+	Arch             string                 `protobuf:"bytes,3,opt,name=arch,proto3" json:"arch,omitempty"`
+	NanoCpus         int64                  `protobuf:"varint,4,opt,name=nano_cpus,json=nanoCpus,proto3" json:"nano_cpus,omitempty"`
+	MemoryBytes      int64                  `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	EngineLabels     map[string]string      `protobuf:"bytes,6,rep,name=engine_labels,json=engineLabels,proto3" json:"engine_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Version          string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
+	Executor         string                 `protobuf:"bytes,8,opt,name=executor,proto3" json:"executor,omitempty"`
+	SecretMounts     string                 `protobuf:"bytes,9,opt,name=secret_mounts,json=secretMounts,proto3" json:"secret_mounts,omitempty"`                                                                                         // "detached" or "bind": how secrets reach a task on this kernel
+	Advertise        string                 `protobuf:"bytes,10,opt,name=advertise,proto3" json:"advertise,omitempty"`                                                                                                                  // host:port, or :port, where it would serve as a manager
+	ApplyVersion     uint32                 `protobuf:"varint,11,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                                                                                       // newest apply version that it supports; 0 means 1
+	Abilities        []*Ability             `protobuf:"bytes,12,rep,name=abilities,proto3" json:"abilities,omitempty"`                                                                                                                  // what it can run; empty from old versions, which report only the executor
+	Network          *NetworkReport         `protobuf:"bytes,13,opt,name=network,proto3" json:"network,omitempty"`                                                                                                                      // absent if its version has no networks
+	GenericResources map[string]int64       `protobuf:"bytes,14,rep,name=generic_resources,json=genericResources,proto3" json:"generic_resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // things of other kinds that tasks can reserve: {"gpu": 2}
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
 func (x *NodeDescription) Reset() {
 	*x = NodeDescription{}
-	mi := &file_objects_proto_msgTypes[2]
+	mi := &file_objects_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1734,7 @@ func (x *NodeDescription) String() string {
 func (*NodeDescription) ProtoMessage() {}
 
 func (x *NodeDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[2]
+	mi := &file_objects_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1747,7 @@ func (x *NodeDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDescription.ProtoReflect.Descriptor instead.
 func (*NodeDescription) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{2}
+	return file_objects_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *NodeDescription) GetHostname() string {
@@ -1025,20 +1841,27 @@ func (x *NodeDescription) GetNetwork() *NetworkReport {
 	return nil
 }
 
-// NetworkReport is how a node is connected to the others' tasks.
+func (x *NodeDescription) GetGenericResources() map[string]int64 {
+	if x != nil {
+		return x.GenericResources
+	}
+	return nil
+}
+
+// NetworkReport says whether a node can connect its tasks to networks, and how other nodes reach them.
 type NetworkReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []*TunnelKey           `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`       // none: it can connect no tasks
 	Trouble       string                 `protobuf:"bytes,2,opt,name=trouble,proto3" json:"trouble,omitempty"` // what is wrong with its network at present; "": nothing
 	Tunnel        string                 `protobuf:"bytes,3,opt,name=tunnel,proto3" json:"tunnel,omitempty"`   // what encrypts: "kernel" or "userspace"
-	Ips           []string               `protobuf:"bytes,4,rep,name=ips,proto3" json:"ips,omitempty"`         // IPv4 addresses of the host, as the node itself says
+	Ips           []string               `protobuf:"bytes,4,rep,name=ips,proto3" json:"ips,omitempty"`         // IPv4 addresses of the host, as the node reports them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NetworkReport) Reset() {
 	*x = NetworkReport{}
-	mi := &file_objects_proto_msgTypes[3]
+	mi := &file_objects_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1873,7 @@ func (x *NetworkReport) String() string {
 func (*NetworkReport) ProtoMessage() {}
 
 func (x *NetworkReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[3]
+	mi := &file_objects_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1886,7 @@ func (x *NetworkReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkReport.ProtoReflect.Descriptor instead.
 func (*NetworkReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{3}
+	return file_objects_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NetworkReport) GetKeys() []*TunnelKey {
@@ -1094,10 +1917,10 @@ func (x *NetworkReport) GetIps() []string {
 	return nil
 }
 
-// TunnelKey is where and as whom a node takes traffic of other nodes: WireGuard's public key, and a UDP port.
+// TunnelKey is a WireGuard public key of a node, and the UDP port where the node receives the traffic for it.
 type TunnelKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`                         // tunnel_epoch of the cluster that it was made for
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`                         // the cluster's tunnel_epoch that the key was made for
 	PublicKey     []byte                 `protobuf:"bytes,2,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // X25519, 32 bytes
 	Port          uint32                 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1106,7 +1929,7 @@ type TunnelKey struct {
 
 func (x *TunnelKey) Reset() {
 	*x = TunnelKey{}
-	mi := &file_objects_proto_msgTypes[4]
+	mi := &file_objects_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1941,7 @@ func (x *TunnelKey) String() string {
 func (*TunnelKey) ProtoMessage() {}
 
 func (x *TunnelKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[4]
+	mi := &file_objects_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1954,7 @@ func (x *TunnelKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelKey.ProtoReflect.Descriptor instead.
 func (*TunnelKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{4}
+	return file_objects_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TunnelKey) GetEpoch() uint64 {
@@ -1155,19 +1978,19 @@ func (x *TunnelKey) GetPort() uint32 {
 	return 0
 }
 
-// NodeNetwork is a node's place among the addresses of the cluster. Set by the apply once the node reports a key.
+// NodeNetwork has the address and the tunnel keys of a node. The apply sets it when the node reports its first key.
 type NodeNetwork struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`  // 1 to 2^24-1; no other node has it
 	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"` // its own, the first of its first block
-	Keys          []*TunnelKey           `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`       // as last reported; no other node has one of them
+	Keys          []*TunnelKey           `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`       // as last reported; no two nodes have the same key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeNetwork) Reset() {
 	*x = NodeNetwork{}
-	mi := &file_objects_proto_msgTypes[5]
+	mi := &file_objects_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1179,7 +2002,7 @@ func (x *NodeNetwork) String() string {
 func (*NodeNetwork) ProtoMessage() {}
 
 func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[5]
+	mi := &file_objects_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1192,7 +2015,7 @@ func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeNetwork.ProtoReflect.Descriptor instead.
 func (*NodeNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{5}
+	return file_objects_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeNetwork) GetNumber() uint32 {
@@ -1224,13 +2047,15 @@ type Ability struct {
 	Trouble       string                 `protobuf:"bytes,3,opt,name=trouble,proto3" json:"trouble,omitempty"`                                // why it can start no such task at present; "": it can
 	LimitsCpu     bool                   `protobuf:"varint,4,opt,name=limits_cpu,json=limitsCpu,proto3" json:"limits_cpu,omitempty"`          // it holds tasks to their limit of CPU
 	LimitsMemory  bool                   `protobuf:"varint,5,opt,name=limits_memory,json=limitsMemory,proto3" json:"limits_memory,omitempty"` // and of memory
+	SharesRoot    bool                   `protobuf:"varint,6,opt,name=shares_root,json=sharesRoot,proto3" json:"shares_root,omitempty"`       // root of an image with ordinary confinement is root of the node
+	GrantsAny     bool                   `protobuf:"varint,7,opt,name=grants_any,json=grantsAny,proto3" json:"grants_any,omitempty"`          // it gives tasks each capability, also those over the node
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Ability) Reset() {
 	*x = Ability{}
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +2067,7 @@ func (x *Ability) String() string {
 func (*Ability) ProtoMessage() {}
 
 func (x *Ability) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +2080,7 @@ func (x *Ability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ability.ProtoReflect.Descriptor instead.
 func (*Ability) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Ability) GetKind() string {
@@ -1293,21 +2118,35 @@ func (x *Ability) GetLimitsMemory() bool {
 	return false
 }
 
+func (x *Ability) GetSharesRoot() bool {
+	if x != nil {
+		return x.SharesRoot
+	}
+	return false
+}
+
+func (x *Ability) GetGrantsAny() bool {
+	if x != nil {
+		return x.GrantsAny
+	}
+	return false
+}
+
 type Node struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Id                string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Meta              *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Hostname          string                 `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`                                               // as last reported; the one that it was admitted with until the cluster's apply version is 2
-	Role              Role                   `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`                                  // what raft membership has followed to
-	DesiredRole       Role                   `protobuf:"varint,5,opt,name=desired_role,json=desiredRole,proto3,enum=warden.v1.Role" json:"desired_role,omitempty"` // what the operator asked for; effective role is manager only where both say so
+	Hostname          string                 `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`                                               // as last reported; before apply version 2, as it was admitted
+	Role              Role                   `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`                                  // its role in raft
+	DesiredRole       Role                   `protobuf:"varint,5,opt,name=desired_role,json=desiredRole,proto3,enum=warden.v1.Role" json:"desired_role,omitempty"` // as the operator asked; the node acts as a manager only while both roles are manager
 	Zone              string                 `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`                                                       // name of the zone
 	Availability      Availability           `protobuf:"varint,7,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
 	Labels            map[string]string      `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // set by operators
 	Description       *NodeDescription       `protobuf:"bytes,9,opt,name=description,proto3" json:"description,omitempty"`                                                                 // as last reported
 	Address           string                 `protobuf:"bytes,10,opt,name=address,proto3" json:"address,omitempty"`                                                                        // managers: host:port where peers and nodes dial; workers: empty
-	Ip                string                 `protobuf:"bytes,11,opt,name=ip,proto3" json:"ip,omitempty"`                                                                                  // as a manager saw it
+	Ip                string                 `protobuf:"bytes,11,opt,name=ip,proto3" json:"ip,omitempty"`                                                                                  // its IP address as a manager saw it
 	KeyHash           []byte                 `protobuf:"bytes,12,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"`                                                         // SHA-256 of the SPKI of the current leaf
-	NextKeyHash       []byte                 `protobuf:"bytes,13,opt,name=next_key_hash,json=nextKeyHash,proto3" json:"next_key_hash,omitempty"`                                           // of the leaf being installed; empty where none is
+	NextKeyHash       []byte                 `protobuf:"bytes,13,opt,name=next_key_hash,json=nextKeyHash,proto3" json:"next_key_hash,omitempty"`                                           // of the leaf that is being installed; empty if there is none
 	Leaf              []byte                 `protobuf:"bytes,14,opt,name=leaf,proto3" json:"leaf,omitempty"`                                                                              // DER of the newest leaf issued
 	LeafNotBeforeNs   int64                  `protobuf:"varint,15,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`                            // of the current leaf
 	LeafNotAfterNs    int64                  `protobuf:"varint,16,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
@@ -1316,16 +2155,22 @@ type Node struct {
 	LeafRole          Role                   `protobuf:"varint,19,opt,name=leaf_role,json=leafRole,proto3,enum=warden.v1.Role" json:"leaf_role,omitempty"` // role in the newest leaf issued
 	LeafZone          string                 `protobuf:"bytes,20,opt,name=leaf_zone,json=leafZone,proto3" json:"leaf_zone,omitempty"`
 	LeafGeneration    uint64                 `protobuf:"varint,21,opt,name=leaf_generation,json=leafGeneration,proto3" json:"leaf_generation,omitempty"`            // issuing_generation that signed the newest leaf
-	WasManager        bool                   `protobuf:"varint,22,opt,name=was_manager,json=wasManager,proto3" json:"was_manager,omitempty"`                        // set by the apply, for ever: it knew what managers know
+	WasManager        bool                   `protobuf:"varint,22,opt,name=was_manager,json=wasManager,proto3" json:"was_manager,omitempty"`                        // set by the apply and never cleared: the node knew what managers know
 	LeafDekGeneration uint64                 `protobuf:"varint,23,opt,name=leaf_dek_generation,json=leafDekGeneration,proto3" json:"leaf_dek_generation,omitempty"` // dek_generation when the newest leaf was issued; managers
-	Network           *NodeNetwork           `protobuf:"bytes,24,opt,name=network,proto3" json:"network,omitempty"`                                                 // absent: no task with a network of its own can run there
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	Network           *NodeNetwork           `protobuf:"bytes,24,opt,name=network,proto3" json:"network,omitempty"`                                                 // absent: tasks with their own network cannot run there
+	AddedIps          []string               `protobuf:"bytes,25,rep,name=added_ips,json=addedIps,proto3" json:"added_ips,omitempty"`                               // further IPv4 addresses of the host, which operators added; from apply version 4 on
+	Issued            []*IssuedCertificate   `protobuf:"bytes,26,rep,name=issued,proto3" json:"issued,omitempty"`                                                   // its certificates that have not expired, the newest last; from apply version 4 on
+	ApprovedNs        int64                  `protobuf:"varint,27,opt,name=approved_ns,json=approvedNs,proto3" json:"approved_ns,omitempty"`                        // when an operator approved the renewal of a leaf that ended long ago, set by the apply; 0 from the next change of its key on. From apply version 4 on
+	// Where the node moves; empty: it stays. As long as this is another zone than its own, it gets rid of all that it has of its own. Then zone
+	// becomes the same. It is cleared when the node has its certificate for the zone. Until then it gets no tasks. From apply version 4 on.
+	NextZone      string `protobuf:"bytes,30,opt,name=next_zone,json=nextZone,proto3" json:"next_zone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +2182,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +2195,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Node) GetId() string {
@@ -1521,7 +2366,104 @@ func (x *Node) GetNetwork() *NodeNetwork {
 	return nil
 }
 
-// Tombstone says that a node ID is gone for ever. Never deleted.
+func (x *Node) GetAddedIps() []string {
+	if x != nil {
+		return x.AddedIps
+	}
+	return nil
+}
+
+func (x *Node) GetIssued() []*IssuedCertificate {
+	if x != nil {
+		return x.Issued
+	}
+	return nil
+}
+
+func (x *Node) GetApprovedNs() int64 {
+	if x != nil {
+		return x.ApprovedNs
+	}
+	return 0
+}
+
+func (x *Node) GetNextZone() string {
+	if x != nil {
+		return x.NextZone
+	}
+	return ""
+}
+
+// IssuedCertificate is what it takes to revoke a certificate.
+type IssuedCertificate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Serial        []byte                 `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"` // 16 bytes, or more where another CA chose it
+	NotAfterNs    int64                  `protobuf:"varint,2,opt,name=not_after_ns,json=notAfterNs,proto3" json:"not_after_ns,omitempty"`
+	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`                // of a node: issuing_generation that signed it; of an issuing CA: its own
+	RevokedNs     int64                  `protobuf:"varint,4,opt,name=revoked_ns,json=revokedNs,proto3" json:"revoked_ns,omitempty"` // of an issuing CA: when the cluster made the next one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IssuedCertificate) Reset() {
+	*x = IssuedCertificate{}
+	mi := &file_objects_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IssuedCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IssuedCertificate) ProtoMessage() {}
+
+func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
+func (*IssuedCertificate) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *IssuedCertificate) GetSerial() []byte {
+	if x != nil {
+		return x.Serial
+	}
+	return nil
+}
+
+func (x *IssuedCertificate) GetNotAfterNs() int64 {
+	if x != nil {
+		return x.NotAfterNs
+	}
+	return 0
+}
+
+func (x *IssuedCertificate) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *IssuedCertificate) GetRevokedNs() int64 {
+	if x != nil {
+		return x.RevokedNs
+	}
+	return 0
+}
+
+// Tombstone records that a node was removed, so that its ID and keys never come back. Tombstones are never deleted.
 type Tombstone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // the node's
@@ -1533,14 +2475,15 @@ type Tombstone struct {
 	Compromised   bool                   `protobuf:"varint,7,opt,name=compromised,proto3" json:"compromised,omitempty"`
 	RemovedNs     int64                  `protobuf:"varint,8,opt,name=removed_ns,json=removedNs,proto3" json:"removed_ns,omitempty"`
 	WasManager    bool                   `protobuf:"varint,9,opt,name=was_manager,json=wasManager,proto3" json:"was_manager,omitempty"`  // as in the node's record
-	LeftBehind    bool                   `protobuf:"varint,20,opt,name=left_behind,json=leftBehind,proto3" json:"left_behind,omitempty"` // by a recovery without this manager: it is refused, and never told to wipe, since what it has may be newer
+	Issued        []*IssuedCertificate   `protobuf:"bytes,10,rep,name=issued,proto3" json:"issued,omitempty"`                            // as in the node's record; set by the apply
+	LeftBehind    bool                   `protobuf:"varint,20,opt,name=left_behind,json=leftBehind,proto3" json:"left_behind,omitempty"` // a recovery went on without this manager: it is refused, but not told to delete its data, which may be newer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +2495,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +2508,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Tombstone) GetId() string {
@@ -1631,6 +2574,13 @@ func (x *Tombstone) GetWasManager() bool {
 	return false
 }
 
+func (x *Tombstone) GetIssued() []*IssuedCertificate {
+	if x != nil {
+		return x.Issued
+	}
+	return nil
+}
+
 func (x *Tombstone) GetLeftBehind() bool {
 	if x != nil {
 		return x.LeftBehind
@@ -1644,14 +2594,16 @@ type Zone struct {
 	Meta                 *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
 	Name                 string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	HostNetworkForbidden bool                   `protobuf:"varint,4,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"` // no task may share its node's network
-	HostPorts            []*HostPort            `protobuf:"bytes,5,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`                                     // services of its nodes that tasks with a network of their own may call
+	HostPorts            []*HostPort            `protobuf:"bytes,5,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`                                     // ports of its nodes that tasks with their own network may call
+	TaskPolicy           *TaskPolicy            `protobuf:"bytes,6,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`                                  // absent, as before apply version 4: ordinary confinement, its standard capabilities, any image
+	OfflineLimitNs       int64                  `protobuf:"varint,7,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`                   // a node without a session for longer ends its tasks and wipes their secrets; 0, as before apply version 4: never
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1663,7 +2615,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1676,7 +2628,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Zone) GetId() string {
@@ -1714,6 +2666,97 @@ func (x *Zone) GetHostPorts() []*HostPort {
 	return nil
 }
 
+func (x *Zone) GetTaskPolicy() *TaskPolicy {
+	if x != nil {
+		return x.TaskPolicy
+	}
+	return nil
+}
+
+func (x *Zone) GetOfflineLimitNs() int64 {
+	if x != nil {
+		return x.OfflineLimitNs
+	}
+	return 0
+}
+
+// TaskPolicy is what tasks of a zone may be.
+type TaskPolicy struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Confinement    Confinement            `protobuf:"varint,1,opt,name=confinement,proto3,enum=warden.v1.Confinement" json:"confinement,omitempty"` // unspecified: ordinary. With strict, the zone has no standard capabilities
+	CapabilityAdd  []string               `protobuf:"bytes,2,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`    // allowed beside the standard ones: "NET_ADMIN", "ALL"
+	CapabilityDrop []string               `protobuf:"bytes,3,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"` // standard ones that are not allowed; "ALL"
+	Images         []string               `protobuf:"bytes,4,rep,name=images,proto3" json:"images,omitempty"`                                       // as taskspec.ImagePattern returns them; empty: any
+	BindMounts     []string               `protobuf:"bytes,5,rep,name=bind_mounts,json=bindMounts,proto3" json:"bind_mounts,omitempty"`             // absolute paths of nodes that tasks may mount, with all below them; empty: none
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *TaskPolicy) Reset() {
+	*x = TaskPolicy{}
+	mi := &file_objects_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskPolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskPolicy) ProtoMessage() {}
+
+func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
+func (*TaskPolicy) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *TaskPolicy) GetConfinement() Confinement {
+	if x != nil {
+		return x.Confinement
+	}
+	return Confinement_CONFINEMENT_UNSPECIFIED
+}
+
+func (x *TaskPolicy) GetCapabilityAdd() []string {
+	if x != nil {
+		return x.CapabilityAdd
+	}
+	return nil
+}
+
+func (x *TaskPolicy) GetCapabilityDrop() []string {
+	if x != nil {
+		return x.CapabilityDrop
+	}
+	return nil
+}
+
+func (x *TaskPolicy) GetImages() []string {
+	if x != nil {
+		return x.Images
+	}
+	return nil
+}
+
+func (x *TaskPolicy) GetBindMounts() []string {
+	if x != nil {
+		return x.BindMounts
+	}
+	return nil
+}
+
 // HostPort is a port of a node itself.
 type HostPort struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1725,7 +2768,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +2780,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +2793,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -1767,23 +2810,23 @@ func (x *HostPort) GetPort() uint32 {
 	return 0
 }
 
-// Network is a set of tasks that may call each other. Its tasks have their addresses from their nodes: a network has virtual IPs alone.
+// Network is a set of tasks that may call each other. Tasks get their addresses from their nodes. Only virtual IPs belong to a network.
 type Network struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
 	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Zones         []string               `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"`        // names; tasks of these zones may be in it. Never empty
-	Internal      bool                   `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"` // tasks that are in internal networks alone reach nothing outside, and nothing outside reaches them
-	Subnet        string                 `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`      // prefix that its virtual IPs are from; empty: blocks of the cluster's pools
+	Zones         []string               `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"`        // names of the zones whose tasks may be in it; never empty
+	Internal      bool                   `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"` // tasks that are only in internal networks reach nothing outside the cluster, and nothing outside reaches them
+	Subnet        string                 `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`      // prefix for its virtual IPs; empty: they come from the cluster's pools
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +2838,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +2851,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Network) GetId() string {
@@ -1860,8 +2903,8 @@ func (x *Network) GetSubnet() string {
 	return ""
 }
 
-// AddressBlock is a prefix that belongs to one node, for its tasks, or to one network, for its virtual IPs. Made by the apply, never
-// proposed.
+// AddressBlock is a prefix that belongs to one node, for its tasks, or to one network, for its virtual IPs. Only the apply creates
+// blocks.
 type AddressBlock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // its first address in hexadecimal
@@ -1869,14 +2912,14 @@ type AddressBlock struct {
 	Prefix        string                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	NodeId        string                 `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	NetworkId     string                 `protobuf:"bytes,5,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
-	Next          uint32                 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"` // offset from which the next free address is looked for, so that none is used again soon
+	Next          uint32                 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"` // offset where the search for a free address begins, so that a freed address is not used again soon
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2931,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2944,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -1958,7 +3001,7 @@ type Token struct {
 	ExpiresNs     int64                  `protobuf:"varint,7,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
 	UsesMax       uint64                 `protobuf:"varint,8,opt,name=uses_max,json=usesMax,proto3" json:"uses_max,omitempty"` // 0: not limited
 	Uses          uint64                 `protobuf:"varint,9,opt,name=uses,proto3" json:"uses,omitempty"`
-	Key           []byte                 `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`                               // SHA-256 of the secret: join power
+	Key           []byte                 `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`                               // SHA-256 of the secret; whoever has it can join
 	RevokedNs     int64                  `protobuf:"varint,11,opt,name=revoked_ns,json=revokedNs,proto3" json:"revoked_ns,omitempty"` // 0: not revoked
 	RootHash      []byte                 `protobuf:"bytes,12,opt,name=root_hash,json=rootHash,proto3" json:"root_hash,omitempty"`     // SHA-256 of the root it pins
 	unknownFields protoimpl.UnknownFields
@@ -1967,7 +3010,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +3022,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +3035,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Token) GetId() string {
@@ -2079,22 +3122,25 @@ func (x *Token) GetRootHash() []byte {
 	return nil
 }
 
+// SecretReference says which secret or config a task gets as a file, and how.
 type SecretReference struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SecretId      string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
 	SecretName    string                 `protobuf:"bytes,2,opt,name=secret_name,json=secretName,proto3" json:"secret_name,omitempty"`
-	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // in a service: 0 follows the current version, else pinned; in a task: the version it gets
-	Target        string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`    // file name under /run/secrets
+	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // in a service: the pinned version, or 0 to follow the current one; in a task: the version that it gets
+	Target        string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`    // of a secret: file name under /run/secrets; of a config: absolute path
 	Uid           uint32                 `protobuf:"varint,5,opt,name=uid,proto3" json:"uid,omitempty"`
 	Gid           uint32                 `protobuf:"varint,6,opt,name=gid,proto3" json:"gid,omitempty"`
-	Mode          uint32                 `protobuf:"varint,7,opt,name=mode,proto3" json:"mode,omitempty"` // 0400 unless asked otherwise
+	Mode          uint32                 `protobuf:"varint,7,opt,name=mode,proto3" json:"mode,omitempty"`                                                 // 0400 unless asked otherwise; of a config 0444
+	OnChange      OnChange               `protobuf:"varint,8,opt,name=on_change,json=onChange,proto3,enum=warden.v1.OnChange" json:"on_change,omitempty"` // what a new version does to a running task
+	Signal        string                 `protobuf:"bytes,9,opt,name=signal,proto3" json:"signal,omitempty"`                                              // "SIGHUP"; only with ON_CHANGE_SIGNAL
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +3152,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +3165,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -2171,19 +3217,35 @@ func (x *SecretReference) GetMode() uint32 {
 	return 0
 }
 
+func (x *SecretReference) GetOnChange() OnChange {
+	if x != nil {
+		return x.OnChange
+	}
+	return OnChange_ON_CHANGE_UNSPECIFIED
+}
+
+func (x *SecretReference) GetSignal() string {
+	if x != nil {
+		return x.Signal
+	}
+	return ""
+}
+
 type Resources struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	ReserveNanoCpus    int64                  `protobuf:"varint,1,opt,name=reserve_nano_cpus,json=reserveNanoCpus,proto3" json:"reserve_nano_cpus,omitempty"`
 	ReserveMemoryBytes int64                  `protobuf:"varint,2,opt,name=reserve_memory_bytes,json=reserveMemoryBytes,proto3" json:"reserve_memory_bytes,omitempty"`
 	LimitNanoCpus      int64                  `protobuf:"varint,3,opt,name=limit_nano_cpus,json=limitNanoCpus,proto3" json:"limit_nano_cpus,omitempty"`
 	LimitMemoryBytes   int64                  `protobuf:"varint,4,opt,name=limit_memory_bytes,json=limitMemoryBytes,proto3" json:"limit_memory_bytes,omitempty"`
+	LimitPids          int64                  `protobuf:"varint,5,opt,name=limit_pids,json=limitPids,proto3" json:"limit_pids,omitempty"`                                                      // processes and threads; 0: what the confinement allows
+	Generic            map[string]int64       `protobuf:"bytes,6,rep,name=generic,proto3" json:"generic,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // reserved things of other kinds: {"gpu": 2}; none before apply version 4
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +3257,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +3270,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -2239,6 +3301,20 @@ func (x *Resources) GetLimitMemoryBytes() int64 {
 	return 0
 }
 
+func (x *Resources) GetLimitPids() int64 {
+	if x != nil {
+		return x.LimitPids
+	}
+	return 0
+}
+
+func (x *Resources) GetGeneric() map[string]int64 {
+	if x != nil {
+		return x.Generic
+	}
+	return nil
+}
+
 type TaskSpec struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Image              string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
@@ -2253,15 +3329,21 @@ type TaskSpec struct {
 	StopGraceNs        int64                  `protobuf:"varint,10,opt,name=stop_grace_ns,json=stopGraceNs,proto3" json:"stop_grace_ns,omitempty"`
 	RestartDelayNs     int64                  `protobuf:"varint,11,opt,name=restart_delay_ns,json=restartDelayNs,proto3" json:"restart_delay_ns,omitempty"`             // base of the back-off
 	RestartAttemptsMax uint32                 `protobuf:"varint,12,opt,name=restart_attempts_max,json=restartAttemptsMax,proto3" json:"restart_attempts_max,omitempty"` // 0: not limited
-	Force              uint64                 `protobuf:"varint,13,opt,name=force,proto3" json:"force,omitempty"`                                                       // raised to have every task replaced though nothing else changed
-	Network            *TaskNetwork           `protobuf:"bytes,14,opt,name=network,proto3" json:"network,omitempty"`                                                    // absent, as before apply version 3: the image "host" shares the node's network, others are on the engine's default bridge
+	Force              uint64                 `protobuf:"varint,13,opt,name=force,proto3" json:"force,omitempty"`                                                       // raised to replace all tasks although nothing else changed
+	Network            *TaskNetwork           `protobuf:"bytes,14,opt,name=network,proto3" json:"network,omitempty"`                                                    // absent in specs from before apply version 3: the image "host" uses its node's network, other images the engine's default bridge
+	Container          *Container             `protobuf:"bytes,15,opt,name=container,proto3" json:"container,omitempty"`                                                // absent, as before apply version 4: strict confinement, and all else as its image says
+	Configs            []*SecretReference     `protobuf:"bytes,16,rep,name=configs,proto3" json:"configs,omitempty"`                                                    // none before apply version 4
+	Mounts             []*Mount               `protobuf:"bytes,17,rep,name=mounts,proto3" json:"mounts,omitempty"`                                                      // none before apply version 4
+	Health             *HealthCheck           `protobuf:"bytes,18,opt,name=health,proto3" json:"health,omitempty"`                                                      // absent, as before apply version 4: as the image says
+	RestartWindowNs    int64                  `protobuf:"varint,19,opt,name=restart_window_ns,json=restartWindowNs,proto3" json:"restart_window_ns,omitempty"`          // restart_attempts_max counts the restarts of so much time; 0: those in a row
+	Platforms          *ImagePlatforms        `protobuf:"bytes,30,opt,name=platforms,proto3" json:"platforms,omitempty"`                                                // absent: unknown, as before apply version 4
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +3355,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +3368,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -2387,18 +3469,617 @@ func (x *TaskSpec) GetNetwork() *TaskNetwork {
 	return nil
 }
 
-// TaskNetwork is how a task is connected.
+func (x *TaskSpec) GetContainer() *Container {
+	if x != nil {
+		return x.Container
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetConfigs() []*SecretReference {
+	if x != nil {
+		return x.Configs
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetMounts() []*Mount {
+	if x != nil {
+		return x.Mounts
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetHealth() *HealthCheck {
+	if x != nil {
+		return x.Health
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetRestartWindowNs() int64 {
+	if x != nil {
+		return x.RestartWindowNs
+	}
+	return 0
+}
+
+func (x *TaskSpec) GetPlatforms() *ImagePlatforms {
+	if x != nil {
+		return x.Platforms
+	}
+	return nil
+}
+
+// ImagePlatforms says what an image is made for. It counts when a task is placed.
+type ImagePlatforms struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Image         string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"` // as in the spec: an older client that changes the image leaves the platforms of the last one behind
+	Names         []string               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"` // "linux/amd64", as scheduler.Platform returns them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImagePlatforms) Reset() {
+	*x = ImagePlatforms{}
+	mi := &file_objects_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImagePlatforms) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImagePlatforms) ProtoMessage() {}
+
+func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
+func (*ImagePlatforms) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ImagePlatforms) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *ImagePlatforms) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+// HealthCheck says how a node finds out whether a task's program works, with Docker's meaning. What is empty or 0 is as the image says, or else the
+// default.
+type HealthCheck struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Test            []string               `protobuf:"bytes,1,rep,name=test,proto3" json:"test,omitempty"`                                                 // "NONE"; "CMD" and a command; "CMD-SHELL" and a line for the shell
+	IntervalNs      int64                  `protobuf:"varint,2,opt,name=interval_ns,json=intervalNs,proto3" json:"interval_ns,omitempty"`                  // from the end of a check to the next
+	TimeoutNs       int64                  `protobuf:"varint,3,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`                     // for one check
+	Retries         uint32                 `protobuf:"varint,4,opt,name=retries,proto3" json:"retries,omitempty"`                                          // so many failures in a row make the task unhealthy
+	StartPeriodNs   int64                  `protobuf:"varint,5,opt,name=start_period_ns,json=startPeriodNs,proto3" json:"start_period_ns,omitempty"`       // failures in this time after the start do not count
+	StartIntervalNs int64                  `protobuf:"varint,6,opt,name=start_interval_ns,json=startIntervalNs,proto3" json:"start_interval_ns,omitempty"` // as interval_ns, until the first check succeeds within that time
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *HealthCheck) Reset() {
+	*x = HealthCheck{}
+	mi := &file_objects_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HealthCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HealthCheck) ProtoMessage() {}
+
+func (x *HealthCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
+func (*HealthCheck) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *HealthCheck) GetTest() []string {
+	if x != nil {
+		return x.Test
+	}
+	return nil
+}
+
+func (x *HealthCheck) GetIntervalNs() int64 {
+	if x != nil {
+		return x.IntervalNs
+	}
+	return 0
+}
+
+func (x *HealthCheck) GetTimeoutNs() int64 {
+	if x != nil {
+		return x.TimeoutNs
+	}
+	return 0
+}
+
+func (x *HealthCheck) GetRetries() uint32 {
+	if x != nil {
+		return x.Retries
+	}
+	return 0
+}
+
+func (x *HealthCheck) GetStartPeriodNs() int64 {
+	if x != nil {
+		return x.StartPeriodNs
+	}
+	return 0
+}
+
+func (x *HealthCheck) GetStartIntervalNs() int64 {
+	if x != nil {
+		return x.StartIntervalNs
+	}
+	return 0
+}
+
+// Mount is a place in a task's file system that is not its image's.
+type Mount struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Type           MountType              `protobuf:"varint,1,opt,name=type,proto3,enum=warden.v1.MountType" json:"type,omitempty"`
+	Source         string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"` // of a volume: its name, or empty for one that ends with the task; of a bind mount: the absolute path on the node
+	Target         string                 `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"` // absolute path in the task
+	ReadOnly       bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	Propagation    string                 `protobuf:"bytes,5,opt,name=propagation,proto3" json:"propagation,omitempty"`                                                                 // of a bind mount: "rprivate" unless asked otherwise
+	NonRecursive   bool                   `protobuf:"varint,6,opt,name=non_recursive,json=nonRecursive,proto3" json:"non_recursive,omitempty"`                                          // of a bind mount: without what is mounted below its source
+	NoCopy         bool                   `protobuf:"varint,7,opt,name=no_copy,json=noCopy,proto3" json:"no_copy,omitempty"`                                                            // of a volume: a new one stays empty, and does not get what the image has at the target
+	Subpath        string                 `protobuf:"bytes,8,opt,name=subpath,proto3" json:"subpath,omitempty"`                                                                         // of a volume: the folder in it that is mounted
+	Labels         map[string]string      `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of a volume that this task makes
+	TmpfsSizeBytes int64                  `protobuf:"varint,10,opt,name=tmpfs_size_bytes,json=tmpfsSizeBytes,proto3" json:"tmpfs_size_bytes,omitempty"`                                 // 0: as much as the task may have
+	TmpfsMode      uint32                 `protobuf:"varint,11,opt,name=tmpfs_mode,json=tmpfsMode,proto3" json:"tmpfs_mode,omitempty"`                                                  // 0: 01777
+	WritableBelow  bool                   `protobuf:"varint,12,opt,name=writable_below,json=writableBelow,proto3" json:"writable_below,omitempty"`                                      // of a read-only bind mount: what is mounted below its source stays writable
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Mount) Reset() {
+	*x = Mount{}
+	mi := &file_objects_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mount) ProtoMessage() {}
+
+func (x *Mount) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mount.ProtoReflect.Descriptor instead.
+func (*Mount) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Mount) GetType() MountType {
+	if x != nil {
+		return x.Type
+	}
+	return MountType_MOUNT_TYPE_UNSPECIFIED
+}
+
+func (x *Mount) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *Mount) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *Mount) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+func (x *Mount) GetPropagation() string {
+	if x != nil {
+		return x.Propagation
+	}
+	return ""
+}
+
+func (x *Mount) GetNonRecursive() bool {
+	if x != nil {
+		return x.NonRecursive
+	}
+	return false
+}
+
+func (x *Mount) GetNoCopy() bool {
+	if x != nil {
+		return x.NoCopy
+	}
+	return false
+}
+
+func (x *Mount) GetSubpath() string {
+	if x != nil {
+		return x.Subpath
+	}
+	return ""
+}
+
+func (x *Mount) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Mount) GetTmpfsSizeBytes() int64 {
+	if x != nil {
+		return x.TmpfsSizeBytes
+	}
+	return 0
+}
+
+func (x *Mount) GetTmpfsMode() uint32 {
+	if x != nil {
+		return x.TmpfsMode
+	}
+	return 0
+}
+
+func (x *Mount) GetWritableBelow() bool {
+	if x != nil {
+		return x.WritableBelow
+	}
+	return false
+}
+
+// Container is what a program finds around it, and what it may do there. What is empty is as its image says.
+type Container struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Confinement    Confinement            `protobuf:"varint,1,opt,name=confinement,proto3,enum=warden.v1.Confinement" json:"confinement,omitempty"`
+	ReadOnly       bool                   `protobuf:"varint,2,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`                  // the root; of strict confinement it always is
+	User           string                 `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`                                           // NAME or UID, with :GROUP or :GID behind it
+	Groups         []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`                                       // further ones of the user, by name or GID
+	CapabilityAdd  []string               `protobuf:"bytes,5,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`    // "NET_ADMIN"
+	CapabilityDrop []string               `protobuf:"bytes,6,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"` // "ALL": each that the confinement allows
+	Hostname       string                 `protobuf:"bytes,7,opt,name=hostname,proto3" json:"hostname,omitempty"`                                   // empty: the start of the task's ID
+	Workdir        string                 `protobuf:"bytes,8,opt,name=workdir,proto3" json:"workdir,omitempty"`
+	Entrypoint     []string               `protobuf:"bytes,9,rep,name=entrypoint,proto3" json:"entrypoint,omitempty"` // takes the place of the image's, and of its default command; one empty word: none
+	Tty            bool                   `protobuf:"varint,10,opt,name=tty,proto3" json:"tty,omitempty"`
+	StopSignal     string                 `protobuf:"bytes,11,opt,name=stop_signal,json=stopSignal,proto3" json:"stop_signal,omitempty"` // "SIGQUIT"
+	Sysctls        map[string]string      `protobuf:"bytes,12,rep,name=sysctls,proto3" json:"sysctls,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Ulimits        []*Ulimit              `protobuf:"bytes,13,rep,name=ulimits,proto3" json:"ulimits,omitempty"`
+	DnsServers     []string               `protobuf:"bytes,14,rep,name=dns_servers,json=dnsServers,proto3" json:"dns_servers,omitempty"` // asked for names that no service has
+	DnsSearches    []string               `protobuf:"bytes,15,rep,name=dns_searches,json=dnsSearches,proto3" json:"dns_searches,omitempty"`
+	DnsOptions     []string               `protobuf:"bytes,16,rep,name=dns_options,json=dnsOptions,proto3" json:"dns_options,omitempty"`
+	Hosts          []*HostEntry           `protobuf:"bytes,17,rep,name=hosts,proto3" json:"hosts,omitempty"` // of its /etc/hosts
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Container) Reset() {
+	*x = Container{}
+	mi := &file_objects_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Container) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Container) ProtoMessage() {}
+
+func (x *Container) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Container.ProtoReflect.Descriptor instead.
+func (*Container) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Container) GetConfinement() Confinement {
+	if x != nil {
+		return x.Confinement
+	}
+	return Confinement_CONFINEMENT_UNSPECIFIED
+}
+
+func (x *Container) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+func (x *Container) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Container) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *Container) GetCapabilityAdd() []string {
+	if x != nil {
+		return x.CapabilityAdd
+	}
+	return nil
+}
+
+func (x *Container) GetCapabilityDrop() []string {
+	if x != nil {
+		return x.CapabilityDrop
+	}
+	return nil
+}
+
+func (x *Container) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *Container) GetWorkdir() string {
+	if x != nil {
+		return x.Workdir
+	}
+	return ""
+}
+
+func (x *Container) GetEntrypoint() []string {
+	if x != nil {
+		return x.Entrypoint
+	}
+	return nil
+}
+
+func (x *Container) GetTty() bool {
+	if x != nil {
+		return x.Tty
+	}
+	return false
+}
+
+func (x *Container) GetStopSignal() string {
+	if x != nil {
+		return x.StopSignal
+	}
+	return ""
+}
+
+func (x *Container) GetSysctls() map[string]string {
+	if x != nil {
+		return x.Sysctls
+	}
+	return nil
+}
+
+func (x *Container) GetUlimits() []*Ulimit {
+	if x != nil {
+		return x.Ulimits
+	}
+	return nil
+}
+
+func (x *Container) GetDnsServers() []string {
+	if x != nil {
+		return x.DnsServers
+	}
+	return nil
+}
+
+func (x *Container) GetDnsSearches() []string {
+	if x != nil {
+		return x.DnsSearches
+	}
+	return nil
+}
+
+func (x *Container) GetDnsOptions() []string {
+	if x != nil {
+		return x.DnsOptions
+	}
+	return nil
+}
+
+func (x *Container) GetHosts() []*HostEntry {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+type Ulimit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`  // "nofile"
+	Soft          int64                  `protobuf:"varint,2,opt,name=soft,proto3" json:"soft,omitempty"` // -1: not limited
+	Hard          int64                  `protobuf:"varint,3,opt,name=hard,proto3" json:"hard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ulimit) Reset() {
+	*x = Ulimit{}
+	mi := &file_objects_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ulimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ulimit) ProtoMessage() {}
+
+func (x *Ulimit) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
+func (*Ulimit) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Ulimit) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Ulimit) GetSoft() int64 {
+	if x != nil {
+		return x.Soft
+	}
+	return 0
+}
+
+func (x *Ulimit) GetHard() int64 {
+	if x != nil {
+		return x.Hard
+	}
+	return 0
+}
+
+type HostEntry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostEntry) Reset() {
+	*x = HostEntry{}
+	mi := &file_objects_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostEntry) ProtoMessage() {}
+
+func (x *HostEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
+func (*HostEntry) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *HostEntry) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HostEntry) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+// TaskNetwork says how a task is connected.
 type TaskNetwork struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mode          NetworkMode            `protobuf:"varint,1,opt,name=mode,proto3,enum=warden.v1.NetworkMode" json:"mode,omitempty"`
-	Networks      []*NetworkAttachment   `protobuf:"bytes,2,rep,name=networks,proto3" json:"networks,omitempty"` // of mode OWN alone; none: the outside world and its published ports
+	Networks      []*NetworkAttachment   `protobuf:"bytes,2,rep,name=networks,proto3" json:"networks,omitempty"` // only with mode OWN; empty: only the outside world and its published ports
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +4091,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +4104,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -2451,7 +4132,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2463,7 +4144,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2476,7 +4157,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -2507,14 +4188,14 @@ type PortConfig struct {
 	Target        uint32                 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`       // port of the task
 	Published     uint32                 `protobuf:"varint,3,opt,name=published,proto3" json:"published,omitempty"` // port of the nodes; 0 in a spec: the cluster chooses one
 	Mode          PublishMode            `protobuf:"varint,4,opt,name=mode,proto3,enum=warden.v1.PublishMode" json:"mode,omitempty"`
-	Zones         []string               `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"` // names of further zones whose nodes answer; the service's own always do
+	Zones         []string               `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"` // names of more zones whose nodes answer; those of the service's own zone always do
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2526,7 +4207,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2539,7 +4220,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -2577,18 +4258,22 @@ func (x *PortConfig) GetZones() []string {
 	return nil
 }
 
-// UpdatePolicy is how tasks are replaced when what they run changes. Absent: one at a time, without delay.
+// UpdatePolicy says how tasks are replaced when the spec of the tasks changes. Absent: one at a time, without delay.
 type UpdatePolicy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Parallelism   uint32                 `protobuf:"varint,1,opt,name=parallelism,proto3" json:"parallelism,omitempty"`        // slots that may be without their new running task at once; 0: all
-	DelayNs       int64                  `protobuf:"varint,2,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"` // from one new task running to the next old one stopping
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Parallelism     uint32                 `protobuf:"varint,1,opt,name=parallelism,proto3" json:"parallelism,omitempty"`                                                       // how many slots may wait for their new task to run at the same time; 0: all
+	DelayNs         int64                  `protobuf:"varint,2,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"`                                                // from when a new task runs until the next old one stops
+	FailureAction   FailureAction          `protobuf:"varint,3,opt,name=failure_action,json=failureAction,proto3,enum=warden.v1.FailureAction" json:"failure_action,omitempty"` // the fields from here on are from apply version 4
+	MonitorNs       int64                  `protobuf:"varint,4,opt,name=monitor_ns,json=monitorNs,proto3" json:"monitor_ns,omitempty"`                                          // a new task that ends sooner has failed; 0: warden.UpdateMonitor
+	MaxFailureRatio float64                `protobuf:"fixed64,5,opt,name=max_failure_ratio,json=maxFailureRatio,proto3" json:"max_failure_ratio,omitempty"`                     // the part of the slots, from 0 to 1, that may fail before failure_action is taken
+	Order           UpdateOrder            `protobuf:"varint,6,opt,name=order,proto3,enum=warden.v1.UpdateOrder" json:"order,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2600,7 +4285,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2613,7 +4298,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -2630,6 +4315,34 @@ func (x *UpdatePolicy) GetDelayNs() int64 {
 	return 0
 }
 
+func (x *UpdatePolicy) GetFailureAction() FailureAction {
+	if x != nil {
+		return x.FailureAction
+	}
+	return FailureAction_FAILURE_ACTION_UNSPECIFIED
+}
+
+func (x *UpdatePolicy) GetMonitorNs() int64 {
+	if x != nil {
+		return x.MonitorNs
+	}
+	return 0
+}
+
+func (x *UpdatePolicy) GetMaxFailureRatio() float64 {
+	if x != nil {
+		return x.MaxFailureRatio
+	}
+	return 0
+}
+
+func (x *UpdatePolicy) GetOrder() UpdateOrder {
+	if x != nil {
+		return x.Order
+	}
+	return UpdateOrder_UPDATE_ORDER_UNSPECIFIED
+}
+
 type ServiceSpec struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2639,13 +4352,17 @@ type ServiceSpec struct {
 	Update        *UpdatePolicy          `protobuf:"bytes,5,opt,name=update,proto3" json:"update,omitempty"`
 	Ports         []*PortConfig          `protobuf:"bytes,6,rep,name=ports,proto3" json:"ports,omitempty"`
 	EndpointMode  EndpointMode           `protobuf:"varint,7,opt,name=endpoint_mode,json=endpointMode,proto3,enum=warden.v1.EndpointMode" json:"endpoint_mode,omitempty"`
+	Rollback      *UpdatePolicy          `protobuf:"bytes,8,opt,name=rollback,proto3" json:"rollback,omitempty"`                                  // how a rollback replaces tasks
+	Mode          ServiceMode            `protobuf:"varint,9,opt,name=mode,proto3,enum=warden.v1.ServiceMode" json:"mode,omitempty"`              // it never changes
+	MaxConcurrent uint64                 `protobuf:"varint,10,opt,name=max_concurrent,json=maxConcurrent,proto3" json:"max_concurrent,omitempty"` // of a replicated job: how many of its tasks run at the same time; 0: all
+	Placement     *Placement             `protobuf:"bytes,11,opt,name=placement,proto3" json:"placement,omitempty"`                               // absent, as before apply version 4: the cluster's strategy alone
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +4374,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +4387,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -2722,23 +4439,129 @@ func (x *ServiceSpec) GetEndpointMode() EndpointMode {
 	return EndpointMode_ENDPOINT_MODE_UNSPECIFIED
 }
 
+func (x *ServiceSpec) GetRollback() *UpdatePolicy {
+	if x != nil {
+		return x.Rollback
+	}
+	return nil
+}
+
+func (x *ServiceSpec) GetMode() ServiceMode {
+	if x != nil {
+		return x.Mode
+	}
+	return ServiceMode_SERVICE_MODE_UNSPECIFIED
+}
+
+func (x *ServiceSpec) GetMaxConcurrent() uint64 {
+	if x != nil {
+		return x.MaxConcurrent
+	}
+	return 0
+}
+
+func (x *ServiceSpec) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+// Placement says on which of the nodes that can run a service's tasks they run. It counts when a task is placed: a change replaces none.
+type Placement struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Spreads            []string               `protobuf:"bytes,1,rep,name=spreads,proto3" json:"spreads,omitempty"`                                                      // keys of labels, "node.labels.rack": tasks are spread over the values of the first, within these over those of the next, and so on
+	ReplicasMaxPerNode uint32                 `protobuf:"varint,2,opt,name=replicas_max_per_node,json=replicasMaxPerNode,proto3" json:"replicas_max_per_node,omitempty"` // 0: not limited
+	Affinities         []string               `protobuf:"bytes,3,rep,name=affinities,proto3" json:"affinities,omitempty"`                                                // "service==db": only on nodes that run a task of each
+	AntiAffinities     []string               `protobuf:"bytes,4,rep,name=anti_affinities,json=antiAffinities,proto3" json:"anti_affinities,omitempty"`                  // not on nodes that run a task of one of them
+	Strategy           PlacementStrategy      `protobuf:"varint,5,opt,name=strategy,proto3,enum=warden.v1.PlacementStrategy" json:"strategy,omitempty"`                  // unspecified: the cluster's
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *Placement) Reset() {
+	*x = Placement{}
+	mi := &file_objects_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Placement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Placement) ProtoMessage() {}
+
+func (x *Placement) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Placement.ProtoReflect.Descriptor instead.
+func (*Placement) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *Placement) GetSpreads() []string {
+	if x != nil {
+		return x.Spreads
+	}
+	return nil
+}
+
+func (x *Placement) GetReplicasMaxPerNode() uint32 {
+	if x != nil {
+		return x.ReplicasMaxPerNode
+	}
+	return 0
+}
+
+func (x *Placement) GetAffinities() []string {
+	if x != nil {
+		return x.Affinities
+	}
+	return nil
+}
+
+func (x *Placement) GetAntiAffinities() []string {
+	if x != nil {
+		return x.AntiAffinities
+	}
+	return nil
+}
+
+func (x *Placement) GetStrategy() PlacementStrategy {
+	if x != nil {
+		return x.Strategy
+	}
+	return PlacementStrategy_PLACEMENT_STRATEGY_UNSPECIFIED
+}
+
 type Service struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
 	Spec          *ServiceSpec           `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	SpecVersion   uint64                 `protobuf:"varint,4,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`   // raised when spec.task changes
-	UpdateStatus  *UpdateStatus          `protobuf:"bytes,5,opt,name=update_status,json=updateStatus,proto3" json:"update_status,omitempty"` // set by the apply; a proposer that leaves it out goes on with a paused update. Absent before apply version 2
-	Previous      *PreviousSpec          `protobuf:"bytes,6,opt,name=previous,proto3" json:"previous,omitempty"`                             // what worked before the update; set by the apply. Absent: nothing is known to have
-	VirtualIps    []*VirtualIP           `protobuf:"bytes,7,rep,name=virtual_ips,json=virtualIps,proto3" json:"virtual_ips,omitempty"`       // one for each network of the spec, but with DNSRR; set by the apply
+	UpdateStatus  *UpdateStatus          `protobuf:"bytes,5,opt,name=update_status,json=updateStatus,proto3" json:"update_status,omitempty"` // set by the apply; a command that leaves it out resumes a paused update. Absent before apply version 2
+	Previous      *PreviousSpec          `protobuf:"bytes,6,opt,name=previous,proto3" json:"previous,omitempty"`                             // the spec that worked before the update; set by the apply. Absent if none is known
+	VirtualIps    []*VirtualIP           `protobuf:"bytes,7,rep,name=virtual_ips,json=virtualIps,proto3" json:"virtual_ips,omitempty"`       // one for each network of the spec, none with DNSRR; set by the apply
 	Ports         []*PortConfig          `protobuf:"bytes,8,rep,name=ports,proto3" json:"ports,omitempty"`                                   // those of the spec, each with its published port; set by the apply
+	Nodes         uint64                 `protobuf:"varint,9,opt,name=nodes,proto3" json:"nodes,omitempty"`                                  // of a global service: how many nodes fit; set by the apply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +4573,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +4586,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Service) GetId() string {
@@ -2822,6 +4645,13 @@ func (x *Service) GetPorts() []*PortConfig {
 	return nil
 }
 
+func (x *Service) GetNodes() uint64 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
 type VirtualIP struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NetworkId     string                 `protobuf:"bytes,1,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
@@ -2832,7 +4662,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2844,7 +4674,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2857,7 +4687,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -2874,23 +4704,24 @@ func (x *VirtualIP) GetAddress() string {
 	return ""
 }
 
-// UpdateStatus is how far the last change of what a service's tasks run has come: its creation, an update or a new version of a
-// secret. It changes without a new version of the service, so that nobody's update is refused for it.
+// UpdateStatus is the progress of the last change of a service's tasks: its creation, an update, or a new version of a secret. Progress
+// does not raise the version of the service, so no operator's update is refused because of it.
 type UpdateStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         UpdateState            `protobuf:"varint,1,opt,name=state,proto3,enum=warden.v1.UpdateState" json:"state,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                          // raft index of the command that began it, or had it go on after a pause
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                          // raft index of the command that started or resumed it
 	StartedNs     int64                  `protobuf:"varint,3,opt,name=started_ns,json=startedNs,proto3" json:"started_ns,omitempty"` // command time of that
 	EndedNs       int64                  `protobuf:"varint,4,opt,name=ended_ns,json=endedNs,proto3" json:"ended_ns,omitempty"`       // when it was paused or completed
 	Steady        bool                   `protobuf:"varint,5,opt,name=steady,proto3" json:"steady,omitempty"`                        // its first tasks ran for long enough: the version works
-	Message       string                 `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`                       // why it is paused
+	Message       string                 `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`                       // why it is paused, or was rolled back
+	Rebalances    bool                   `protobuf:"varint,7,opt,name=rebalances,proto3" json:"rebalances,omitempty"`                // the spec is as before: tasks from before it move to nodes that should have them. From apply version 4 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2902,7 +4733,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2915,7 +4746,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -2960,7 +4791,14 @@ func (x *UpdateStatus) GetMessage() string {
 	return ""
 }
 
-// PreviousSpec is a spec that a service had, and the versions that the secrets of its tasks had then, in the order of the references.
+func (x *UpdateStatus) GetRebalances() bool {
+	if x != nil {
+		return x.Rebalances
+	}
+	return false
+}
+
+// PreviousSpec is an earlier spec of a service, with the versions of its secrets and then of its configs at that time, in the order of the references.
 type PreviousSpec struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Spec           *ServiceSpec           `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
@@ -2972,7 +4810,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2984,7 +4822,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2997,7 +4835,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -3028,15 +4866,17 @@ type TaskStatus struct {
 	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`     // why it failed
 	ExitCode      int32                  `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
 	TimeNs        int64                  `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`               // as the node reports it
-	ReasonClass   string                 `protobuf:"bytes,6,opt,name=reason_class,json=reasonClass,proto3" json:"reason_class,omitempty"` // why no node takes it, in one word (scheduler.Classes). Empty: it does not wait for that. A leader of the first release sets none
-	Ready         bool                   `protobuf:"varint,7,opt,name=ready,proto3" json:"ready,omitempty"`                               // it runs and takes connections. Of tasks with a network of their own
+	ReasonClass   string                 `protobuf:"bytes,6,opt,name=reason_class,json=reasonClass,proto3" json:"reason_class,omitempty"` // one word for why no node fits (scheduler.Classes); empty if it does not wait for a node, or if the leader runs the first release
+	Ready         bool                   `protobuf:"varint,7,opt,name=ready,proto3" json:"ready,omitempty"`                               // it runs and takes connections; only for tasks with their own network
+	Refreshes     uint32                 `protobuf:"varint,8,opt,name=refreshes,proto3" json:"refreshes,omitempty"`                       // so many of Task.refreshes its node has carried out
+	Health        Health                 `protobuf:"varint,9,opt,name=health,proto3,enum=warden.v1.Health" json:"health,omitempty"`       // unspecified: it has no health check
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3048,7 +4888,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3061,7 +4901,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -3113,29 +4953,49 @@ func (x *TaskStatus) GetReady() bool {
 	return false
 }
 
+func (x *TaskStatus) GetRefreshes() uint32 {
+	if x != nil {
+		return x.Refreshes
+	}
+	return 0
+}
+
+func (x *TaskStatus) GetHealth() Health {
+	if x != nil {
+		return x.Health
+	}
+	return Health_HEALTH_UNSPECIFIED
+}
+
 type Task struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	ServiceId     string                 `protobuf:"bytes,3,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	ServiceName   string                 `protobuf:"bytes,4,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
-	Slot          uint64                 `protobuf:"varint,5,opt,name=slot,proto3" json:"slot,omitempty"`
-	NodeId        string                 `protobuf:"bytes,6,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                                             // empty: not placed yet
-	DesiredState  TaskState              `protobuf:"varint,7,opt,name=desired_state,json=desiredState,proto3,enum=warden.v1.TaskState" json:"desired_state,omitempty"` // TASK_RUNNING or TASK_SHUTDOWN
-	Status        *TaskStatus            `protobuf:"bytes,8,opt,name=status,proto3" json:"status,omitempty"`
-	Spec          *TaskSpec              `protobuf:"bytes,9,opt,name=spec,proto3" json:"spec,omitempty"`
-	SpecVersion   uint64                 `protobuf:"varint,10,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`
-	StartAfterNs  int64                  `protobuf:"varint,11,opt,name=start_after_ns,json=startAfterNs,proto3" json:"start_after_ns,omitempty"` // back-off: not placed before this command time
-	Restarts      uint32                 `protobuf:"varint,12,opt,name=restarts,proto3" json:"restarts,omitempty"`                               // consecutive failures of this slot before this task
-	RunningNs     int64                  `protobuf:"varint,13,opt,name=running_ns,json=runningNs,proto3" json:"running_ns,omitempty"`            // command time of the report that it runs; set by the apply, from apply version 2 on
-	Address       string                 `protobuf:"bytes,14,opt,name=address,proto3" json:"address,omitempty"`                                  // of a task with a network of its own, from when it is placed; set by the apply
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta            *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	ServiceId       string                 `protobuf:"bytes,3,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	ServiceName     string                 `protobuf:"bytes,4,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
+	Slot            uint64                 `protobuf:"varint,5,opt,name=slot,proto3" json:"slot,omitempty"`
+	NodeId          string                 `protobuf:"bytes,6,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                                             // empty: not placed yet
+	DesiredState    TaskState              `protobuf:"varint,7,opt,name=desired_state,json=desiredState,proto3,enum=warden.v1.TaskState" json:"desired_state,omitempty"` // TASK_RUNNING or TASK_SHUTDOWN
+	Status          *TaskStatus            `protobuf:"bytes,8,opt,name=status,proto3" json:"status,omitempty"`
+	Spec            *TaskSpec              `protobuf:"bytes,9,opt,name=spec,proto3" json:"spec,omitempty"`
+	SpecVersion     uint64                 `protobuf:"varint,10,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`
+	StartAfterNs    int64                  `protobuf:"varint,11,opt,name=start_after_ns,json=startAfterNs,proto3" json:"start_after_ns,omitempty"` // back-off: not placed before this command time
+	Restarts        uint32                 `protobuf:"varint,12,opt,name=restarts,proto3" json:"restarts,omitempty"`                               // consecutive failures of this slot before this task
+	RunningNs       int64                  `protobuf:"varint,13,opt,name=running_ns,json=runningNs,proto3" json:"running_ns,omitempty"`            // command time of the report that it runs; set by the apply, from apply version 2 on
+	Address         string                 `protobuf:"bytes,14,opt,name=address,proto3" json:"address,omitempty"`                                  // set by the apply when it places a task with its own network
+	OnlyNode        string                 `protobuf:"bytes,18,opt,name=only_node,json=onlyNode,proto3" json:"only_node,omitempty"`                // of a global service: the ID of the node that it is for
+	Attempts        uint32                 `protobuf:"varint,16,opt,name=attempts,proto3" json:"attempts,omitempty"`                               // restarts of this slot since attempts_since_ns; counted where the service has a restart window
+	AttemptsSinceNs int64                  `protobuf:"varint,17,opt,name=attempts_since_ns,json=attemptsSinceNs,proto3" json:"attempts_since_ns,omitempty"`
+	Refreshes       uint32                 `protobuf:"varint,15,opt,name=refreshes,proto3" json:"refreshes,omitempty"` // how often its spec got other versions of secrets and configs that are replaced in place; set by the apply
+	Login           *SecretReference       `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`          // for the registry of its image; set by the apply when it places the task, from apply version 4 on
+	States          []*StateTime           `protobuf:"bytes,21,rep,name=states,proto3" json:"states,omitempty"`        // those that it has had, each once, in their order; set by the apply, from apply version 4 on
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3147,7 +5007,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3160,7 +5020,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Task) GetId() string {
@@ -3261,6 +5121,103 @@ func (x *Task) GetAddress() string {
 	return ""
 }
 
+func (x *Task) GetOnlyNode() string {
+	if x != nil {
+		return x.OnlyNode
+	}
+	return ""
+}
+
+func (x *Task) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *Task) GetAttemptsSinceNs() int64 {
+	if x != nil {
+		return x.AttemptsSinceNs
+	}
+	return 0
+}
+
+func (x *Task) GetRefreshes() uint32 {
+	if x != nil {
+		return x.Refreshes
+	}
+	return 0
+}
+
+func (x *Task) GetLogin() *SecretReference {
+	if x != nil {
+		return x.Login
+	}
+	return nil
+}
+
+func (x *Task) GetStates() []*StateTime {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+// StateTime says when a task came to a state.
+type StateTime struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	State         TaskState              `protobuf:"varint,1,opt,name=state,proto3,enum=warden.v1.TaskState" json:"state,omitempty"`
+	TimeNs        int64                  `protobuf:"varint,2,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // command time
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StateTime) Reset() {
+	*x = StateTime{}
+	mi := &file_objects_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StateTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StateTime) ProtoMessage() {}
+
+func (x *StateTime) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
+func (*StateTime) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *StateTime) GetState() TaskState {
+	if x != nil {
+		return x.State
+	}
+	return TaskState_TASK_UNSPECIFIED
+}
+
+func (x *StateTime) GetTimeNs() int64 {
+	if x != nil {
+		return x.TimeNs
+	}
+	return 0
+}
+
+// Secret is a named value with versions. A config is one, too, in a table of its own: all that holds of secrets holds of configs, but everybody
+// may read their values.
 type Secret struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3269,13 +5226,15 @@ type Secret struct {
 	Labels         map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Zones          []string               `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"` // names; empty: any zone
 	CurrentVersion uint64                 `protobuf:"varint,6,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
+	Config         bool                   `protobuf:"varint,7,opt,name=config,proto3" json:"config,omitempty"` // it is a config
+	Login          *RegistryLogin         `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`   // it is the password for a registry: nodes get images with it, and no task ever has it. None before apply version 4
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +5246,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +5259,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Secret) GetId() string {
@@ -3345,7 +5304,74 @@ func (x *Secret) GetCurrentVersion() uint64 {
 	return 0
 }
 
-// SecretVersion holds one sealed value. Its ID is "<secret id>@<version>".
+func (x *Secret) GetConfig() bool {
+	if x != nil {
+		return x.Config
+	}
+	return false
+}
+
+func (x *Secret) GetLogin() *RegistryLogin {
+	if x != nil {
+		return x.Login
+	}
+	return nil
+}
+
+// RegistryLogin says what a secret logs in to. Its value is "USER:PASSWORD".
+type RegistryLogin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Registry      string                 `protobuf:"bytes,1,opt,name=registry,proto3" json:"registry,omitempty"` // host, or host:port, as taskspec.Registry returns it
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegistryLogin) Reset() {
+	*x = RegistryLogin{}
+	mi := &file_objects_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegistryLogin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegistryLogin) ProtoMessage() {}
+
+func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
+func (*RegistryLogin) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *RegistryLogin) GetRegistry() string {
+	if x != nil {
+		return x.Registry
+	}
+	return ""
+}
+
+func (x *RegistryLogin) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+// SecretVersion holds one value: sealed of a secret, as it is of a config. Its ID is "<secret id>@<version>".
 type SecretVersion struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Id               string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3356,13 +5382,15 @@ type SecretVersion struct {
 	WrappedKey       []byte                 `protobuf:"bytes,6,opt,name=wrapped_key,json=wrappedKey,proto3" json:"wrapped_key,omitempty"` // data key under the cluster keyset, bound to (cluster, secret, version)
 	SizeBytes        uint64                 `protobuf:"varint,7,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	KeysetGeneration uint64                 `protobuf:"varint,8,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
+	Config           bool                   `protobuf:"varint,9,opt,name=config,proto3" json:"config,omitempty"` // it is of a config, which has no ciphertext, wrapped key and generation
+	Data             []byte                 `protobuf:"bytes,10,opt,name=data,proto3" json:"data,omitempty"`     // of a config
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3374,7 +5402,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3387,7 +5415,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -3446,7 +5474,21 @@ func (x *SecretVersion) GetKeysetGeneration() uint64 {
 	return 0
 }
 
-// Exposure records that a node was assigned a secret version. Made by the apply, never proposed.
+func (x *SecretVersion) GetConfig() bool {
+	if x != nil {
+		return x.Config
+	}
+	return false
+}
+
+func (x *SecretVersion) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// Exposure records that a node was assigned a secret version. Only the apply creates exposures.
 // Its ID is "<node id>/<secret id>@<version>".
 type Exposure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3459,13 +5501,15 @@ type Exposure struct {
 	FirstNs       int64                  `protobuf:"varint,7,opt,name=first_ns,json=firstNs,proto3" json:"first_ns,omitempty"`
 	LastNs        int64                  `protobuf:"varint,8,opt,name=last_ns,json=lastNs,proto3" json:"last_ns,omitempty"`
 	FirstTaskId   string                 `protobuf:"bytes,9,opt,name=first_task_id,json=firstTaskId,proto3" json:"first_task_id,omitempty"`
+	Older         uint64                 `protobuf:"varint,10,opt,name=older,proto3" json:"older,omitempty"`      // how many other versions it had, which are gone: their records became part of this one, first_ns and first_task_id, too
+	Registry      string                 `protobuf:"bytes,11,opt,name=registry,proto3" json:"registry,omitempty"` // the secret is the login for it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3477,7 +5521,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3490,7 +5534,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Exposure) GetId() string {
@@ -3556,6 +5600,130 @@ func (x *Exposure) GetFirstTaskId() string {
 	return ""
 }
 
+func (x *Exposure) GetOlder() uint64 {
+	if x != nil {
+		return x.Older
+	}
+	return 0
+}
+
+func (x *Exposure) GetRegistry() string {
+	if x != nil {
+		return x.Registry
+	}
+	return ""
+}
+
+// Volume is a folder of one node that tasks have by name. It stays when they end. The apply records it when the first task that needs it is
+// placed on the node, or an operator has made it before. What nodes say of their volumes counts for nothing.
+type Volume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // "<node id>/<name>"
+	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"` // other nodes may have volumes of the same name, each with data of its own
+	NodeId        string                 `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	ServiceName   string                 `protobuf:"bytes,6,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"` // of its owner, whose next task comes back to it: a slot of a service that had it first, or after another owner. Set by the apply
+	Slot          uint64                 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
+	Zone          string                 `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`          // of its node when it was made: no task of another zone gets the data. Set by the apply
+	Removing      bool                   `protobuf:"varint,8,opt,name=removing,proto3" json:"removing,omitempty"` // an operator has it removed: no task gets it any more, and its node deletes the data
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Volume) Reset() {
+	*x = Volume{}
+	mi := &file_objects_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Volume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Volume) ProtoMessage() {}
+
+func (x *Volume) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Volume.ProtoReflect.Descriptor instead.
+func (*Volume) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Volume) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Volume) GetMeta() *Meta {
+	if x != nil {
+		return x.Meta
+	}
+	return nil
+}
+
+func (x *Volume) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Volume) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Volume) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Volume) GetServiceName() string {
+	if x != nil {
+		return x.ServiceName
+	}
+	return ""
+}
+
+func (x *Volume) GetSlot() uint64 {
+	if x != nil {
+		return x.Slot
+	}
+	return 0
+}
+
+func (x *Volume) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *Volume) GetRemoving() bool {
+	if x != nil {
+		return x.Removing
+	}
+	return false
+}
+
 // Object is one record of any kind.
 type Object struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3573,6 +5741,9 @@ type Object struct {
 	//	*Object_Exposure
 	//	*Object_Network
 	//	*Object_AddressBlock
+	//	*Object_Config
+	//	*Object_ConfigVersion
+	//	*Object_Volume
 	Of            isObject_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3580,7 +5751,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3592,7 +5763,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3605,7 +5776,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -3723,6 +5894,33 @@ func (x *Object) GetAddressBlock() *AddressBlock {
 	return nil
 }
 
+func (x *Object) GetConfig() *Secret {
+	if x != nil {
+		if x, ok := x.Of.(*Object_Config); ok {
+			return x.Config
+		}
+	}
+	return nil
+}
+
+func (x *Object) GetConfigVersion() *SecretVersion {
+	if x != nil {
+		if x, ok := x.Of.(*Object_ConfigVersion); ok {
+			return x.ConfigVersion
+		}
+	}
+	return nil
+}
+
+func (x *Object) GetVolume() *Volume {
+	if x != nil {
+		if x, ok := x.Of.(*Object_Volume); ok {
+			return x.Volume
+		}
+	}
+	return nil
+}
+
 type isObject_Of interface {
 	isObject_Of()
 }
@@ -3775,6 +5973,18 @@ type Object_AddressBlock struct {
 	AddressBlock *AddressBlock `protobuf:"bytes,12,opt,name=address_block,json=addressBlock,proto3,oneof"`
 }
 
+type Object_Config struct {
+	Config *Secret `protobuf:"bytes,13,opt,name=config,proto3,oneof"`
+}
+
+type Object_ConfigVersion struct {
+	ConfigVersion *SecretVersion `protobuf:"bytes,14,opt,name=config_version,json=configVersion,proto3,oneof"`
+}
+
+type Object_Volume struct {
+	Volume *Volume `protobuf:"bytes,15,opt,name=volume,proto3,oneof"`
+}
+
 func (*Object_Cluster) isObject_Of() {}
 
 func (*Object_Node) isObject_Of() {}
@@ -3799,6 +6009,12 @@ func (*Object_Network) isObject_Of() {}
 
 func (*Object_AddressBlock) isObject_Of() {}
 
+func (*Object_Config) isObject_Of() {}
+
+func (*Object_ConfigVersion) isObject_Of() {}
+
+func (*Object_Volume) isObject_Of() {}
+
 var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
@@ -3810,7 +6026,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\x9c\a\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xed\v\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -3836,7 +6052,45 @@ const file_objects_proto_rawDesc = "" +
 	"\x14recovered_generation\x18\x1e \x01(\x04R\x13recoveredGeneration\x12#\n" +
 	"\raddress_pools\x18\x1f \x03(\tR\faddressPools\x12.\n" +
 	"\x13address_mask_length\x18  \x01(\rR\x11addressMaskLength\x12!\n" +
-	"\ftunnel_epoch\x18! \x01(\x04R\vtunnelEpoch\"\xa9\x04\n" +
+	"\ftunnel_epoch\x18! \x01(\x04R\vtunnelEpoch\x12K\n" +
+	"\x12placement_strategy\x18\" \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12=\n" +
+	"\vold_issuers\x18# \x03(\v2\x1c.warden.v1.IssuedCertificateR\n" +
+	"oldIssuers\x123\n" +
+	"\n" +
+	"root_place\x18$ \x01(\x0e2\x14.warden.v1.RootPlaceR\trootPlace\x12\x19\n" +
+	"\broot_kms\x18% \x01(\tR\arootKms\x12&\n" +
+	"\x0fsealed_root_kms\x18& \x01(\fR\rsealedRootKms\x12&\n" +
+	"\x0fsealed_next_key\x18' \x01(\fR\rsealedNextKey\x12\x1f\n" +
+	"\vissuing_csr\x18( \x01(\fR\n" +
+	"issuingCsr\x12'\n" +
+	"\x0fissuing_exposed\x18) \x01(\bR\x0eissuingExposed\x12\x1d\n" +
+	"\n" +
+	"cross_cert\x18* \x01(\fR\tcrossCert\x12'\n" +
+	"\x0fdistrusted_keys\x18+ \x01(\fR\x0edistrustedKeys\x12/\n" +
+	"\told_roots\x18, \x03(\v2\x12.warden.v1.OldRootR\boldRoots\x12\"\n" +
+	"\rold_root_keys\x18- \x01(\fR\voldRootKeys\x12<\n" +
+	"\rroot_rotation\x18. \x01(\v2\x17.warden.v1.RootRotationR\frootRotation\"u\n" +
+	"\aOldRoot\x12\x12\n" +
+	"\x04cert\x18\x01 \x01(\fR\x04cert\x12!\n" +
+	"\fissuing_cert\x18\x02 \x01(\fR\vissuingCert\x12\x1a\n" +
+	"\bhandover\x18\x03 \x01(\fR\bhandover\x12\x17\n" +
+	"\aleft_ns\x18\x04 \x01(\x03R\x06leftNs\"\xa8\x02\n" +
+	"\fRootRotation\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\x04R\n" +
+	"generation\x12\x1d\n" +
+	"\n" +
+	"started_ns\x18\x02 \x01(\x03R\tstartedNs\x12\x1f\n" +
+	"\vdeadline_ns\x18\x03 \x01(\x03R\n" +
+	"deadlineNs\x126\n" +
+	"\von_deadline\x18\x04 \x01(\x0e2\x15.warden.v1.OnDeadlineR\n" +
+	"onDeadline\x12\x19\n" +
+	"\bended_ns\x18\x05 \x01(\x03R\aendedNs\x12'\n" +
+	"\x0fleaving_issuers\x18\x06 \x01(\rR\x0eleavingIssuers\x12\x1d\n" +
+	"\n" +
+	"actor_kind\x18\a \x01(\tR\tactorKind\x12\x1d\n" +
+	"\n" +
+	"actor_name\x18\b \x01(\tR\tactorName\"\xcd\x05\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -3851,10 +6105,14 @@ const file_objects_proto_rawDesc = "" +
 	" \x01(\tR\tadvertise\x12#\n" +
 	"\rapply_version\x18\v \x01(\rR\fapplyVersion\x120\n" +
 	"\tabilities\x18\f \x03(\v2\x12.warden.v1.AbilityR\tabilities\x122\n" +
-	"\anetwork\x18\r \x01(\v2\x18.warden.v1.NetworkReportR\anetwork\x1a?\n" +
+	"\anetwork\x18\r \x01(\v2\x18.warden.v1.NetworkReportR\anetwork\x12]\n" +
+	"\x11generic_resources\x18\x0e \x03(\v20.warden.v1.NodeDescription.GenericResourcesEntryR\x10genericResources\x1a?\n" +
 	"\x11EngineLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"}\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aC\n" +
+	"\x15GenericResourcesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"}\n" +
 	"\rNetworkReport\x12(\n" +
 	"\x04keys\x18\x01 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\x12\x18\n" +
 	"\atrouble\x18\x02 \x01(\tR\atrouble\x12\x16\n" +
@@ -3868,14 +6126,18 @@ const file_objects_proto_rawDesc = "" +
 	"\vNodeNetwork\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12(\n" +
-	"\x04keys\x18\x03 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\"\x97\x01\n" +
+	"\x04keys\x18\x03 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\"\xd7\x01\n" +
 	"\aAbility\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x18\n" +
 	"\atrouble\x18\x03 \x01(\tR\atrouble\x12\x1d\n" +
 	"\n" +
 	"limits_cpu\x18\x04 \x01(\bR\tlimitsCpu\x12#\n" +
-	"\rlimits_memory\x18\x05 \x01(\bR\flimitsMemory\"\xba\a\n" +
+	"\rlimits_memory\x18\x05 \x01(\bR\flimitsMemory\x12\x1f\n" +
+	"\vshares_root\x18\x06 \x01(\bR\n" +
+	"sharesRoot\x12\x1d\n" +
+	"\n" +
+	"grants_any\x18\a \x01(\bR\tgrantsAny\"\xcb\b\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -3902,10 +6164,24 @@ const file_objects_proto_rawDesc = "" +
 	"\vwas_manager\x18\x16 \x01(\bR\n" +
 	"wasManager\x12.\n" +
 	"\x13leaf_dek_generation\x18\x17 \x01(\x04R\x11leafDekGeneration\x120\n" +
-	"\anetwork\x18\x18 \x01(\v2\x16.warden.v1.NodeNetworkR\anetwork\x1a9\n" +
+	"\anetwork\x18\x18 \x01(\v2\x16.warden.v1.NodeNetworkR\anetwork\x12\x1b\n" +
+	"\tadded_ips\x18\x19 \x03(\tR\baddedIps\x124\n" +
+	"\x06issued\x18\x1a \x03(\v2\x1c.warden.v1.IssuedCertificateR\x06issued\x12\x1f\n" +
+	"\vapproved_ns\x18\x1b \x01(\x03R\n" +
+	"approvedNs\x12\x1b\n" +
+	"\tnext_zone\x18\x1e \x01(\tR\bnextZone\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb7\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8c\x01\n" +
+	"\x11IssuedCertificate\x12\x16\n" +
+	"\x06serial\x18\x01 \x01(\fR\x06serial\x12 \n" +
+	"\fnot_after_ns\x18\x02 \x01(\x03R\n" +
+	"notAfterNs\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x1d\n" +
+	"\n" +
+	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xed\x02\n" +
 	"\tTombstone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -3918,16 +6194,29 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"removed_ns\x18\b \x01(\x03R\tremovedNs\x12\x1f\n" +
 	"\vwas_manager\x18\t \x01(\bR\n" +
-	"wasManager\x12\x1f\n" +
+	"wasManager\x124\n" +
+	"\x06issued\x18\n" +
+	" \x03(\v2\x1c.warden.v1.IssuedCertificateR\x06issued\x12\x1f\n" +
 	"\vleft_behind\x18\x14 \x01(\bR\n" +
-	"leftBehind\"\xb9\x01\n" +
+	"leftBehind\"\x9b\x02\n" +
 	"\x04Zone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x124\n" +
 	"\x16host_network_forbidden\x18\x04 \x01(\bR\x14hostNetworkForbidden\x122\n" +
 	"\n" +
-	"host_ports\x18\x05 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\"O\n" +
+	"host_ports\x18\x05 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
+	"\vtask_policy\x18\x06 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
+	"taskPolicy\x12(\n" +
+	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\"\xcf\x01\n" +
+	"\n" +
+	"TaskPolicy\x128\n" +
+	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
+	"\x0ecapability_add\x18\x02 \x03(\tR\rcapabilityAdd\x12'\n" +
+	"\x0fcapability_drop\x18\x03 \x03(\tR\x0ecapabilityDrop\x12\x16\n" +
+	"\x06images\x18\x04 \x03(\tR\x06images\x12\x1f\n" +
+	"\vbind_mounts\x18\x05 \x03(\tR\n" +
+	"bindMounts\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\"\x8f\x02\n" +
@@ -3965,7 +6254,7 @@ const file_objects_proto_rawDesc = "" +
 	" \x01(\fR\x03key\x12\x1d\n" +
 	"\n" +
 	"revoked_ns\x18\v \x01(\x03R\trevokedNs\x12\x1b\n" +
-	"\troot_hash\x18\f \x01(\fR\brootHash\"\xb9\x01\n" +
+	"\troot_hash\x18\f \x01(\fR\brootHash\"\x83\x02\n" +
 	"\x0fSecretReference\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x1f\n" +
 	"\vsecret_name\x18\x02 \x01(\tR\n" +
@@ -3974,12 +6263,20 @@ const file_objects_proto_rawDesc = "" +
 	"\x06target\x18\x04 \x01(\tR\x06target\x12\x10\n" +
 	"\x03uid\x18\x05 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x06 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04mode\x18\a \x01(\rR\x04mode\"\xbf\x01\n" +
+	"\x04mode\x18\a \x01(\rR\x04mode\x120\n" +
+	"\ton_change\x18\b \x01(\x0e2\x13.warden.v1.OnChangeR\bonChange\x12\x16\n" +
+	"\x06signal\x18\t \x01(\tR\x06signal\"\xd7\x02\n" +
 	"\tResources\x12*\n" +
 	"\x11reserve_nano_cpus\x18\x01 \x01(\x03R\x0freserveNanoCpus\x120\n" +
 	"\x14reserve_memory_bytes\x18\x02 \x01(\x03R\x12reserveMemoryBytes\x12&\n" +
 	"\x0flimit_nano_cpus\x18\x03 \x01(\x03R\rlimitNanoCpus\x12,\n" +
-	"\x12limit_memory_bytes\x18\x04 \x01(\x03R\x10limitMemoryBytes\"\xdf\x04\n" +
+	"\x12limit_memory_bytes\x18\x04 \x01(\x03R\x10limitMemoryBytes\x12\x1d\n" +
+	"\n" +
+	"limit_pids\x18\x05 \x01(\x03R\tlimitPids\x12;\n" +
+	"\ageneric\x18\x06 \x03(\v2!.warden.v1.Resources.GenericEntryR\ageneric\x1a:\n" +
+	"\fGenericEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x88\a\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -3995,10 +6292,80 @@ const file_objects_proto_rawDesc = "" +
 	"\x10restart_delay_ns\x18\v \x01(\x03R\x0erestartDelayNs\x120\n" +
 	"\x14restart_attempts_max\x18\f \x01(\rR\x12restartAttemptsMax\x12\x14\n" +
 	"\x05force\x18\r \x01(\x04R\x05force\x120\n" +
-	"\anetwork\x18\x0e \x01(\v2\x16.warden.v1.TaskNetworkR\anetwork\x1a9\n" +
+	"\anetwork\x18\x0e \x01(\v2\x16.warden.v1.TaskNetworkR\anetwork\x122\n" +
+	"\tcontainer\x18\x0f \x01(\v2\x14.warden.v1.ContainerR\tcontainer\x124\n" +
+	"\aconfigs\x18\x10 \x03(\v2\x1a.warden.v1.SecretReferenceR\aconfigs\x12(\n" +
+	"\x06mounts\x18\x11 \x03(\v2\x10.warden.v1.MountR\x06mounts\x12.\n" +
+	"\x06health\x18\x12 \x01(\v2\x16.warden.v1.HealthCheckR\x06health\x12*\n" +
+	"\x11restart_window_ns\x18\x13 \x01(\x03R\x0frestartWindowNs\x127\n" +
+	"\tplatforms\x18\x1e \x01(\v2\x19.warden.v1.ImagePlatformsR\tplatforms\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"s\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"<\n" +
+	"\x0eImagePlatforms\x12\x14\n" +
+	"\x05image\x18\x01 \x01(\tR\x05image\x12\x14\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\"\xcf\x01\n" +
+	"\vHealthCheck\x12\x12\n" +
+	"\x04test\x18\x01 \x03(\tR\x04test\x12\x1f\n" +
+	"\vinterval_ns\x18\x02 \x01(\x03R\n" +
+	"intervalNs\x12\x1d\n" +
+	"\n" +
+	"timeout_ns\x18\x03 \x01(\x03R\ttimeoutNs\x12\x18\n" +
+	"\aretries\x18\x04 \x01(\rR\aretries\x12&\n" +
+	"\x0fstart_period_ns\x18\x05 \x01(\x03R\rstartPeriodNs\x12*\n" +
+	"\x11start_interval_ns\x18\x06 \x01(\x03R\x0fstartIntervalNs\"\xd9\x03\n" +
+	"\x05Mount\x12(\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x14.warden.v1.MountTypeR\x04type\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
+	"\x06target\x18\x03 \x01(\tR\x06target\x12\x1b\n" +
+	"\tread_only\x18\x04 \x01(\bR\breadOnly\x12 \n" +
+	"\vpropagation\x18\x05 \x01(\tR\vpropagation\x12#\n" +
+	"\rnon_recursive\x18\x06 \x01(\bR\fnonRecursive\x12\x17\n" +
+	"\ano_copy\x18\a \x01(\bR\x06noCopy\x12\x18\n" +
+	"\asubpath\x18\b \x01(\tR\asubpath\x124\n" +
+	"\x06labels\x18\t \x03(\v2\x1c.warden.v1.Mount.LabelsEntryR\x06labels\x12(\n" +
+	"\x10tmpfs_size_bytes\x18\n" +
+	" \x01(\x03R\x0etmpfsSizeBytes\x12\x1d\n" +
+	"\n" +
+	"tmpfs_mode\x18\v \x01(\rR\ttmpfsMode\x12%\n" +
+	"\x0ewritable_below\x18\f \x01(\bR\rwritableBelow\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9e\x05\n" +
+	"\tContainer\x128\n" +
+	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12\x1b\n" +
+	"\tread_only\x18\x02 \x01(\bR\breadOnly\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\x12\x16\n" +
+	"\x06groups\x18\x04 \x03(\tR\x06groups\x12%\n" +
+	"\x0ecapability_add\x18\x05 \x03(\tR\rcapabilityAdd\x12'\n" +
+	"\x0fcapability_drop\x18\x06 \x03(\tR\x0ecapabilityDrop\x12\x1a\n" +
+	"\bhostname\x18\a \x01(\tR\bhostname\x12\x18\n" +
+	"\aworkdir\x18\b \x01(\tR\aworkdir\x12\x1e\n" +
+	"\n" +
+	"entrypoint\x18\t \x03(\tR\n" +
+	"entrypoint\x12\x10\n" +
+	"\x03tty\x18\n" +
+	" \x01(\bR\x03tty\x12\x1f\n" +
+	"\vstop_signal\x18\v \x01(\tR\n" +
+	"stopSignal\x12;\n" +
+	"\asysctls\x18\f \x03(\v2!.warden.v1.Container.SysctlsEntryR\asysctls\x12+\n" +
+	"\aulimits\x18\r \x03(\v2\x11.warden.v1.UlimitR\aulimits\x12\x1f\n" +
+	"\vdns_servers\x18\x0e \x03(\tR\n" +
+	"dnsServers\x12!\n" +
+	"\fdns_searches\x18\x0f \x03(\tR\vdnsSearches\x12\x1f\n" +
+	"\vdns_options\x18\x10 \x03(\tR\n" +
+	"dnsOptions\x12*\n" +
+	"\x05hosts\x18\x11 \x03(\v2\x14.warden.v1.HostEntryR\x05hosts\x1a:\n" +
+	"\fSysctlsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"D\n" +
+	"\x06Ulimit\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04soft\x18\x02 \x01(\x03R\x04soft\x12\x12\n" +
+	"\x04hard\x18\x03 \x01(\x03R\x04hard\"9\n" +
+	"\tHostEntry\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"s\n" +
 	"\vTaskNetwork\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.warden.v1.NetworkModeR\x04mode\x128\n" +
 	"\bnetworks\x18\x02 \x03(\v2\x1c.warden.v1.NetworkAttachmentR\bnetworks\"o\n" +
@@ -4013,10 +6380,15 @@ const file_objects_proto_rawDesc = "" +
 	"\x06target\x18\x02 \x01(\rR\x06target\x12\x1c\n" +
 	"\tpublished\x18\x03 \x01(\rR\tpublished\x12*\n" +
 	"\x04mode\x18\x04 \x01(\x0e2\x16.warden.v1.PublishModeR\x04mode\x12\x14\n" +
-	"\x05zones\x18\x05 \x03(\tR\x05zones\"K\n" +
+	"\x05zones\x18\x05 \x03(\tR\x05zones\"\x85\x02\n" +
 	"\fUpdatePolicy\x12 \n" +
 	"\vparallelism\x18\x01 \x01(\rR\vparallelism\x12\x19\n" +
-	"\bdelay_ns\x18\x02 \x01(\x03R\adelayNs\"\xf9\x02\n" +
+	"\bdelay_ns\x18\x02 \x01(\x03R\adelayNs\x12?\n" +
+	"\x0efailure_action\x18\x03 \x01(\x0e2\x18.warden.v1.FailureActionR\rfailureAction\x12\x1d\n" +
+	"\n" +
+	"monitor_ns\x18\x04 \x01(\x03R\tmonitorNs\x12*\n" +
+	"\x11max_failure_ratio\x18\x05 \x01(\x01R\x0fmaxFailureRatio\x12,\n" +
+	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\xb5\x04\n" +
 	"\vServiceSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x06labels\x18\x02 \x03(\v2\".warden.v1.ServiceSpec.LabelsEntryR\x06labels\x12\x1a\n" +
@@ -4024,10 +6396,23 @@ const file_objects_proto_rawDesc = "" +
 	"\x04task\x18\x04 \x01(\v2\x13.warden.v1.TaskSpecR\x04task\x12/\n" +
 	"\x06update\x18\x05 \x01(\v2\x17.warden.v1.UpdatePolicyR\x06update\x12+\n" +
 	"\x05ports\x18\x06 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12<\n" +
-	"\rendpoint_mode\x18\a \x01(\x0e2\x17.warden.v1.EndpointModeR\fendpointMode\x1a9\n" +
+	"\rendpoint_mode\x18\a \x01(\x0e2\x17.warden.v1.EndpointModeR\fendpointMode\x123\n" +
+	"\brollback\x18\b \x01(\v2\x17.warden.v1.UpdatePolicyR\brollback\x12*\n" +
+	"\x04mode\x18\t \x01(\x0e2\x16.warden.v1.ServiceModeR\x04mode\x12%\n" +
+	"\x0emax_concurrent\x18\n" +
+	" \x01(\x04R\rmaxConcurrent\x122\n" +
+	"\tplacement\x18\v \x01(\v2\x14.warden.v1.PlacementR\tplacement\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe4\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdb\x01\n" +
+	"\tPlacement\x12\x18\n" +
+	"\aspreads\x18\x01 \x03(\tR\aspreads\x121\n" +
+	"\x15replicas_max_per_node\x18\x02 \x01(\rR\x12replicasMaxPerNode\x12\x1e\n" +
+	"\n" +
+	"affinities\x18\x03 \x03(\tR\n" +
+	"affinities\x12'\n" +
+	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xfa\x02\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -4037,11 +6422,12 @@ const file_objects_proto_rawDesc = "" +
 	"\bprevious\x18\x06 \x01(\v2\x17.warden.v1.PreviousSpecR\bprevious\x125\n" +
 	"\vvirtual_ips\x18\a \x03(\v2\x14.warden.v1.VirtualIPR\n" +
 	"virtualIps\x12+\n" +
-	"\x05ports\x18\b \x03(\v2\x15.warden.v1.PortConfigR\x05ports\"D\n" +
+	"\x05ports\x18\b \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12\x14\n" +
+	"\x05nodes\x18\t \x01(\x04R\x05nodes\"D\n" +
 	"\tVirtualIP\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xbe\x01\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xde\x01\n" +
 	"\fUpdateStatus\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.warden.v1.UpdateStateR\x05state\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
@@ -4049,11 +6435,14 @@ const file_objects_proto_rawDesc = "" +
 	"started_ns\x18\x03 \x01(\x03R\tstartedNs\x12\x19\n" +
 	"\bended_ns\x18\x04 \x01(\x03R\aendedNs\x12\x16\n" +
 	"\x06steady\x18\x05 \x01(\bR\x06steady\x12\x18\n" +
-	"\amessage\x18\x06 \x01(\tR\amessage\"\x86\x01\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\x12\x1e\n" +
+	"\n" +
+	"rebalances\x18\a \x01(\bR\n" +
+	"rebalances\"\x86\x01\n" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xd7\x01\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xa0\x02\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -4062,7 +6451,9 @@ const file_objects_proto_rawDesc = "" +
 	"\texit_code\x18\x04 \x01(\x05R\bexitCode\x12\x17\n" +
 	"\atime_ns\x18\x05 \x01(\x03R\x06timeNs\x12!\n" +
 	"\freason_class\x18\x06 \x01(\tR\vreasonClass\x12\x14\n" +
-	"\x05ready\x18\a \x01(\bR\x05ready\"\xdb\x03\n" +
+	"\x05ready\x18\a \x01(\bR\x05ready\x12\x1c\n" +
+	"\trefreshes\x18\b \x01(\rR\trefreshes\x12)\n" +
+	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\"\xbe\x05\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -4080,17 +6471,31 @@ const file_objects_proto_rawDesc = "" +
 	"\brestarts\x18\f \x01(\rR\brestarts\x12\x1d\n" +
 	"\n" +
 	"running_ns\x18\r \x01(\x03R\trunningNs\x12\x18\n" +
-	"\aaddress\x18\x0e \x01(\tR\aaddress\"\x82\x02\n" +
+	"\aaddress\x18\x0e \x01(\tR\aaddress\x12\x1b\n" +
+	"\tonly_node\x18\x12 \x01(\tR\bonlyNode\x12\x1a\n" +
+	"\battempts\x18\x10 \x01(\rR\battempts\x12*\n" +
+	"\x11attempts_since_ns\x18\x11 \x01(\x03R\x0fattemptsSinceNs\x12\x1c\n" +
+	"\trefreshes\x18\x0f \x01(\rR\trefreshes\x120\n" +
+	"\x05login\x18\x14 \x01(\v2\x1a.warden.v1.SecretReferenceR\x05login\x12,\n" +
+	"\x06states\x18\x15 \x03(\v2\x14.warden.v1.StateTimeR\x06states\"P\n" +
+	"\tStateTime\x12*\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
+	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xca\x02\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x125\n" +
 	"\x06labels\x18\x04 \x03(\v2\x1d.warden.v1.Secret.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05zones\x18\x05 \x03(\tR\x05zones\x12'\n" +
-	"\x0fcurrent_version\x18\x06 \x01(\x04R\x0ecurrentVersion\x1a9\n" +
+	"\x0fcurrent_version\x18\x06 \x01(\x04R\x0ecurrentVersion\x12\x16\n" +
+	"\x06config\x18\a \x01(\bR\x06config\x12.\n" +
+	"\x05login\x18\x14 \x01(\v2\x18.warden.v1.RegistryLoginR\x05login\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x88\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"?\n" +
+	"\rRegistryLogin\x12\x1a\n" +
+	"\bregistry\x18\x01 \x01(\tR\bregistry\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\"\xb4\x02\n" +
 	"\rSecretVersion\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -4103,7 +6508,10 @@ const file_objects_proto_rawDesc = "" +
 	"wrappedKey\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\a \x01(\x04R\tsizeBytes\x12+\n" +
-	"\x11keyset_generation\x18\b \x01(\x04R\x10keysetGeneration\"\x88\x02\n" +
+	"\x11keyset_generation\x18\b \x01(\x04R\x10keysetGeneration\x12\x16\n" +
+	"\x06config\x18\t \x01(\bR\x06config\x12\x12\n" +
+	"\x04data\x18\n" +
+	" \x01(\fR\x04data\"\xba\x02\n" +
 	"\bExposure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x17\n" +
@@ -4114,7 +6522,23 @@ const file_objects_proto_rawDesc = "" +
 	"\aversion\x18\x06 \x01(\x04R\aversion\x12\x19\n" +
 	"\bfirst_ns\x18\a \x01(\x03R\afirstNs\x12\x17\n" +
 	"\alast_ns\x18\b \x01(\x03R\x06lastNs\x12\"\n" +
-	"\rfirst_task_id\x18\t \x01(\tR\vfirstTaskId\"\xd6\x04\n" +
+	"\rfirst_task_id\x18\t \x01(\tR\vfirstTaskId\x12\x14\n" +
+	"\x05older\x18\n" +
+	" \x01(\x04R\x05older\x12\x1a\n" +
+	"\bregistry\x18\v \x01(\tR\bregistry\"\xc3\x02\n" +
+	"\x06Volume\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
+	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x17\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\x125\n" +
+	"\x06labels\x18\x05 \x03(\v2\x1d.warden.v1.Volume.LabelsEntryR\x06labels\x12!\n" +
+	"\fservice_name\x18\x06 \x01(\tR\vserviceName\x12\x12\n" +
+	"\x04slot\x18\a \x01(\x04R\x04slot\x12\x12\n" +
+	"\x04zone\x18\t \x01(\tR\x04zone\x12\x1a\n" +
+	"\bremoving\x18\b \x01(\bR\bremoving\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x05\n" +
 	"\x06Object\x12.\n" +
 	"\acluster\x18\x01 \x01(\v2\x12.warden.v1.ClusterH\x00R\acluster\x12%\n" +
 	"\x04node\x18\x02 \x01(\v2\x0f.warden.v1.NodeH\x00R\x04node\x124\n" +
@@ -4128,8 +6552,11 @@ const file_objects_proto_rawDesc = "" +
 	"\bexposure\x18\n" +
 	" \x01(\v2\x13.warden.v1.ExposureH\x00R\bexposure\x12.\n" +
 	"\anetwork\x18\v \x01(\v2\x12.warden.v1.NetworkH\x00R\anetwork\x12>\n" +
-	"\raddress_block\x18\f \x01(\v2\x17.warden.v1.AddressBlockH\x00R\faddressBlockB\x04\n" +
-	"\x02of*\xf8\x01\n" +
+	"\raddress_block\x18\f \x01(\v2\x17.warden.v1.AddressBlockH\x00R\faddressBlock\x12+\n" +
+	"\x06config\x18\r \x01(\v2\x11.warden.v1.SecretH\x00R\x06config\x12A\n" +
+	"\x0econfig_version\x18\x0e \x01(\v2\x18.warden.v1.SecretVersionH\x00R\rconfigVersion\x12+\n" +
+	"\x06volume\x18\x0f \x01(\v2\x11.warden.v1.VolumeH\x00R\x06volumeB\x04\n" +
+	"\x02of*\xb3\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_CLUSTER\x10\x01\x12\r\n" +
@@ -4145,7 +6572,10 @@ const file_objects_proto_rawDesc = "" +
 	"\rKIND_EXPOSURE\x10\n" +
 	"\x12\x10\n" +
 	"\fKIND_NETWORK\x10\v\x12\x16\n" +
-	"\x12KIND_ADDRESS_BLOCK\x10\f*?\n" +
+	"\x12KIND_ADDRESS_BLOCK\x10\f\x12\x0f\n" +
+	"\vKIND_CONFIG\x10\r\x12\x17\n" +
+	"\x13KIND_CONFIG_VERSION\x10\x0e\x12\x0f\n" +
+	"\vKIND_VOLUME\x10\x0f*?\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_WORKER\x10\x01\x12\x10\n" +
@@ -4154,16 +6584,40 @@ const file_objects_proto_rawDesc = "" +
 	"\x18AVAILABILITY_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13AVAILABILITY_ACTIVE\x10\x01\x12\x16\n" +
 	"\x12AVAILABILITY_PAUSE\x10\x02\x12\x16\n" +
-	"\x12AVAILABILITY_DRAIN\x10\x03*H\n" +
+	"\x12AVAILABILITY_DRAIN\x10\x03*g\n" +
+	"\tRootPlace\x12\x14\n" +
+	"\x10ROOT_PLACE_STATE\x10\x00\x12\x13\n" +
+	"\x0fROOT_PLACE_FILE\x10\x01\x12\x12\n" +
+	"\x0eROOT_PLACE_HSM\x10\x02\x12\x1b\n" +
+	"\x17ROOT_PLACE_ORGANISATION\x10\x03*S\n" +
+	"\n" +
+	"OnDeadline\x12\x18\n" +
+	"\x14ON_DEADLINE_RE_ENROL\x10\x00\x12\x15\n" +
+	"\x11ON_DEADLINE_EXPEL\x10\x01\x12\x14\n" +
+	"\x10ON_DEADLINE_WAIT\x10\x02*H\n" +
 	"\bProtocol\x12\x18\n" +
 	"\x14PROTOCOL_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPROTOCOL_TCP\x10\x01\x12\x10\n" +
 	"\fPROTOCOL_UDP\x10\x02*f\n" +
+	"\bOnChange\x12\x19\n" +
+	"\x15ON_CHANGE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11ON_CHANGE_RESTART\x10\x01\x12\x14\n" +
+	"\x10ON_CHANGE_SIGNAL\x10\x02\x12\x12\n" +
+	"\x0eON_CHANGE_NONE\x10\x03*f\n" +
 	"\x10RestartCondition\x12\x17\n" +
 	"\x13RESTART_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vRESTART_ANY\x10\x01\x12\x16\n" +
 	"\x12RESTART_ON_FAILURE\x10\x02\x12\x10\n" +
-	"\fRESTART_NONE\x10\x03*o\n" +
+	"\fRESTART_NONE\x10\x03*i\n" +
+	"\tMountType\x12\x1a\n" +
+	"\x16MOUNT_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11MOUNT_TYPE_VOLUME\x10\x01\x12\x13\n" +
+	"\x0fMOUNT_TYPE_BIND\x10\x02\x12\x14\n" +
+	"\x10MOUNT_TYPE_TMPFS\x10\x03*\\\n" +
+	"\vConfinement\x12\x1b\n" +
+	"\x17CONFINEMENT_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12CONFINEMENT_STRICT\x10\x01\x12\x18\n" +
+	"\x14CONFINEMENT_ORDINARY\x10\x02*o\n" +
 	"\vNetworkMode\x12\x1c\n" +
 	"\x18NETWORK_MODE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NETWORK_MODE_HOST\x10\x01\x12\x15\n" +
@@ -4176,12 +6630,35 @@ const file_objects_proto_rawDesc = "" +
 	"\fEndpointMode\x12\x1d\n" +
 	"\x19ENDPOINT_MODE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11ENDPOINT_MODE_VIP\x10\x01\x12\x17\n" +
-	"\x13ENDPOINT_MODE_DNSRR\x10\x02*c\n" +
+	"\x13ENDPOINT_MODE_DNSRR\x10\x02*\x83\x01\n" +
+	"\rFailureAction\x12\x1e\n" +
+	"\x1aFAILURE_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14FAILURE_ACTION_PAUSE\x10\x01\x12\x1b\n" +
+	"\x17FAILURE_ACTION_CONTINUE\x10\x02\x12\x1b\n" +
+	"\x17FAILURE_ACTION_ROLLBACK\x10\x03*f\n" +
+	"\vUpdateOrder\x12\x1c\n" +
+	"\x18UPDATE_ORDER_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17UPDATE_ORDER_STOP_FIRST\x10\x01\x12\x1c\n" +
+	"\x18UPDATE_ORDER_START_FIRST\x10\x02*\x95\x01\n" +
+	"\x11PlacementStrategy\x12\"\n" +
+	"\x1ePLACEMENT_STRATEGY_UNSPECIFIED\x10\x00\x12\x1d\n" +
+	"\x19PLACEMENT_STRATEGY_SPREAD\x10\x01\x12\x1e\n" +
+	"\x1aPLACEMENT_STRATEGY_BINPACK\x10\x02\x12\x1d\n" +
+	"\x19PLACEMENT_STRATEGY_RANDOM\x10\x03*\x9f\x01\n" +
+	"\vServiceMode\x12\x1c\n" +
+	"\x18SERVICE_MODE_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17SERVICE_MODE_REPLICATED\x10\x01\x12\x17\n" +
+	"\x13SERVICE_MODE_GLOBAL\x10\x02\x12\x1f\n" +
+	"\x1bSERVICE_MODE_REPLICATED_JOB\x10\x03\x12\x1b\n" +
+	"\x17SERVICE_MODE_GLOBAL_JOB\x10\x04*\xb0\x01\n" +
 	"\vUpdateState\x12\x16\n" +
 	"\x12UPDATE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fUPDATE_UPDATING\x10\x01\x12\x11\n" +
 	"\rUPDATE_PAUSED\x10\x02\x12\x14\n" +
-	"\x10UPDATE_COMPLETED\x10\x03*\xfd\x01\n" +
+	"\x10UPDATE_COMPLETED\x10\x03\x12\x17\n" +
+	"\x13UPDATE_ROLLING_BACK\x10\x04\x12\x1a\n" +
+	"\x16UPDATE_ROLLBACK_PAUSED\x10\x05\x12\x16\n" +
+	"\x12UPDATE_ROLLED_BACK\x10\x06*\xfd\x01\n" +
 	"\tTaskState\x12\x14\n" +
 	"\x10TASK_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bTASK_NEW\x10\n" +
@@ -4196,7 +6673,12 @@ const file_objects_proto_rawDesc = "" +
 	"\vTASK_FAILED\x10Z\x12\x11\n" +
 	"\rTASK_REJECTED\x10d\x12\x11\n" +
 	"\rTASK_SHUTDOWN\x10n\x12\x11\n" +
-	"\rTASK_ORPHANED\x10xB\fZ\n" +
+	"\rTASK_ORPHANED\x10x*_\n" +
+	"\x06Health\x12\x16\n" +
+	"\x12HEALTH_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fHEALTH_STARTING\x10\x01\x12\x12\n" +
+	"\x0eHEALTH_HEALTHY\x10\x02\x12\x14\n" +
+	"\x10HEALTH_UNHEALTHY\x10\x03B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -4211,131 +6693,200 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 20)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
 	(Availability)(0),         // 2: warden.v1.Availability
-	(Protocol)(0),             // 3: warden.v1.Protocol
-	(RestartCondition)(0),     // 4: warden.v1.RestartCondition
-	(NetworkMode)(0),          // 5: warden.v1.NetworkMode
-	(PublishMode)(0),          // 6: warden.v1.PublishMode
-	(EndpointMode)(0),         // 7: warden.v1.EndpointMode
-	(UpdateState)(0),          // 8: warden.v1.UpdateState
-	(TaskState)(0),            // 9: warden.v1.TaskState
-	(*Meta)(nil),              // 10: warden.v1.Meta
-	(*Cluster)(nil),           // 11: warden.v1.Cluster
-	(*NodeDescription)(nil),   // 12: warden.v1.NodeDescription
-	(*NetworkReport)(nil),     // 13: warden.v1.NetworkReport
-	(*TunnelKey)(nil),         // 14: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 15: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 16: warden.v1.Ability
-	(*Node)(nil),              // 17: warden.v1.Node
-	(*Tombstone)(nil),         // 18: warden.v1.Tombstone
-	(*Zone)(nil),              // 19: warden.v1.Zone
-	(*HostPort)(nil),          // 20: warden.v1.HostPort
-	(*Network)(nil),           // 21: warden.v1.Network
-	(*AddressBlock)(nil),      // 22: warden.v1.AddressBlock
-	(*Token)(nil),             // 23: warden.v1.Token
-	(*SecretReference)(nil),   // 24: warden.v1.SecretReference
-	(*Resources)(nil),         // 25: warden.v1.Resources
-	(*TaskSpec)(nil),          // 26: warden.v1.TaskSpec
-	(*TaskNetwork)(nil),       // 27: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 28: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 29: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 30: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 31: warden.v1.ServiceSpec
-	(*Service)(nil),           // 32: warden.v1.Service
-	(*VirtualIP)(nil),         // 33: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 34: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 35: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 36: warden.v1.TaskStatus
-	(*Task)(nil),              // 37: warden.v1.Task
-	(*Secret)(nil),            // 38: warden.v1.Secret
-	(*SecretVersion)(nil),     // 39: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 40: warden.v1.Exposure
-	(*Object)(nil),            // 41: warden.v1.Object
-	nil,                       // 42: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 43: warden.v1.Node.LabelsEntry
-	nil,                       // 44: warden.v1.Network.LabelsEntry
-	nil,                       // 45: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 46: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 47: warden.v1.Secret.LabelsEntry
+	(RootPlace)(0),            // 3: warden.v1.RootPlace
+	(OnDeadline)(0),           // 4: warden.v1.OnDeadline
+	(Protocol)(0),             // 5: warden.v1.Protocol
+	(OnChange)(0),             // 6: warden.v1.OnChange
+	(RestartCondition)(0),     // 7: warden.v1.RestartCondition
+	(MountType)(0),            // 8: warden.v1.MountType
+	(Confinement)(0),          // 9: warden.v1.Confinement
+	(NetworkMode)(0),          // 10: warden.v1.NetworkMode
+	(PublishMode)(0),          // 11: warden.v1.PublishMode
+	(EndpointMode)(0),         // 12: warden.v1.EndpointMode
+	(FailureAction)(0),        // 13: warden.v1.FailureAction
+	(UpdateOrder)(0),          // 14: warden.v1.UpdateOrder
+	(PlacementStrategy)(0),    // 15: warden.v1.PlacementStrategy
+	(ServiceMode)(0),          // 16: warden.v1.ServiceMode
+	(UpdateState)(0),          // 17: warden.v1.UpdateState
+	(TaskState)(0),            // 18: warden.v1.TaskState
+	(Health)(0),               // 19: warden.v1.Health
+	(*Meta)(nil),              // 20: warden.v1.Meta
+	(*Cluster)(nil),           // 21: warden.v1.Cluster
+	(*OldRoot)(nil),           // 22: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 23: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 24: warden.v1.NodeDescription
+	(*NetworkReport)(nil),     // 25: warden.v1.NetworkReport
+	(*TunnelKey)(nil),         // 26: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 27: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 28: warden.v1.Ability
+	(*Node)(nil),              // 29: warden.v1.Node
+	(*IssuedCertificate)(nil), // 30: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 31: warden.v1.Tombstone
+	(*Zone)(nil),              // 32: warden.v1.Zone
+	(*TaskPolicy)(nil),        // 33: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 34: warden.v1.HostPort
+	(*Network)(nil),           // 35: warden.v1.Network
+	(*AddressBlock)(nil),      // 36: warden.v1.AddressBlock
+	(*Token)(nil),             // 37: warden.v1.Token
+	(*SecretReference)(nil),   // 38: warden.v1.SecretReference
+	(*Resources)(nil),         // 39: warden.v1.Resources
+	(*TaskSpec)(nil),          // 40: warden.v1.TaskSpec
+	(*ImagePlatforms)(nil),    // 41: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 42: warden.v1.HealthCheck
+	(*Mount)(nil),             // 43: warden.v1.Mount
+	(*Container)(nil),         // 44: warden.v1.Container
+	(*Ulimit)(nil),            // 45: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 46: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 47: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 48: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 49: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 50: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 51: warden.v1.ServiceSpec
+	(*Placement)(nil),         // 52: warden.v1.Placement
+	(*Service)(nil),           // 53: warden.v1.Service
+	(*VirtualIP)(nil),         // 54: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 55: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 56: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 57: warden.v1.TaskStatus
+	(*Task)(nil),              // 58: warden.v1.Task
+	(*StateTime)(nil),         // 59: warden.v1.StateTime
+	(*Secret)(nil),            // 60: warden.v1.Secret
+	(*RegistryLogin)(nil),     // 61: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 62: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 63: warden.v1.Exposure
+	(*Volume)(nil),            // 64: warden.v1.Volume
+	(*Object)(nil),            // 65: warden.v1.Object
+	nil,                       // 66: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 67: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 68: warden.v1.Node.LabelsEntry
+	nil,                       // 69: warden.v1.Network.LabelsEntry
+	nil,                       // 70: warden.v1.Resources.GenericEntry
+	nil,                       // 71: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 72: warden.v1.Mount.LabelsEntry
+	nil,                       // 73: warden.v1.Container.SysctlsEntry
+	nil,                       // 74: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 75: warden.v1.Secret.LabelsEntry
+	nil,                       // 76: warden.v1.Volume.LabelsEntry
 }
 var file_objects_proto_depIdxs = []int32{
-	10, // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
-	42, // 1: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	16, // 2: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	13, // 3: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	14, // 4: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	14, // 5: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	10, // 6: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,  // 7: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,  // 8: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,  // 9: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	43, // 10: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	12, // 11: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,  // 12: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	15, // 13: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	10, // 14: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,  // 15: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	10, // 16: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	20, // 17: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	3,  // 18: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	10, // 19: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	44, // 20: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	10, // 21: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	10, // 22: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,  // 23: warden.v1.Token.role:type_name -> warden.v1.Role
-	45, // 24: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	24, // 25: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	25, // 26: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	4,  // 27: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	27, // 28: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	5,  // 29: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	28, // 30: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	3,  // 31: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	6,  // 32: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	46, // 33: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	26, // 34: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	30, // 35: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	29, // 36: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	7,  // 37: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	10, // 38: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	31, // 39: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	34, // 40: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	35, // 41: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	33, // 42: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	29, // 43: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	8,  // 44: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	31, // 45: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	9,  // 46: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	10, // 47: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	9,  // 48: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	36, // 49: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	26, // 50: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	10, // 51: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	47, // 52: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	10, // 53: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	10, // 54: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	11, // 55: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	17, // 56: warden.v1.Object.node:type_name -> warden.v1.Node
-	18, // 57: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	19, // 58: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	23, // 59: warden.v1.Object.token:type_name -> warden.v1.Token
-	32, // 60: warden.v1.Object.service:type_name -> warden.v1.Service
-	37, // 61: warden.v1.Object.task:type_name -> warden.v1.Task
-	38, // 62: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	39, // 63: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	40, // 64: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	21, // 65: warden.v1.Object.network:type_name -> warden.v1.Network
-	22, // 66: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	20,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
+	15,  // 1: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	30,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	3,   // 3: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
+	22,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	23,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	4,   // 6: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	66,  // 7: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	28,  // 8: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	25,  // 9: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	67,  // 10: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	26,  // 11: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	26,  // 12: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	20,  // 13: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 14: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 15: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 16: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	68,  // 17: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	24,  // 18: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 19: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	27,  // 20: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	30,  // 21: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	20,  // 22: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 23: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	30,  // 24: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	20,  // 25: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	34,  // 26: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	33,  // 27: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	9,   // 28: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 29: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	20,  // 30: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	69,  // 31: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	20,  // 32: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	20,  // 33: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 34: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 35: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	70,  // 36: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	71,  // 37: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	38,  // 38: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	39,  // 39: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 40: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	47,  // 41: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	44,  // 42: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	38,  // 43: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	43,  // 44: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	42,  // 45: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	41,  // 46: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	8,   // 47: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	72,  // 48: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 49: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	73,  // 50: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	45,  // 51: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	46,  // 52: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	10,  // 53: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	48,  // 54: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 55: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	11,  // 56: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	13,  // 57: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	14,  // 58: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	74,  // 59: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	40,  // 60: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	50,  // 61: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	49,  // 62: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	12,  // 63: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	50,  // 64: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	16,  // 65: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	52,  // 66: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	15,  // 67: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	20,  // 68: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	51,  // 69: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	55,  // 70: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	56,  // 71: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	54,  // 72: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	49,  // 73: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	17,  // 74: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	51,  // 75: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	18,  // 76: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	19,  // 77: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	20,  // 78: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	18,  // 79: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	57,  // 80: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	40,  // 81: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	38,  // 82: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	59,  // 83: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	18,  // 84: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	20,  // 85: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	75,  // 86: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	61,  // 87: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	20,  // 88: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	20,  // 89: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	20,  // 90: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	76,  // 91: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	21,  // 92: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	29,  // 93: warden.v1.Object.node:type_name -> warden.v1.Node
+	31,  // 94: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	32,  // 95: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	37,  // 96: warden.v1.Object.token:type_name -> warden.v1.Token
+	53,  // 97: warden.v1.Object.service:type_name -> warden.v1.Service
+	58,  // 98: warden.v1.Object.task:type_name -> warden.v1.Task
+	60,  // 99: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	62,  // 100: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	63,  // 101: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	35,  // 102: warden.v1.Object.network:type_name -> warden.v1.Network
+	36,  // 103: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	60,  // 104: warden.v1.Object.config:type_name -> warden.v1.Secret
+	62,  // 105: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	64,  // 106: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	107, // [107:107] is the sub-list for method output_type
+	107, // [107:107] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -4343,7 +6894,7 @@ func file_objects_proto_init() {
 	if File_objects_proto != nil {
 		return
 	}
-	file_objects_proto_msgTypes[31].OneofWrappers = []any{
+	file_objects_proto_msgTypes[45].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -4356,14 +6907,17 @@ func file_objects_proto_init() {
 		(*Object_Exposure)(nil),
 		(*Object_Network)(nil),
 		(*Object_AddressBlock)(nil),
+		(*Object_Config)(nil),
+		(*Object_ConfigVersion)(nil),
+		(*Object_Volume)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
-			NumEnums:      10,
-			NumMessages:   38,
+			NumEnums:      20,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -109,6 +109,118 @@ func (x *RelayCheckRequest) GetRequest() *CheckNetworkRequest {
 	return nil
 }
 
+type RelayDeleteRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"` // of the state that says that the volume is being removed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayDeleteRequest) Reset() {
+	*x = RelayDeleteRequest{}
+	mi := &file_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayDeleteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayDeleteRequest) ProtoMessage() {}
+
+func (x *RelayDeleteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayDeleteRequest.ProtoReflect.Descriptor instead.
+func (*RelayDeleteRequest) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RelayDeleteRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *RelayDeleteRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RelayDeleteRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type RelayImagesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Request       *ImagesRequest         `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayImagesRequest) Reset() {
+	*x = RelayImagesRequest{}
+	mi := &file_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayImagesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayImagesRequest) ProtoMessage() {}
+
+func (x *RelayImagesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayImagesRequest.ProtoReflect.Descriptor instead.
+func (*RelayImagesRequest) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RelayImagesRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *RelayImagesRequest) GetRequest() *ImagesRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
 type ForwardRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Method        string                 `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"` // full gRPC method of Control
@@ -121,7 +233,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_peer_proto_msgTypes[2]
+	mi := &file_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -133,7 +245,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[2]
+	mi := &file_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -146,7 +258,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{2}
+	return file_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ForwardRequest) GetMethod() string {
@@ -186,7 +298,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_peer_proto_msgTypes[3]
+	mi := &file_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -198,7 +310,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[3]
+	mi := &file_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -211,7 +323,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{3}
+	return file_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ForwardReply) GetReply() []byte {
@@ -228,16 +340,17 @@ type SessionClaim struct {
 	SessionId     string                 `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Description   *NodeDescription       `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"` // absent: as before
 	Ip            string                 `protobuf:"bytes,4,opt,name=ip,proto3" json:"ip,omitempty"`
-	SeenNs        int64                  `protobuf:"varint,5,opt,name=seen_ns,json=seenNs,proto3" json:"seen_ns,omitempty"` // when the manager last had an answer, its own clock; 0: the node has left the cluster
-	SkewNs        int64                  `protobuf:"varint,6,opt,name=skew_ns,json=skewNs,proto3" json:"skew_ns,omitempty"` // the node's clock less the manager's
-	Leaving       bool                   `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`             // the node is about to leave: nothing new is for it
+	SeenNs        int64                  `protobuf:"varint,5,opt,name=seen_ns,json=seenNs,proto3" json:"seen_ns,omitempty"`            // when the manager last had an answer, its own clock; 0: the node has left the cluster
+	SkewNs        int64                  `protobuf:"varint,6,opt,name=skew_ns,json=skewNs,proto3" json:"skew_ns,omitempty"`            // the node's clock less the manager's
+	Leaving       bool                   `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`                        // the node is about to leave the cluster, and takes no new tasks
+	RenewError    string                 `protobuf:"bytes,8,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"` // why the last renewal of this session failed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionClaim) Reset() {
 	*x = SessionClaim{}
-	mi := &file_peer_proto_msgTypes[4]
+	mi := &file_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -249,7 +362,7 @@ func (x *SessionClaim) String() string {
 func (*SessionClaim) ProtoMessage() {}
 
 func (x *SessionClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[4]
+	mi := &file_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -262,7 +375,7 @@ func (x *SessionClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionClaim.ProtoReflect.Descriptor instead.
 func (*SessionClaim) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{4}
+	return file_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SessionClaim) GetNodeId() string {
@@ -314,6 +427,13 @@ func (x *SessionClaim) GetLeaving() bool {
 	return false
 }
 
+func (x *SessionClaim) GetRenewError() string {
+	if x != nil {
+		return x.RenewError
+	}
+	return ""
+}
+
 type NodeTaskReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -324,7 +444,7 @@ type NodeTaskReport struct {
 
 func (x *NodeTaskReport) Reset() {
 	*x = NodeTaskReport{}
-	mi := &file_peer_proto_msgTypes[5]
+	mi := &file_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -336,7 +456,7 @@ func (x *NodeTaskReport) String() string {
 func (*NodeTaskReport) ProtoMessage() {}
 
 func (x *NodeTaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[5]
+	mi := &file_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -349,7 +469,7 @@ func (x *NodeTaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeTaskReport.ProtoReflect.Descriptor instead.
 func (*NodeTaskReport) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{5}
+	return file_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeTaskReport) GetNodeId() string {
@@ -376,15 +496,16 @@ type ReportRequest struct {
 	Alarms        []*Alarm               `protobuf:"bytes,6,rep,name=alarms,proto3" json:"alarms,omitempty"`                                                                              // absent from a report of tasks only
 	UnlockKeyId   string                 `protobuf:"bytes,7,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`                                               // what its key file is sealed under; empty: in clear
 	DekGeneration uint64                 `protobuf:"varint,8,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`                                          // of its DEK
-	ApplyVersion  uint32                 `protobuf:"varint,9,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                                             // newest rules of the replicated state that it knows; 0: 1
+	ApplyVersion  uint32                 `protobuf:"varint,9,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                                             // newest apply version that it supports; 0 means 1
 	Origins       map[string]string      `protobuf:"bytes,10,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP addresses that connections of other managers come from, by node ID
+	Waiting       map[string]string      `protobuf:"bytes,11,rep,name=waiting,proto3" json:"waiting,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP addresses that nodes connect from whose renewal waits for approval, by node ID
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_peer_proto_msgTypes[6]
+	mi := &file_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -396,7 +517,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[6]
+	mi := &file_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -409,7 +530,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{6}
+	return file_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReportRequest) GetAppliedIndex() uint64 {
@@ -482,6 +603,13 @@ func (x *ReportRequest) GetOrigins() map[string]string {
 	return nil
 }
 
+func (x *ReportRequest) GetWaiting() map[string]string {
+	if x != nil {
+		return x.Waiting
+	}
+	return nil
+}
+
 // Alarm says that something about a node needs a person.
 type Alarm struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -494,7 +622,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_peer_proto_msgTypes[7]
+	mi := &file_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +634,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[7]
+	mi := &file_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +647,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{7}
+	return file_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Alarm) GetNodeId() string {
@@ -555,7 +683,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +695,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +708,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReportReply) GetCommitIndex() uint64 {
@@ -621,7 +749,14 @@ const file_peer_proto_rawDesc = "" +
 	"\x10RecipientRequest\"f\n" +
 	"\x11RelayCheckRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x128\n" +
-	"\arequest\x18\x02 \x01(\v2\x1e.warden.v1.CheckNetworkRequestR\arequest\"\x8b\x01\n" +
+	"\arequest\x18\x02 \x01(\v2\x1e.warden.v1.CheckNetworkRequestR\arequest\"W\n" +
+	"\x12RelayDeleteRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"a\n" +
+	"\x12RelayImagesRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x122\n" +
+	"\arequest\x18\x02 \x01(\v2\x18.warden.v1.ImagesRequestR\arequest\"\x8b\x01\n" +
 	"\x0eForwardRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\fR\arequest\x12(\n" +
@@ -629,7 +764,7 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\"$\n" +
 	"\fForwardReply\x12\x14\n" +
-	"\x05reply\x18\x01 \x01(\fR\x05reply\"\xe0\x01\n" +
+	"\x05reply\x18\x01 \x01(\fR\x05reply\"\x81\x02\n" +
 	"\fSessionClaim\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -638,10 +773,12 @@ const file_peer_proto_rawDesc = "" +
 	"\x02ip\x18\x04 \x01(\tR\x02ip\x12\x17\n" +
 	"\aseen_ns\x18\x05 \x01(\x03R\x06seenNs\x12\x17\n" +
 	"\askew_ns\x18\x06 \x01(\x03R\x06skewNs\x12\x18\n" +
-	"\aleaving\x18\a \x01(\bR\aleaving\"X\n" +
+	"\aleaving\x18\a \x01(\bR\aleaving\x12\x1f\n" +
+	"\vrenew_error\x18\b \x01(\tR\n" +
+	"renewError\"X\n" +
 	"\x0eNodeTaskReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
-	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xe5\x03\n" +
+	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xe2\x04\n" +
 	"\rReportRequest\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12/\n" +
 	"\x06claims\x18\x02 \x03(\v2\x17.warden.v1.SessionClaimR\x06claims\x12/\n" +
@@ -654,8 +791,12 @@ const file_peer_proto_rawDesc = "" +
 	"\x0edek_generation\x18\b \x01(\x04R\rdekGeneration\x12#\n" +
 	"\rapply_version\x18\t \x01(\rR\fapplyVersion\x12?\n" +
 	"\aorigins\x18\n" +
-	" \x03(\v2%.warden.v1.ReportRequest.OriginsEntryR\aorigins\x1a:\n" +
+	" \x03(\v2%.warden.v1.ReportRequest.OriginsEntryR\aorigins\x12?\n" +
+	"\awaiting\x18\v \x03(\v2%.warden.v1.ReportRequest.WaitingEntryR\awaiting\x1a:\n" +
 	"\fOriginsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fWaitingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
 	"\x05Alarm\x12\x17\n" +
@@ -666,13 +807,15 @@ const file_peer_proto_rawDesc = "" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12%\n" +
 	"\x0eclose_sessions\x18\x02 \x03(\tR\rcloseSessions\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x12\x1b\n" +
-	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\xf5\x02\n" +
+	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\x87\x04\n" +
 	"\x04Peer\x12=\n" +
 	"\aForward\x12\x19.warden.v1.ForwardRequest\x1a\x17.warden.v1.ForwardReply\x12:\n" +
 	"\x06Report\x12\x18.warden.v1.ReportRequest\x1a\x16.warden.v1.ReportReply\x126\n" +
 	"\x05Relay\x12\x16.warden.v1.LogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x12H\n" +
 	"\n" +
-	"RelayCheck\x12\x1c.warden.v1.RelayCheckRequest\x1a\x1c.warden.v1.CheckNetworkReply\x120\n" +
+	"RelayCheck\x12\x1c.warden.v1.RelayCheckRequest\x1a\x1c.warden.v1.CheckNetworkReply\x12J\n" +
+	"\vRelayDelete\x12\x1d.warden.v1.RelayDeleteRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x12D\n" +
+	"\vRelayImages\x12\x1d.warden.v1.RelayImagesRequest\x1a\x16.warden.v1.ImagesReply\x120\n" +
 	"\aPropose\x12\x12.warden.v1.Command\x1a\x11.warden.v1.Result\x12>\n" +
 	"\tRecipient\x12\x1b.warden.v1.RecipientRequest\x1a\x14.warden.v1.LockStateB\fZ\n" +
 	"warden/apib\x06proto3"
@@ -689,55 +832,67 @@ func file_peer_proto_rawDescGZIP() []byte {
 	return file_peer_proto_rawDescData
 }
 
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_peer_proto_goTypes = []any{
 	(*RecipientRequest)(nil),    // 0: warden.v1.RecipientRequest
 	(*RelayCheckRequest)(nil),   // 1: warden.v1.RelayCheckRequest
-	(*ForwardRequest)(nil),      // 2: warden.v1.ForwardRequest
-	(*ForwardReply)(nil),        // 3: warden.v1.ForwardReply
-	(*SessionClaim)(nil),        // 4: warden.v1.SessionClaim
-	(*NodeTaskReport)(nil),      // 5: warden.v1.NodeTaskReport
-	(*ReportRequest)(nil),       // 6: warden.v1.ReportRequest
-	(*Alarm)(nil),               // 7: warden.v1.Alarm
-	(*ReportReply)(nil),         // 8: warden.v1.ReportReply
-	nil,                         // 9: warden.v1.ReportRequest.OriginsEntry
-	(*CheckNetworkRequest)(nil), // 10: warden.v1.CheckNetworkRequest
-	(*Actor)(nil),               // 11: warden.v1.Actor
-	(*NodeDescription)(nil),     // 12: warden.v1.NodeDescription
-	(*TaskReport)(nil),          // 13: warden.v1.TaskReport
-	(*LogsRequest)(nil),         // 14: warden.v1.LogsRequest
-	(*Command)(nil),             // 15: warden.v1.Command
-	(*LogChunk)(nil),            // 16: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 17: warden.v1.CheckNetworkReply
-	(*Result)(nil),              // 18: warden.v1.Result
-	(*LockState)(nil),           // 19: warden.v1.LockState
+	(*RelayDeleteRequest)(nil),  // 2: warden.v1.RelayDeleteRequest
+	(*RelayImagesRequest)(nil),  // 3: warden.v1.RelayImagesRequest
+	(*ForwardRequest)(nil),      // 4: warden.v1.ForwardRequest
+	(*ForwardReply)(nil),        // 5: warden.v1.ForwardReply
+	(*SessionClaim)(nil),        // 6: warden.v1.SessionClaim
+	(*NodeTaskReport)(nil),      // 7: warden.v1.NodeTaskReport
+	(*ReportRequest)(nil),       // 8: warden.v1.ReportRequest
+	(*Alarm)(nil),               // 9: warden.v1.Alarm
+	(*ReportReply)(nil),         // 10: warden.v1.ReportReply
+	nil,                         // 11: warden.v1.ReportRequest.OriginsEntry
+	nil,                         // 12: warden.v1.ReportRequest.WaitingEntry
+	(*CheckNetworkRequest)(nil), // 13: warden.v1.CheckNetworkRequest
+	(*ImagesRequest)(nil),       // 14: warden.v1.ImagesRequest
+	(*Actor)(nil),               // 15: warden.v1.Actor
+	(*NodeDescription)(nil),     // 16: warden.v1.NodeDescription
+	(*TaskReport)(nil),          // 17: warden.v1.TaskReport
+	(*LogsRequest)(nil),         // 18: warden.v1.LogsRequest
+	(*Command)(nil),             // 19: warden.v1.Command
+	(*LogChunk)(nil),            // 20: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 21: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 22: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 23: warden.v1.ImagesReply
+	(*Result)(nil),              // 24: warden.v1.Result
+	(*LockState)(nil),           // 25: warden.v1.LockState
 }
 var file_peer_proto_depIdxs = []int32{
-	10, // 0: warden.v1.RelayCheckRequest.request:type_name -> warden.v1.CheckNetworkRequest
-	11, // 1: warden.v1.ForwardRequest.caller:type_name -> warden.v1.Actor
-	12, // 2: warden.v1.SessionClaim.description:type_name -> warden.v1.NodeDescription
-	13, // 3: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
-	4,  // 4: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
-	5,  // 5: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
-	7,  // 6: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
-	9,  // 7: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
-	2,  // 8: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
-	6,  // 9: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
-	14, // 10: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
-	1,  // 11: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
-	15, // 12: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 13: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	3,  // 14: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	8,  // 15: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	16, // 16: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	17, // 17: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	18, // 18: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	19, // 19: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	13, // 0: warden.v1.RelayCheckRequest.request:type_name -> warden.v1.CheckNetworkRequest
+	14, // 1: warden.v1.RelayImagesRequest.request:type_name -> warden.v1.ImagesRequest
+	15, // 2: warden.v1.ForwardRequest.caller:type_name -> warden.v1.Actor
+	16, // 3: warden.v1.SessionClaim.description:type_name -> warden.v1.NodeDescription
+	17, // 4: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
+	6,  // 5: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
+	7,  // 6: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
+	9,  // 7: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
+	11, // 8: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
+	12, // 9: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
+	4,  // 10: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
+	8,  // 11: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
+	18, // 12: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
+	1,  // 13: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
+	2,  // 14: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
+	3,  // 15: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
+	19, // 16: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 17: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	5,  // 18: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	10, // 19: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	20, // 20: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	21, // 21: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	22, // 22: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	23, // 23: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	24, // 24: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	25, // 25: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	18, // [18:26] is the sub-list for method output_type
+	10, // [10:18] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -754,7 +909,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

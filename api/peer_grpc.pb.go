@@ -19,31 +19,37 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Peer_Forward_FullMethodName    = "/warden.v1.Peer/Forward"
-	Peer_Report_FullMethodName     = "/warden.v1.Peer/Report"
-	Peer_Relay_FullMethodName      = "/warden.v1.Peer/Relay"
-	Peer_RelayCheck_FullMethodName = "/warden.v1.Peer/RelayCheck"
-	Peer_Propose_FullMethodName    = "/warden.v1.Peer/Propose"
-	Peer_Recipient_FullMethodName  = "/warden.v1.Peer/Recipient"
+	Peer_Forward_FullMethodName     = "/warden.v1.Peer/Forward"
+	Peer_Report_FullMethodName      = "/warden.v1.Peer/Report"
+	Peer_Relay_FullMethodName       = "/warden.v1.Peer/Relay"
+	Peer_RelayCheck_FullMethodName  = "/warden.v1.Peer/RelayCheck"
+	Peer_RelayDelete_FullMethodName = "/warden.v1.Peer/RelayDelete"
+	Peer_RelayImages_FullMethodName = "/warden.v1.Peer/RelayImages"
+	Peer_Propose_FullMethodName     = "/warden.v1.Peer/Propose"
+	Peer_Recipient_FullMethodName   = "/warden.v1.Peer/Recipient"
 )
 
 // PeerClient is the client API for Peer service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Peer is what managers serve one another.
+// Peer is served by managers, for other managers.
 type PeerClient interface {
 	// Forward runs a call of the Control service here, on the leader, for a caller that another manager authenticated.
 	Forward(ctx context.Context, in *ForwardRequest, opts ...grpc.CallOption) (*ForwardReply, error)
-	// Report tells the leader what this manager sees, and learns the commit index (a lease).
+	// Report tells the leader what a manager sees. The answer has the commit index, which renews the manager's lease.
 	Report(ctx context.Context, in *ReportRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// Relay streams logs of a task whose node has its session with the answering manager.
 	Relay(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
-	// RelayCheck has a node look at its network that has its session with the answering manager.
+	// RelayCheck returns the problems that a node finds in its network. The node has its session with the answering manager.
 	RelayCheck(ctx context.Context, in *RelayCheckRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
+	// RelayDelete has a node delete a volume. The node has its session with the answering manager.
+	RelayDelete(ctx context.Context, in *RelayDeleteRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error)
+	// RelayImages has a node list or remove its images. The node has its session with the answering manager.
+	RelayImages(ctx context.Context, in *RelayImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
 	// Propose commits one command on the leader for another manager (a join, a renewal).
 	Propose(ctx context.Context, in *Command, opts ...grpc.CallOption) (*Result, error)
-	// Recipient tells a manager that is about to start what its key file must be sealed to by now (I9).
+	// Recipient tells a manager that is about to start to which unlock key it must seal its key file (I9).
 	Recipient(ctx context.Context, in *RecipientRequest, opts ...grpc.CallOption) (*LockState, error)
 }
 
@@ -104,6 +110,26 @@ func (c *peerClient) RelayCheck(ctx context.Context, in *RelayCheckRequest, opts
 	return out, nil
 }
 
+func (c *peerClient) RelayDelete(ctx context.Context, in *RelayDeleteRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteVolumeReply)
+	err := c.cc.Invoke(ctx, Peer_RelayDelete_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) RelayImages(ctx context.Context, in *RelayImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImagesReply)
+	err := c.cc.Invoke(ctx, Peer_RelayImages_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) Propose(ctx context.Context, in *Command, opts ...grpc.CallOption) (*Result, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Result)
@@ -128,19 +154,23 @@ func (c *peerClient) Recipient(ctx context.Context, in *RecipientRequest, opts .
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
 //
-// Peer is what managers serve one another.
+// Peer is served by managers, for other managers.
 type PeerServer interface {
 	// Forward runs a call of the Control service here, on the leader, for a caller that another manager authenticated.
 	Forward(context.Context, *ForwardRequest) (*ForwardReply, error)
-	// Report tells the leader what this manager sees, and learns the commit index (a lease).
+	// Report tells the leader what a manager sees. The answer has the commit index, which renews the manager's lease.
 	Report(context.Context, *ReportRequest) (*ReportReply, error)
 	// Relay streams logs of a task whose node has its session with the answering manager.
 	Relay(*LogsRequest, grpc.ServerStreamingServer[LogChunk]) error
-	// RelayCheck has a node look at its network that has its session with the answering manager.
+	// RelayCheck returns the problems that a node finds in its network. The node has its session with the answering manager.
 	RelayCheck(context.Context, *RelayCheckRequest) (*CheckNetworkReply, error)
+	// RelayDelete has a node delete a volume. The node has its session with the answering manager.
+	RelayDelete(context.Context, *RelayDeleteRequest) (*DeleteVolumeReply, error)
+	// RelayImages has a node list or remove its images. The node has its session with the answering manager.
+	RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error)
 	// Propose commits one command on the leader for another manager (a join, a renewal).
 	Propose(context.Context, *Command) (*Result, error)
-	// Recipient tells a manager that is about to start what its key file must be sealed to by now (I9).
+	// Recipient tells a manager that is about to start to which unlock key it must seal its key file (I9).
 	Recipient(context.Context, *RecipientRequest) (*LockState, error)
 	mustEmbedUnimplementedPeerServer()
 }
@@ -163,6 +193,12 @@ func (UnimplementedPeerServer) Relay(*LogsRequest, grpc.ServerStreamingServer[Lo
 }
 func (UnimplementedPeerServer) RelayCheck(context.Context, *RelayCheckRequest) (*CheckNetworkReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RelayCheck not implemented")
+}
+func (UnimplementedPeerServer) RelayDelete(context.Context, *RelayDeleteRequest) (*DeleteVolumeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RelayDelete not implemented")
+}
+func (UnimplementedPeerServer) RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RelayImages not implemented")
 }
 func (UnimplementedPeerServer) Propose(context.Context, *Command) (*Result, error) {
 	return nil, status.Error(codes.Unimplemented, "method Propose not implemented")
@@ -256,6 +292,42 @@ func _Peer_RelayCheck_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_RelayDelete_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RelayDeleteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).RelayDelete(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_RelayDelete_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).RelayDelete(ctx, req.(*RelayDeleteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_RelayImages_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RelayImagesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).RelayImages(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_RelayImages_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).RelayImages(ctx, req.(*RelayImagesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_Propose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(Command)
 	if err := dec(in); err != nil {
@@ -310,6 +382,14 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RelayCheck",
 			Handler:    _Peer_RelayCheck_Handler,
+		},
+		{
+			MethodName: "RelayDelete",
+			Handler:    _Peer_RelayDelete_Handler,
+		},
+		{
+			MethodName: "RelayImages",
+			Handler:    _Peer_RelayImages_Handler,
 		},
 		{
 			MethodName: "Propose",

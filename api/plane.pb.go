@@ -68,9 +68,10 @@ func (x *PlaneHello) GetVersion() string {
 type PlaneStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	Have          map[string]uint64      `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // index by scope. Not in a change
+	Have          map[string]uint64      `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // index by scope; only in the whole status
 	Report        *NetworkReport         `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
-	Tasks         []*TaskReady           `protobuf:"bytes,4,rep,name=tasks,proto3" json:"tasks,omitempty"` // in a change: those that changed
+	Tasks         []*TaskReady           `protobuf:"bytes,4,rep,name=tasks,proto3" json:"tasks,omitempty"` // all, or those that changed
+	Beat          bool                   `protobuf:"varint,5,opt,name=beat,proto3" json:"beat,omitempty"`  // nothing changed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -131,6 +132,13 @@ func (x *PlaneStatus) GetTasks() []*TaskReady {
 		return x.Tasks
 	}
 	return nil
+}
+
+func (x *PlaneStatus) GetBeat() bool {
+	if x != nil {
+		return x.Beat
+	}
+	return false
 }
 
 type TaskReady struct {
@@ -369,12 +377,13 @@ const file_plane_proto_rawDesc = "" +
 	"node.proto\"&\n" +
 	"\n" +
 	"PlaneHello\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\tR\aversion\"\xf4\x01\n" +
+	"\aversion\x18\x01 \x01(\tR\aversion\"\x88\x02\n" +
 	"\vPlaneStatus\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x124\n" +
 	"\x04have\x18\x02 \x03(\v2 .warden.v1.PlaneStatus.HaveEntryR\x04have\x120\n" +
 	"\x06report\x18\x03 \x01(\v2\x18.warden.v1.NetworkReportR\x06report\x12*\n" +
-	"\x05tasks\x18\x04 \x03(\v2\x14.warden.v1.TaskReadyR\x05tasks\x1a7\n" +
+	"\x05tasks\x18\x04 \x03(\v2\x14.warden.v1.TaskReadyR\x05tasks\x12\x12\n" +
+	"\x04beat\x18\x05 \x01(\bR\x04beat\x1a7\n" +
 	"\tHaveEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"g\n" +

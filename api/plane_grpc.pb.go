@@ -35,28 +35,29 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Plane is served by the process that keeps a node's network, on a socket that only root opens. The daemon is its client. The process goes
-// on when the daemon ends.
+// Plane is served by the network process of a node, on a socket that only root can open. The daemon is its client. The process keeps running
+// when the daemon stops.
 type PlaneClient interface {
-	// Hello says what the process is, and has.
+	// Hello returns the status of the process, and which network state it has.
 	Hello(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (*PlaneStatus, error)
 	// Update passes on what managers send. The order of the acknowledgements is that of the sets.
 	Update(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[NetworkSet, NetworkAck], error)
-	// Attach connects a task whose network namespace exists. It returns when the task can be reached and can call, and knows all that its
-	// manager knew when it placed the task. Attaching a task again changes nothing.
+	// Attach connects a task. When it returns, the task can make and take connections, and its network state is at least as new as the
+	// record of the task. Attaching a task again changes nothing.
 	Attach(ctx context.Context, in *AttachRequest, opts ...grpc.CallOption) (*AttachReply, error)
-	// Detach takes away all of a task. One that is not there is no error.
+	// Detach disconnects a task. It is no error if the task is not attached.
 	Detach(ctx context.Context, in *DetachRequest, opts ...grpc.CallOption) (*DetachReply, error)
-	// Drain returns when a task that is to stop gets no more connections: nodes learn of it at different times. The caller bounds the wait.
+	// Drain returns when a stopping task gets no more new connections: nodes learn at different times that it stops. The caller limits the wait.
 	Drain(ctx context.Context, in *DetachRequest, opts ...grpc.CallOption) (*DetachReply, error)
-	// Watch streams the process's status and the readiness of tasks: first all, then each change.
+	// Watch streams the process's status and the readiness of tasks: first all, then each change. If nothing changes, it reports
+	// every few seconds that the process works.
 	Watch(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PlaneStatus], error)
 	Check(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
-	// State returns all that the process knows, so that its daemon can tell the next one.
+	// State returns the network state of the process, which the daemon gives to the next one.
 	State(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (grpc.ServerStreamingClient[NetworkSet], error)
-	// End ends the process and leaves all that it made on this host, for the next one to go on with.
+	// End ends the process. What it has set up on this host stays, and the next process takes it over.
 	End(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (*DetachReply, error)
-	// Remove takes away all that the process made on this host, and ends it.
+	// Remove removes all that the process has set up on this host, and ends the process.
 	Remove(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (*DetachReply, error)
 }
 
@@ -193,28 +194,29 @@ func (c *planeClient) Remove(ctx context.Context, in *PlaneHello, opts ...grpc.C
 // All implementations must embed UnimplementedPlaneServer
 // for forward compatibility.
 //
-// Plane is served by the process that keeps a node's network, on a socket that only root opens. The daemon is its client. The process goes
-// on when the daemon ends.
+// Plane is served by the network process of a node, on a socket that only root can open. The daemon is its client. The process keeps running
+// when the daemon stops.
 type PlaneServer interface {
-	// Hello says what the process is, and has.
+	// Hello returns the status of the process, and which network state it has.
 	Hello(context.Context, *PlaneHello) (*PlaneStatus, error)
 	// Update passes on what managers send. The order of the acknowledgements is that of the sets.
 	Update(grpc.BidiStreamingServer[NetworkSet, NetworkAck]) error
-	// Attach connects a task whose network namespace exists. It returns when the task can be reached and can call, and knows all that its
-	// manager knew when it placed the task. Attaching a task again changes nothing.
+	// Attach connects a task. When it returns, the task can make and take connections, and its network state is at least as new as the
+	// record of the task. Attaching a task again changes nothing.
 	Attach(context.Context, *AttachRequest) (*AttachReply, error)
-	// Detach takes away all of a task. One that is not there is no error.
+	// Detach disconnects a task. It is no error if the task is not attached.
 	Detach(context.Context, *DetachRequest) (*DetachReply, error)
-	// Drain returns when a task that is to stop gets no more connections: nodes learn of it at different times. The caller bounds the wait.
+	// Drain returns when a stopping task gets no more new connections: nodes learn at different times that it stops. The caller limits the wait.
 	Drain(context.Context, *DetachRequest) (*DetachReply, error)
-	// Watch streams the process's status and the readiness of tasks: first all, then each change.
+	// Watch streams the process's status and the readiness of tasks: first all, then each change. If nothing changes, it reports
+	// every few seconds that the process works.
 	Watch(*PlaneHello, grpc.ServerStreamingServer[PlaneStatus]) error
 	Check(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error)
-	// State returns all that the process knows, so that its daemon can tell the next one.
+	// State returns the network state of the process, which the daemon gives to the next one.
 	State(*PlaneHello, grpc.ServerStreamingServer[NetworkSet]) error
-	// End ends the process and leaves all that it made on this host, for the next one to go on with.
+	// End ends the process. What it has set up on this host stays, and the next process takes it over.
 	End(context.Context, *PlaneHello) (*DetachReply, error)
-	// Remove takes away all that the process made on this host, and ends it.
+	// Remove removes all that the process has set up on this host, and ends the process.
 	Remove(context.Context, *PlaneHello) (*DetachReply, error)
 	mustEmbedUnimplementedPlaneServer()
 }

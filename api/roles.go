@@ -1,8 +1,14 @@
 package api
 
 import (
+	"bytes"
+	"time"
+
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"warden"
+	"warden/taskspec"
 )
 
 // EffectiveRole returns the role that the record gives now: manager only where both the desired and the followed role say
@@ -57,7 +63,28 @@ func (a Availability) Word() string {
 	return "unspecified"
 }
 
-// Word returns the state as users write it.
+// Ongoing reports whether tasks are being replaced.
+func (s UpdateState) Ongoing() bool {
+	return s == UpdateState_UPDATE_UPDATING || s == UpdateState_UPDATE_ROLLING_BACK
+}
+
+// Paused reports whether no more tasks are replaced because new ones failed.
+func (s UpdateState) Paused() bool {
+	return s == UpdateState_UPDATE_PAUSED || s == UpdateState_UPDATE_ROLLBACK_PAUSED
+}
+
+// Ends reports whether an update that is in the ongoing state can end in this one.
+func (s UpdateState) Ends(ongoing UpdateState) bool {
+	switch s {
+	case UpdateState_UPDATE_PAUSED, UpdateState_UPDATE_COMPLETED:
+		return ongoing == UpdateState_UPDATE_UPDATING
+	case UpdateState_UPDATE_ROLLBACK_PAUSED, UpdateState_UPDATE_ROLLED_BACK:
+		return ongoing == UpdateState_UPDATE_ROLLING_BACK
+	}
+	return false
+}
+
+// Word returns the state as Docker writes it.
 func (s UpdateState) Word() string {
 	switch s {
 	case UpdateState_UPDATE_UPDATING:
@@ -66,8 +93,38 @@ func (s UpdateState) Word() string {
 		return "paused"
 	case UpdateState_UPDATE_COMPLETED:
 		return "completed"
+	case UpdateState_UPDATE_ROLLING_BACK:
+		return "rollback_started"
+	case UpdateState_UPDATE_ROLLBACK_PAUSED:
+		return "rollback_paused"
+	case UpdateState_UPDATE_ROLLED_BACK:
+		return "rollback_completed"
 	}
 	return "unspecified"
+}
+
+// Word returns the action as users write it; "" for one that does not exist.
+func (a FailureAction) Word() string {
+	switch a {
+	case FailureAction_FAILURE_ACTION_UNSPECIFIED, FailureAction_FAILURE_ACTION_PAUSE:
+		return taskspec.ActionPause
+	case FailureAction_FAILURE_ACTION_CONTINUE:
+		return taskspec.ActionContinue
+	case FailureAction_FAILURE_ACTION_ROLLBACK:
+		return taskspec.ActionRollback
+	}
+	return ""
+}
+
+// Word returns the order as users write it; "" for one that does not exist.
+func (o UpdateOrder) Word() string {
+	switch o {
+	case UpdateOrder_UPDATE_ORDER_UNSPECIFIED, UpdateOrder_UPDATE_ORDER_STOP_FIRST:
+		return taskspec.OrderStopFirst
+	case UpdateOrder_UPDATE_ORDER_START_FIRST:
+		return taskspec.OrderStartFirst
+	}
+	return ""
 }
 
 // Word returns the state as users write it.
@@ -107,6 +164,11 @@ func (s TaskState) Ended() bool { return s >= TaskState_TASK_COMPLETE }
 // Holds reports whether the task occupies its node: placed there and not ended.
 func (t *Task) Holds() bool { return t.GetNodeId() != "" && !t.GetStatus().GetState().Ended() }
 
+// Past reports whether the task was told to stop and has ended: its record is kept for people alone.
+func (t *Task) Past() bool {
+	return t.GetDesiredState() >= TaskState_TASK_SHUTDOWN && t.GetStatus().GetState().Ended()
+}
+
 // Word returns the condition as users write it.
 func (r RestartCondition) Word() string {
 	switch r {
@@ -129,4 +191,14 @@ func (l Liveness) Word() string {
 		return "down"
 	}
 	return "unknown"
+}
+
+// Approved reports whether an operator has approved the next renewal of the node's recorded key, and the approval still counts. Pure.
+func (n *Node) Approved(now time.Time) bool {
+	return n.GetApprovedNs() != 0 && now.Sub(time.Unix(0, n.GetApprovedNs())) < warden.ApprovalTTL
+}
+
+// HasKey reports whether the SHA-256 sum is of the key of the node's current or next leaf. A nil node has none.
+func (n *Node) HasKey(sum [32]byte) bool {
+	return bytes.Equal(n.GetKeyHash(), sum[:]) || bytes.Equal(n.GetNextKeyHash(), sum[:])
 }

@@ -62,8 +62,15 @@ func TestChanged(t *testing.T) {
 		{"stop_grace_ns", "other", func(s *api.TaskSpec) { s.StopGraceNs = 9 }, false},
 		{"restart_delay_ns", "other", func(s *api.TaskSpec) { s.RestartDelayNs = 9 }, false},
 		{"restart_attempts_max", "other", func(s *api.TaskSpec) { s.RestartAttemptsMax = 9 }, false},
+		{"restart_window_ns", "other", func(s *api.TaskSpec) { s.RestartWindowNs = 9 }, false},
+		{"platforms", "those of the image", func(s *api.TaskSpec) { s.Platforms = &api.ImagePlatforms{Image: "x"} }, false},
 		{"force", "raised", func(s *api.TaskSpec) { s.Force++ }, true},
 		{"network", "one of its own", func(s *api.TaskSpec) { s.Network = attached() }, true},
+		{"resources", "limit of processes", func(s *api.TaskSpec) { s.Resources.LimitPids = 9 }, true},
+		{"container", "another user", func(s *api.TaskSpec) { s.Container = &api.Container{User: "app"} }, true},
+		{"configs", "one", func(s *api.TaskSpec) { s.Configs = []*api.SecretReference{{SecretId: "c1", Version: 1, Target: "/x"}} }, true},
+		{"mounts", "one", func(s *api.TaskSpec) { s.Mounts = []*api.Mount{{Target: "/x"}} }, true},
+		{"health", "one", func(s *api.TaskSpec) { s.Health = &api.HealthCheck{Retries: 9} }, true},
 		{"network", "none", func(s *api.TaskSpec) { s.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE} }, true},
 	}
 	own := base()
@@ -119,10 +126,11 @@ func TestResolve(t *testing.T) {
 		t.Error("a spec without followers is copied")
 	}
 	s.Secrets[1].Version = 0
+	s.Configs = []*api.SecretReference{{SecretId: "s1"}}
 	before := proto.CloneOf(s)
 	got := api.Resolve(s, current)
-	if v := []uint64{got.Secrets[0].Version, got.Secrets[1].Version}; v[0] != 3 || v[1] != 9 {
-		t.Errorf("versions = %v, want the pinned 3 and the current 9", v)
+	if v := []uint64{got.Secrets[0].Version, got.Secrets[1].Version, got.Configs[0].Version}; v[0] != 3 || v[1] != 9 || v[2] != 7 {
+		t.Errorf("versions = %v, want the pinned 3 and the current 9 and 7", v)
 	}
 	if !proto.Equal(s, before) {
 		t.Error("the service's own spec was changed")

@@ -2,13 +2,13 @@ package ca
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
-	"encoding/hex"
 	"fmt"
 	"math/big"
 	"net/url"
@@ -17,87 +17,6 @@ import (
 
 	"warden"
 )
-
-// NewRoot makes a self-signed root for the cluster, valid for CATTL, and its key.
-func NewRoot(clusterID string, now time.Time) (certDER []byte, key crypto.Signer, err error) {
-	const op = "creating the root CA"
-	if !warden.ValidID(clusterID) {
-		return nil, nil, warden.Errorf(warden.CodeInvalid, op, "the cluster ID is malformed")
-	}
-	key, err = NewKey()
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
-	}
-	t, err := caTemplate("Warden root CA", clusterID, key.Public(), now, warden.CATTL)
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
-	}
-	t.MaxPathLen = 1
-	certDER, err = x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
-	if err != nil {
-		return nil, nil, warden.Errorf(warden.CodeInternal, op, "%w", err)
-	}
-	return certDER, key, nil
-}
-
-// NewIssuing makes an issuing CA under the root and its key: valid for IssuingTTL but never longer than the root, path
-// length 0. Each generation has a subject and a key identifier of its own, so that path building never has to choose by
-// trying. Errors: CodeInvalid; CodeWrongCluster where the root is another cluster's; CodeExpired past the root's end.
-func NewIssuing(rootDER []byte, rootKey crypto.Signer, clusterID string, generation uint64, now time.Time) (certDER []byte, key crypto.Signer, err error) {
-	op := fmt.Sprintf("creating issuing CA of generation %d", generation)
-	root, err := parseCert(rootDER)
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
-	}
-	if cluster, err := clusterOf(root); err != nil || cluster != clusterID {
-		return nil, nil, warden.Errorf(warden.CodeWrongCluster, op, "the root belongs to another cluster")
-	}
-	if !samePublic(root.PublicKey, rootKey.Public()) {
-		return nil, nil, warden.Errorf(warden.CodeInvalid, op, "the root key does not belong to the root certificate")
-	}
-	if now.After(root.NotAfter) {
-		return nil, nil, warden.Errorf(warden.CodeExpired, op, "the root certificate expired at %s; the time is %s", warden.FormatTime(root.NotAfter), warden.FormatTime(now))
-	}
-	key, err = NewKey()
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
-	}
-	t, err := caTemplate(fmt.Sprintf("Warden issuing CA %d", generation), clusterID, key.Public(), now, warden.IssuingTTL)
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
-	}
-	t.MaxPathLenZero = true
-	if t.NotAfter.After(root.NotAfter) {
-		t.NotAfter = root.NotAfter
-	}
-	certDER, err = x509.CreateCertificate(rand.Reader, t, root, key.Public(), rootKey)
-	if err != nil {
-		return nil, nil, warden.Errorf(warden.CodeInternal, op, "%w", err)
-	}
-	return certDER, key, nil
-}
-
-func caTemplate(name, clusterID string, pub crypto.PublicKey, now time.Time, ttl time.Duration) (*x509.Certificate, error) {
-	hash, err := KeyHash(pub)
-	if err != nil {
-		return nil, err
-	}
-	now = now.UTC().Truncate(time.Second)
-	return &x509.Certificate{
-		SerialNumber: newSerial(),
-		Subject: pkix.Name{
-			CommonName:   name,
-			Organization: []string{clusterID},
-			SerialNumber: hex.EncodeToString(hash[:8]), // a subject of its own for each key
-		},
-		NotBefore:             now.Add(-warden.LeafBackdate),
-		NotAfter:              now.Add(ttl),
-		IsCA:                  true,
-		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
-		SubjectKeyId:          hash[:20],
-	}, nil
-}
 
 // newSerial returns 128 random bits, not zero.
 func newSerial() *big.Int {
@@ -108,12 +27,6 @@ func newSerial() *big.Int {
 			return n
 		}
 	}
-}
-
-func samePublic(a, b crypto.PublicKey) bool {
-	ha, erra := KeyHash(a)
-	hb, errb := KeyHash(b)
-	return erra == nil && errb == nil && ha == hb
 }
 
 // Authority issues leaves under one issuing CA. Safe for concurrent use.
@@ -145,15 +58,13 @@ func New(clusterID string, rootDER, issuingDER []byte, issuingKey crypto.Signer)
 	if err != nil {
 		return nil, warden.Recode(warden.CodeCorrupt, op, err)
 	}
-	for _, c := range []*x509.Certificate{root, issuing} {
-		if cluster, err := clusterOf(c); err != nil || cluster != clusterID {
-			return nil, warden.Errorf(warden.CodeWrongCluster, op, "the certificate %q does not belong to cluster %s", c.Subject.CommonName, clusterID)
-		}
+	if cluster, err := ClusterOf(issuing); err == nil && cluster != clusterID || !issuesFor(issuing, root, clusterID) {
+		return nil, warden.Errorf(warden.CodeWrongCluster, op, "the certificate %q does not belong to cluster %s", nameOf(issuing), clusterID)
 	}
 	if !root.IsCA || !issuing.IsCA || issuing.KeyUsage&x509.KeyUsageCertSign == 0 || issuing.CheckSignatureFrom(root) != nil {
 		return nil, warden.Errorf(warden.CodeCorrupt, op, "the issuing CA is not signed by the root")
 	}
-	if !samePublic(issuing.PublicKey, issuingKey.Public()) {
+	if !SameKey(issuing.PublicKey, issuingKey.Public()) {
 		return nil, warden.Errorf(warden.CodeCorrupt, op, "the key does not belong to the issuing CA")
 	}
 	return &Authority{clusterID: clusterID, root: root, issuing: issuing, key: signer{issuingKey, issuing.PublicKey}}, nil
@@ -165,6 +76,7 @@ type Request struct {
 	Parsed             *CSR // what ParseCSR made of CSR, where it was called already: else Vet does
 	NodeID, Role, Zone string
 	TTL                time.Duration
+	ClientOnly         bool // a worker's leaf is of the profile of the first release, which refuses the other one
 }
 
 // Vetted proves that one request met the profile of its role at one authority. Only Vet makes one; Issue spends it.
@@ -179,11 +91,14 @@ type Vetted struct {
 // KeyHash returns the SHA-256 of the SubjectPublicKeyInfo that the leaf will have.
 func (v *Vetted) KeyHash() [32]byte { return v.csr.KeyHash }
 
+// Serial returns the serial number that the leaf will have.
+func (v *Vetted) Serial() []byte { return v.template.SerialNumber.FillBytes(make([]byte, SerialBytes)) }
+
 // Validity returns the two ends of the life that the leaf will have.
 func (v *Vetted) Validity() (notBefore, notAfter time.Time) { return v.want.NotBefore, v.want.NotAfter }
 
 // Vet judges the request and fixes everything that the leaf will say. Validity: from LeafBackdate before now to TTL after
-// it, whole seconds, never outside the issuing CA's own. A TTL out of LeafTTLMin to LeafTTLMax is refused, not replaced.
+// it, whole seconds, never outside that of the issuing CA or the root. A TTL out of LeafTTLMin to LeafTTLMax is refused, not replaced.
 // Cost: one signature check where the CSR is not parsed yet. Errors: those of ParseCSR; CodeInvalid; CodeExpired or CodeClock where now is outside the
 // issuing CA's validity.
 func (a *Authority) Vet(r Request, now time.Time) (*Vetted, error) {
@@ -191,7 +106,7 @@ func (a *Authority) Vet(r Request, now time.Time) (*Vetted, error) {
 	if !warden.ValidID(r.NodeID) {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the node ID is malformed")
 	}
-	usage, err := usages(r.Role)
+	usage, err := usages(r.Role, r.ClientOnly)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -202,7 +117,7 @@ func (a *Authority) Vet(r Request, now time.Time) (*Vetted, error) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a certificate lifetime of %s is out of range", r.TTL),
 			fmt.Sprintf("choose between %s and %s", warden.LeafTTLMin, warden.LeafTTLMax))
 	}
-	if err := checkTime(op, a.issuing, now, 0); err != nil {
+	if err := cmp.Or(checkTime(op, a.issuing, now, 0), checkTime(op, a.root, now, 0)); err != nil {
 		return nil, err
 	}
 	csr := r.Parsed
@@ -230,11 +145,13 @@ func (a *Authority) Vet(r Request, now time.Time) (*Vetted, error) {
 		ExtraExtensions:       []pkix.Extension{zone},
 		SubjectKeyId:          csr.KeyHash[:20],
 	}
-	if t.NotBefore.Before(a.issuing.NotBefore) {
-		t.NotBefore = a.issuing.NotBefore
-	}
-	if t.NotAfter.After(a.issuing.NotAfter) {
-		t.NotAfter = a.issuing.NotAfter
+	for _, above := range []*x509.Certificate{a.issuing, a.root} {
+		if t.NotBefore.Before(above.NotBefore) {
+			t.NotBefore = above.NotBefore
+		}
+		if t.NotAfter.After(above.NotAfter) {
+			t.NotAfter = above.NotAfter
+		}
 	}
 	return &Vetted{by: a, template: t, csr: csr, want: Identity{
 		ClusterID: a.clusterID, NodeID: r.NodeID, Role: r.Role, Zone: r.Zone, KeyHash: csr.KeyHash,
@@ -276,6 +193,18 @@ func (a *Authority) Issue(v *Vetted) (leafDER []byte, err error) {
 	return der, nil
 }
 
+// IssueFor vets and issues a leaf for a key of this process. r has no CSR.
+func (a *Authority) IssueFor(key crypto.Signer, r Request, now time.Time) (leafDER []byte, err error) {
+	if r.CSR, err = NewCSR(key); err != nil {
+		return nil, err
+	}
+	vetted, err := a.Vet(r, now)
+	if err != nil {
+		return nil, err
+	}
+	return a.Issue(vetted)
+}
+
 // Chain returns leaf, issuing CA and root, as managers and nodes present it: the root is part of it, so that a joiner finds
 // its pin in the handshake (I2).
 func (a *Authority) Chain(leafDER []byte) [][]byte {
@@ -285,13 +214,13 @@ func (a *Authority) Chain(leafDER []byte) [][]byte {
 // RootHash returns the SHA-256 of the root's DER: what join tokens pin.
 func (a *Authority) RootHash() [32]byte { return sha256.Sum256(a.root.Raw) }
 
-// usages returns the profile of the role.
-func usages(role string) ([]x509.ExtKeyUsage, error) {
-	switch role {
-	case RoleManager:
-		return []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, nil
-	case RoleWorker:
+// usages returns the extended key usages in the profile of the role.
+func usages(role string, clientOnly bool) ([]x509.ExtKeyUsage, error) {
+	switch {
+	case role == RoleWorker && clientOnly:
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, nil
+	case role == RoleManager, role == RoleWorker:
+		return []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, nil
 	}
 	return nil, warden.Errorf(warden.CodeInvalid, "choosing the profile", "there is none for role %q", warden.Clip(role))
 }

@@ -12,6 +12,9 @@
 //
 // It trusts crypto/x509 for parsing, signatures and path building, and the caller for the time and for the root.
 //
+// A chain is always leaf, issuing CA, root. The root is the trust anchor, and may itself be below other CAs of an organisation. Trust picks the root for a
+// chain while roots change.
+//
 // # Names
 //
 // A leaf has the subject CN = node ID, OU = role, O = cluster ID, one URI SAN spiffe://<cluster>/node/<id>, and its zone in
@@ -20,8 +23,8 @@
 //	id-warden-zone OBJECT IDENTIFIER ::= { joint-iso-itu-t(2) uuid(25) 1463898692 zone(1) }
 //	Zone           ::= UTF8String (SIZE (1..63))
 //
-// The arc under 2.25 is a UUID's (ITU-T X.667) and needs no registration. Workers' leaves are for client authentication,
-// managers' also for server authentication.
+// The arc under 2.25 is a UUID's (ITU-T X.667) and needs no registration. Leaves are for client and server authentication, as the
+// SPIFFE X.509-SVID specification wants. Those of workers are for clients alone where a manager or the worker itself knows no other profile.
 //
 // References: RFC 5280, RFC 2986 (CSR), RFC 7093 method 1 (key identifiers), the SPIFFE X.509-SVID specification.
 package ca

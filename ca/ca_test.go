@@ -10,6 +10,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"math/big"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -126,8 +127,23 @@ func TestIssueAndVerify(t *testing.T) {
 		if len(id.Serial) != 32 || chain[0].URIs[0].String() != ca.SPIFFEID(c.id, req.NodeID) {
 			t.Errorf("serial %q, URI %s", id.Serial, chain[0].URIs[0])
 		}
-		if server := len(chain[0].ExtKeyUsage) == 2; server != (role == ca.RoleManager) {
-			t.Errorf("role %s may serve = %v", role, server)
+		for _, clientOnly := range []bool{false, true} {
+			req.ClientOnly = clientOnly
+			v, err := c.authority.Vet(req, now)
+			if err != nil {
+				t.Fatal(err)
+			}
+			leaf, err := c.authority.Issue(v)
+			if err != nil {
+				t.Fatal(err)
+			}
+			chain, _ := ca.ParseChain(c.authority.Chain(leaf))
+			if _, err := ca.Verify(chain, root, ca.VerifyOptions{Now: now}); err != nil {
+				t.Errorf("role %s, client only %v: %v", role, clientOnly, err)
+			}
+			if server := slices.Contains(chain[0].ExtKeyUsage, x509.ExtKeyUsageServerAuth); server != (role == ca.RoleManager || !clientOnly) {
+				t.Errorf("role %s, client only %v: may serve = %v", role, clientOnly, server)
+			}
 		}
 	}
 }

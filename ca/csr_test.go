@@ -12,6 +12,8 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"fmt"
+	"math/big"
 	"net"
 	"net/url"
 	"testing"
@@ -159,4 +161,22 @@ func withLongKey(t *testing.T, key crypto.Signer) []byte {
 		Algorithm pkix.AlgorithmIdentifier
 		Signature asn1.BitString
 	}{asn1.RawValue{FullBytes: tbs}, pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 2}}, asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}})
+}
+
+// TestRSAOfAnySize: the kind of key is judged before its signature, which would be costly for a huge one.
+func TestRSAOfAnySize(t *testing.T) {
+	for _, bits := range []uint{512, 16_384} {
+		var csr struct {
+			Info struct {
+				Version                  int
+				Subject, Key, Attributes asn1.RawValue
+			}
+			Algorithm, Signature asn1.RawValue
+		}
+		got(asn1.Unmarshal(got(ca.NewCSR(got(ca.NewKey()))), &csr))
+		n := new(big.Int).Lsh(big.NewInt(1), bits)
+		csr.Info.Key.FullBytes = got(x509.MarshalPKIXPublicKey(&rsa.PublicKey{N: n.Sub(n, big.NewInt(1)), E: 65537}))
+		_, err := ca.ParseCSR(got(asn1.Marshal(csr)))
+		wantText(t, fmt.Sprintf("ParseCSR(RSA of %d bits)", bits), err, "rsa.PublicKey are not allowed")
+	}
 }

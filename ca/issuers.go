@@ -36,16 +36,12 @@ func (k *issuers) verify(leaf *x509.Certificate, others []*x509.Certificate, roo
 	if at.Before(root.NotBefore) || at.After(root.NotAfter) {
 		return false
 	}
-	rootSum := sha256.Sum256(root.Raw)
 	for _, c := range others {
 		if !bytes.Equal(c.RawSubject, leaf.RawIssuer) {
 			continue
 		}
-		sum := sha256.Sum256(c.Raw)
-		k.mu.RLock()
-		i := k.known[issuerKey{rootSum, sum}]
-		k.mu.RUnlock()
-		if i == nil || slices.Contains(distrusted, sum) {
+		i := k.find(c, root)
+		if i == nil || isDistrusted(c, distrusted) {
 			continue
 		}
 		_, err := leaf.Verify(x509.VerifyOptions{
@@ -54,6 +50,14 @@ func (k *issuers) verify(leaf *x509.Certificate, others []*x509.Certificate, roo
 		return err == nil
 	}
 	return false
+}
+
+// find returns nil unless the root is known to have signed the issuing CA.
+func (k *issuers) find(issuing, root *x509.Certificate) *issuer {
+	key := issuerKey{sha256.Sum256(root.Raw), sha256.Sum256(issuing.Raw)}
+	k.mu.RLock()
+	defer k.mu.RUnlock()
+	return k.known[key]
 }
 
 // learn remembers those of the certificates that are plain issuing CAs under root.

@@ -38,7 +38,9 @@ func MarshalKey(key crypto.Signer) ([]byte, error) {
 }
 
 // ParseKey is the inverse of MarshalKey. Errors: CodeInvalid; the text holds nothing of the key.
-func ParseKey(der []byte) (crypto.Signer, error) {
+func ParseKey(der []byte) (crypto.Signer, error) { return parseKey(der, checkPublic) }
+
+func parseKey(der []byte, allowed func(crypto.PublicKey) error) (crypto.Signer, error) {
 	const op = "parsing key"
 	parsed, err := x509.ParsePKCS8PrivateKey(der)
 	if err != nil {
@@ -48,7 +50,7 @@ func ParseKey(der []byte) (crypto.Signer, error) {
 	if !ok {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the key does not sign")
 	}
-	if err := checkPublic(key.Public()); err != nil {
+	if err := allowed(key.Public()); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	return key, nil
@@ -103,4 +105,10 @@ func canonicalKey(pub crypto.PublicKey, spki []byte) ([32]byte, error) {
 		return [32]byte{}, warden.Errorf(warden.CodeInvalid, "checking public key", "its encoding is not canonical")
 	}
 	return sha256.Sum256(canonical), nil
+}
+
+// SameKey reports whether two public keys are equal.
+func SameKey(a, b crypto.PublicKey) bool {
+	k, ok := a.(interface{ Equal(crypto.PublicKey) bool })
+	return ok && k.Equal(b)
 }

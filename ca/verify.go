@@ -14,9 +14,10 @@ import (
 
 // VerifyOptions says what Verify judges by. The zero value of the other fields is the strict choice; Now must be set.
 type VerifyOptions struct {
+	ClusterID         string // of the leaf; empty: any that the root vouches for
 	Now               time.Time
 	AllowExpiredFor   time.Duration // how long past its end the leaf is still taken; for doors that only renew
-	DistrustedIssuers [][32]byte    // SHA-256 of the DER of issuing certificates that count no more
+	DistrustedIssuers [][32]byte    // issuing CAs that count no more, by the SHA-256 of their DER or of their SubjectPublicKeyInfo
 }
 
 // Verify checks that chain[0] is a leaf of Warden's profile, signed under root by way of the other certificates in chain,
@@ -32,11 +33,17 @@ func Verify(chain []*x509.Certificate, root *x509.Certificate, o VerifyOptions) 
 	if len(chain) > warden.ChainMax {
 		return Identity{}, warden.Errorf(warden.CodeTooLarge, op, "%d certificates; the limit is %d", len(chain), warden.ChainMax)
 	}
-	cluster, err := clusterOf(root)
-	if err != nil {
-		return Identity{}, warden.Recode(warden.CodeUnauthentic, op, err)
-	}
 	leaf := chain[0]
+	cluster, err := ClusterOf(root)
+	if err != nil { // the root signs for others, too: the one path that counts goes through an issuing CA of the leaf's cluster
+		if len(chain) < 2 || len(leaf.Subject.Organization) != 1 || !bytes.Equal(leaf.RawIssuer, chain[1].RawSubject) || !issuesFor(chain[1], root, leaf.Subject.Organization[0]) {
+			return Identity{}, warden.Errorf(warden.CodeUnauthentic, op, "the certificate is not from an issuing CA that is constrained to its cluster")
+		}
+		chain, cluster = chain[:2], leaf.Subject.Organization[0]
+	}
+	if o.ClusterID != "" && cluster != o.ClusterID {
+		return Identity{}, otherCluster(op, warden.Clip(cluster), o.ClusterID)
+	}
 	at := clamp(o.Now, leaf.NotBefore, leaf.NotAfter)
 	if !knownIssuers.verify(leaf, chain[1:], root, at, o.DistrustedIssuers) {
 		if err := verifyPath(op, leaf, chain[1:], root, cluster, at, o); err != nil {
@@ -63,7 +70,7 @@ func verifyPath(op string, leaf *x509.Certificate, others []*x509.Certificate, r
 	roots.AddCert(root)
 	var distrusted []*x509.Certificate
 	for _, c := range others {
-		if slices.Contains(o.DistrustedIssuers, sha256.Sum256(c.Raw)) {
+		if isDistrusted(c, o.DistrustedIssuers) {
 			distrusted = append(distrusted, c)
 			continue
 		}
@@ -96,7 +103,7 @@ func FindPinned(chain []*x509.Certificate, rootHash [32]byte) (*x509.Certificate
 		}
 	}
 	return nil, warden.Hint(warden.Errorf(warden.CodeWrongRoot, "finding the pinned root", "the other side does not present the root CA that the token names"),
-		"check the address; if it is right, ask a manager of the cluster for a new token (wardenctl swarm join-token)")
+		"check the address; if it is right, the root may have been replaced: ask a manager of the cluster for a new token (wardenctl swarm join-token)")
 }
 
 // Read returns what the leaf says, without verifying anything of it but its shape: for display, and for a leaf that the
@@ -112,23 +119,31 @@ func refusal(op string, err error, leaf *x509.Certificate, cluster string, now t
 	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		if id, perr := profile(leaf); perr == nil && id.ClusterID != cluster {
-			return warden.Hint(warden.Errorf(warden.CodeWrongCluster, op, "the certificate belongs to cluster %s, but this is cluster %s", id.ClusterID, cluster),
-				"check the address. Either it or this node belongs to another cluster")
+			return otherCluster(op, id.ClusterID, cluster)
 		}
 	}
 	return warden.Errorf(warden.CodeUnauthentic, op, "%w", err)
 }
 
+func otherCluster(op, theirs, ours string) error {
+	return warden.Hint(warden.Errorf(warden.CodeWrongCluster, op, "the certificate belongs to cluster %s, but this is cluster %s", theirs, ours),
+		"check the address. Either it or this node belongs to another cluster")
+}
+
+func isDistrusted(c *x509.Certificate, distrusted [][32]byte) bool {
+	return len(distrusted) > 0 && (slices.Contains(distrusted, sha256.Sum256(c.Raw)) || slices.Contains(distrusted, sha256.Sum256(c.RawSubjectPublicKeyInfo)))
+}
+
 // checkTime judges now by the certificate's validity. Both bounds count.
 func checkTime(op string, c *x509.Certificate, now time.Time, grace time.Duration) error {
 	if now.Before(c.NotBefore) {
-		return warden.Hint(warden.Errorf(warden.CodeClock, op, "the certificate %q is valid from %s, the clock here says %s",
-			warden.Clip(c.Subject.CommonName), warden.FormatTime(c.NotBefore), warden.FormatTime(now)), "set the clocks of both hosts (NTP), then try again")
+		return warden.Hint(warden.Errorf(warden.CodeClock, op, "the certificate %q is valid from %s, the clock here says %s: it is at least %s behind the clock of the issuer",
+			nameOf(c), warden.FormatTime(c.NotBefore), warden.FormatTime(now), warden.FormatSpan(c.NotBefore.Sub(now))), "set the clocks of both hosts (NTP), then try again")
 	}
 	// A certificate is valid through the whole second of its NotAfter.
 	if now.Truncate(time.Second).After(c.NotAfter.Add(grace)) {
-		return warden.Hint(warden.Errorf(warden.CodeExpired, op, "the certificate %q was valid until %s, the clock here says %s",
-			warden.Clip(c.Subject.CommonName), warden.FormatTime(c.NotAfter), warden.FormatTime(now)), "check the clock of this host; if it is right, the other side must renew its certificate")
+		return warden.Hint(warden.Errorf(warden.CodeExpired, op, "the certificate %q was valid until %s, the clock here says %s, which is %s later",
+			nameOf(c), warden.FormatTime(c.NotAfter), warden.FormatTime(now), warden.FormatSpan(now.Sub(c.NotAfter))), "check the clock of this host; if it is right, the other side must renew its certificate")
 	}
 	return nil
 }
@@ -148,7 +163,7 @@ func profile(leaf *x509.Certificate) (Identity, error) {
 	}
 	id := Identity{ClusterID: s.Organization[0], NodeID: s.CommonName, Role: s.OrganizationalUnit[0],
 		NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
-	want, err := usages(id.Role)
+	want, err := usages(id.Role, len(leaf.ExtKeyUsage) == 1)
 	if err != nil {
 		return Identity{}, warden.Wrap(op, err)
 	}
@@ -196,14 +211,6 @@ func zoneOf(extensions []pkix.Extension) (string, error) {
 		return "", warden.Errorf(warden.CodeInvalid, op, "the zone extension is malformed")
 	}
 	return zone, nil
-}
-
-// clusterOf returns the cluster ID in a CA certificate's subject.
-func clusterOf(c *x509.Certificate) (string, error) {
-	if !c.IsCA || !c.BasicConstraintsValid || len(c.Subject.Organization) != 1 || !warden.ValidID(c.Subject.Organization[0]) {
-		return "", warden.Errorf(warden.CodeInvalid, "reading CA certificate", "it is not a Warden CA")
-	}
-	return c.Subject.Organization[0], nil
 }
 
 func clamp(t, lo, hi time.Time) time.Time {

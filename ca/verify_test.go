@@ -141,7 +141,7 @@ func TestVerifyWantsTheProfile(t *testing.T) {
 		{"good", func(*x509.Certificate) {}, ""},
 		{"operator", func(l *x509.Certificate) { l.Subject.OrganizationalUnit = []string{ca.RoleOperator} }, warden.CodeUnauthentic},
 		{"two roles", func(l *x509.Certificate) { l.Subject.OrganizationalUnit = []string{ca.RoleWorker, ca.RoleManager} }, warden.CodeUnauthentic},
-		{"worker that serves", func(l *x509.Certificate) { l.Subject.OrganizationalUnit = []string{ca.RoleWorker} }, warden.CodeUnauthentic},
+		{"manager that cannot serve", func(l *x509.Certificate) { l.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} }, warden.CodeUnauthentic},
 		{"another cluster", func(l *x509.Certificate) {
 			l.Subject.Organization = []string{warden.NewID()}
 			l.URIs = []*url.URL{{Scheme: "spiffe", Host: l.Subject.Organization[0], Path: "/node/" + l.Subject.CommonName}}

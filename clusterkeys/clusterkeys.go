@@ -11,6 +11,7 @@
 package clusterkeys
 
 import (
+	"bytes"
 	"context"
 	"log/slog"
 	"sync"
@@ -65,12 +66,7 @@ func (k *Keys) open(c *api.Cluster) (*secrets.Keyset, *ca.Authority, error) {
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
-	der, err := ks.Open(c.SealedIssuingKey, c.Id, purposeIssuing)
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
-	}
-	key, err := ca.ParseKey(der)
-	clear(der)
+	key, err := openKey(ks, c.Id, c.SealedIssuingKey, purposeIssuing)
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
@@ -82,9 +78,12 @@ func (k *Keys) open(c *api.Cluster) (*secrets.Keyset, *ca.Authority, error) {
 	return ks, au, nil
 }
 
-// OpenSecret opens one version of a secret: it is the dispatcher's Config.Open.
+// OpenSecret opens one version of a secret or config: it is the dispatcher's Config.Open.
 func (k *Keys) OpenSecret(secretID string, version uint64) (sensitive.Bytes, error) {
 	v := k.cfg.Store.View()
+	if cv := v.ConfigVersion(secretID, version); cv != nil {
+		return sensitive.New(bytes.Clone(cv.Data)), nil
+	}
 	ks, _, err := k.open(v.Cluster())
 	if err != nil {
 		return sensitive.Bytes{}, err

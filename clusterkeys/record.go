@@ -1,6 +1,8 @@
 package clusterkeys
 
 import (
+	"context"
+	"crypto"
 	"crypto/sha256"
 	"crypto/x509"
 	"time"
@@ -15,6 +17,8 @@ import (
 const (
 	purposeRoot    = "root-ca-key"
 	purposeIssuing = "issuing-ca-key"
+	purposeNext    = "next-issuing-ca-key"
+	purposeKMS     = "root-ca-kms"
 )
 
 // States of a manager's own keys, as api.ManagerLock and api.NodeState name them.
@@ -37,41 +41,34 @@ type Maker struct {
 	LeafTTL   time.Duration
 	Recipient []byte // X25519 public key; nil without autolock
 	KeyID     string
+	CA        *CA // nil: a new one, with its root key in the state
 }
 
 // NewRecord makes the record of a new cluster with its keys: root, issuing CA and keyset.
 func NewRecord(clusterID string, mk Maker) (*api.Cluster, *ca.Authority, error) {
 	const op = "creating the keys of the cluster"
-	root, rootKey, err := ca.NewRoot(clusterID, mk.Now)
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
-	}
-	issuing, issuingKey, err := ca.NewIssuing(root, rootKey, clusterID, 1, mk.Now)
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
+	if mk.CA == nil {
+		var err error
+		if mk.CA, err = newCA(context.Background(), clusterID, 1, &api.RotateCARequest{}, mk.Now); err != nil {
+			return nil, nil, warden.Wrap(op, err)
+		}
 	}
 	ks, err := secrets.NewKeyset()
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
 	c := &api.Cluster{
-		Id: clusterID, RootCert: root, IssuingCert: issuing, IssuingGeneration: 1, LeafTtlNs: int64(mk.LeafTTL), KeysetGeneration: 1, ApplyVersion: warden.ApplyVersion,
+		Id: clusterID, IssuingGeneration: 1, LeafTtlNs: int64(mk.LeafTTL), KeysetGeneration: 1, ApplyVersion: warden.ApplyVersion,
 		LockGeneration: 1, DekGeneration: 1,
 		Autolock: mk.Recipient != nil, UnlockRecipient: mk.Recipient, UnlockKeyId: mk.KeyID,
 	}
-	for _, k := range []struct {
-		key     any
-		purpose string
-		to      *[]byte
-	}{{rootKey, purposeRoot, &c.SealedRootKey}, {issuingKey, purposeIssuing, &c.SealedIssuingKey}} {
-		if *k.to, err = sealKey(ks, clusterID, k.key, k.purpose); err != nil {
-			return nil, nil, warden.Wrap(op, err)
-		}
+	if err := mk.CA.put(c, ks); err != nil {
+		return nil, nil, warden.Wrap(op, err)
 	}
 	if c.Keyset, err = ks.Bytes(); err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
-	au, err := ca.New(clusterID, root, issuing, issuingKey)
+	au, err := ca.New(clusterID, c.RootCert, c.IssuingCert, mk.CA.issuingKey)
 	return c, au, warden.Wrap(op, err)
 }
 
@@ -84,7 +81,17 @@ func sealKey(ks *secrets.Keyset, clusterID string, key any, purpose string) ([]b
 	return ks.Seal(der, clusterID, purpose)
 }
 
-func issuerSum(der []byte) []byte {
+// openKey is the inverse of sealKey.
+func openKey(ks *secrets.Keyset, clusterID string, sealed []byte, purpose string) (crypto.Signer, error) {
+	der, err := ks.Open(sealed, clusterID, purpose)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(der)
+	return ca.ParseRootKey(der)
+}
+
+func sum(der []byte) []byte {
 	s := sha256.Sum256(der)
 	return s[:]
 }

@@ -12,21 +12,10 @@ import (
 	"warden/store"
 )
 
-// due returns the raft index of the newest eviction of a node that knew what managers know. Pure.
-func due(v *store.View) uint64 {
-	var index uint64
-	for _, t := range v.Tombstones() {
-		if t.WasManager {
-			index = max(index, t.GetMeta().GetIndex())
-		}
-	}
-	return index
-}
-
 // Resume does what an earlier leader did not come to: a rotation that an eviction asks for, or the rest of one. On the leader only.
 func (k *Keys) Resume(ctx context.Context) {
-	if v := k.cfg.Store.View(); due(v) > v.Cluster().GetRotatedIndex() {
-		_, _, err := k.RotateKeys(ctx, k.system("rotation"), due(v))
+	if v := k.cfg.Store.View(); v.ManagerEvicted() > v.Cluster().GetRotatedIndex() {
+		_, _, err := k.RotateKeys(ctx, k.system("rotation"), v.ManagerEvicted())
 		if err != nil {
 			k.cfg.Logger.Error("failed to rotate keys after the eviction of a manager", "error", err)
 			return
@@ -62,16 +51,15 @@ func (k *Keys) RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (
 		return done, todo, warden.Wrap("rotating keys", err)
 	}
 	before := since > 0 && k.cfg.Store.View().Cluster().GetRotatedIndex() >= since
-	rotated := len(k.cfg.Store.View().Cluster().SealedRootKey) > 0
 	if !before {
-		if rotated, err = k.rotateIssuing(ctx, actor); err != nil {
+		if err := k.rotateIssuing(ctx, actor); err != nil {
 			return done, todo, err
 		}
 	}
-	if rotated {
-		done = append(done, "rotated the issuing CA; every node renews its certificate by itself")
+	if c := k.cfg.Store.View().Cluster(); c.IssuingExposed {
+		todo = append(todo, "replace the issuing CA, whose key the removed manager knows. The root key is "+c.RootKeyPlace()+" and was not at hand: "+c.HowToRotateIssuing())
 	} else {
-		todo = append(todo, "rotate the issuing CA: the cluster cannot, since it does not have the root key")
+		done = append(done, "rotated the issuing CA; every node renews its certificate by itself")
 	}
 	var n int
 	if before {
@@ -87,8 +75,11 @@ func (k *Keys) RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (
 	} else {
 		done = append(done, fmt.Sprintf("rotated the cluster keyset and sealed %d secret versions with it", n))
 	}
-	if len(k.cfg.Store.View().Cluster().SealedRootKey) > 0 {
-		todo = append(todo, "the evicted manager held the root CA key: treat the root as compromised and build a new cluster when you can")
+	switch k.cfg.Store.View().Cluster().RootPlace {
+	case api.RootPlace_ROOT_PLACE_STATE:
+		todo = append(todo, "the evicted manager held the root CA key: treat the root as compromised, and replace it with `wardenctl swarm ca --rotate`")
+	case api.RootPlace_ROOT_PLACE_HSM:
+		todo = append(todo, "the evicted manager could sign with the root CA key: take its access to the HSM away, then replace the root with `wardenctl swarm ca --rotate --root-kms URI` and a new key")
 	}
 	return done, todo, nil
 }
@@ -108,22 +99,26 @@ func (k *Keys) changeCluster(ctx context.Context, actor *api.Actor, change func(
 	}
 }
 
-// rotateIssuing makes a new generation of the issuing CA and distrusts the old one where no record vouches for a key.
-func (k *Keys) rotateIssuing(ctx context.Context, actor *api.Actor) (rotated bool, err error) {
-	err = k.changeCluster(ctx, actor, func(c *api.Cluster) error {
-		if rotated = len(c.SealedRootKey) > 0; !rotated {
-			return nil
+// rotateIssuing replaces the issuing CA after the eviction of a manager. Where the root cannot sign, the record says that this is left to do. A key that waits
+// for its certificate goes in any case: that manager knew it.
+func (k *Keys) rotateIssuing(ctx context.Context, actor *api.Actor) error {
+	return warden.Wrap("rotating the issuing CA", k.changeCluster(ctx, actor, func(c *api.Cluster) error {
+		c.SealedNextKey, c.IssuingCsr = nil, nil
+		err := nextIssuing(ctx, c, time.Now())
+		if err == nil || c.ApplyVersion < warden.RootsVersion {
+			return err
 		}
-		return nextIssuing(c, time.Now())
-	})
-	return rotated, warden.Wrap("rotating the issuing CA", err)
+		k.cfg.Logger.Warn("could not replace the issuing CA, whose key a removed manager knows", "error", err)
+		c.IssuingExposed = true
+		return nil
+	}))
 }
 
 // rotateKeyset adds a key to the keyset, seals everything under it anew, and drops the old keys. Started again after a crash
 // it does the same once more: whatever key a record is under, the keyset has it until the last step.
 func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int, err error) {
 	const op = "rotating the cluster keyset"
-	index := due(k.cfg.Store.View())
+	index := k.cfg.Store.View().ManagerEvicted()
 	err = k.changeCluster(ctx, actor, func(c *api.Cluster) error {
 		c.RotatedIndex = max(c.RotatedIndex, index)
 		old, err := secrets.ParseKeyset(c.Keyset)
@@ -209,7 +204,7 @@ func resealCA(c *api.Cluster, old, next *secrets.Keyset) error {
 	for _, k := range []struct {
 		sealed  *[]byte
 		purpose string
-	}{{&c.SealedRootKey, purposeRoot}, {&c.SealedIssuingKey, purposeIssuing}} {
+	}{{&c.SealedRootKey, purposeRoot}, {&c.SealedIssuingKey, purposeIssuing}, {&c.SealedNextKey, purposeNext}, {&c.SealedRootKms, purposeKMS}} {
 		if len(*k.sealed) == 0 {
 			continue
 		}

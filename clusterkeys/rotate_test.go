@@ -101,7 +101,7 @@ func TestRotationIsDueAfterAnEviction(t *testing.T) {
 	storetest.Propose(t, c.store, store.Put(&api.Tombstone{Id: gone.Id, Hostname: gone.Hostname, Role: gone.Role, Zone: gone.Zone}, 0), store.Delete(c.store.View().Node(gone.Id)))
 	c.keys.Resume(t.Context())
 	after := c.store.View().Cluster()
-	if after.RotatedIndex < due(c.store.View()) || after.IssuingGeneration != before.IssuingGeneration+1 || after.KeysetGeneration != before.KeysetGeneration+1 {
+	if after.RotatedIndex < c.store.View().ManagerEvicted() || after.IssuingGeneration != before.IssuingGeneration+1 || after.KeysetGeneration != before.KeysetGeneration+1 {
 		t.Errorf("generations %d and %d after the eviction was followed up, %d and %d before", after.IssuingGeneration, after.KeysetGeneration,
 			before.IssuingGeneration, before.KeysetGeneration)
 	}
@@ -116,15 +116,15 @@ func TestRotationIsDueAfterAnEviction(t *testing.T) {
 func TestRotationsHaveTheirBounds(t *testing.T) {
 	c := newCluster(t)
 	record := api.Clone(c.store.View().Cluster())
-	if err := c.keys.NextIssuing(record); err != nil || record.IssuingGeneration != 2 || len(record.DistrustedIssuers) != 32 {
+	if err := c.keys.NextIssuing(t.Context(), record); err != nil || record.IssuingGeneration != 2 || len(record.DistrustedIssuers) != 32 {
 		t.Fatalf("NextIssuing = %v, generation %d", err, record.IssuingGeneration)
 	}
 	record.DistrustedIssuers = make([]byte, 32*issuersMax)
-	if err := c.keys.NextIssuing(record); warden.CodeOf(err) != warden.CodeTooLarge || record.IssuingGeneration != 2 {
+	if err := c.keys.NextIssuing(t.Context(), record); warden.CodeOf(err) != warden.CodeTooLarge || record.IssuingGeneration != 2 {
 		t.Errorf("NextIssuing of a full list = %v", err)
 	}
 	record.SealedRootKey, record.DistrustedIssuers = nil, nil
-	if err := c.keys.NextIssuing(record); warden.CodeOf(err) != warden.CodeUnsupported {
+	if err := c.keys.NextIssuing(t.Context(), record); warden.CodeOf(err) != warden.CodeUnsupported {
 		t.Errorf("NextIssuing without the root key = %v", err)
 	}
 	now := time.Now()

@@ -368,15 +368,18 @@ type page struct {
 	v *store.View
 	r *api.BrowseRequest
 
-	service string                   // what changed is of
-	changed func(*api.TaskSpec) bool // whether a task of it is still to be replaced; nil where it is gone
-	spec    *api.TaskSpec            // what brief is of
+	service string               // what behind is of
+	behind  func(*api.Task) bool // whether a task of it has yet to become what it asks for; nil where it is gone
+	spec    *api.TaskSpec        // what brief is of
 	brief   *api.TaskSpec
 }
 
 // look returns the line of a record as far as the filters need it; nil where they leave it out.
 func (p *page) look(r store.Record) *api.Line {
 	line := &api.Line{Object: store.Wrap(r)}
+	if o, ok := r.(*api.Volume); ok {
+		line.Hostname, line.Services = p.v.Node(o.NodeId).GetHostname(), volumeServices(p.v, o, true)
+	}
 	if t, ok := r.(*api.Task); ok {
 		if p.r.Troubled && t.Reason() == "" {
 			return nil
@@ -400,8 +403,8 @@ func (p *page) judge(line *api.Line) (outdated bool) {
 	case *api.Object_Task:
 		p.of(o.Task.GetServiceId())
 		outdated = p.stale(o.Task)
-		if p.changed != nil {
-			line.Current = proto.Bool(!p.changed(o.Task.GetSpec()))
+		if p.behind != nil {
+			line.Current = proto.Bool(!p.behind(o.Task))
 		}
 	}
 	return outdated
@@ -412,19 +415,19 @@ func (p *page) of(serviceID string) {
 	if serviceID == p.service {
 		return
 	}
-	p.service, p.changed = serviceID, nil
+	p.service, p.behind = serviceID, nil
 	if s := p.v.Service(serviceID); s != nil {
-		p.changed = api.Changes(api.Resolve(s.GetSpec().GetTask(), p.current))
+		p.behind = api.Outdated(api.Resolve(s.GetSpec().GetTask(), p.current))
 	}
 }
 
 // stale reports whether a task is still to be replaced.
 func (p *page) stale(t *api.Task) bool {
-	return p.changed != nil && t.GetDesiredState() == api.TaskState_TASK_RUNNING && p.changed(t.GetSpec())
+	return p.behind != nil && t.GetDesiredState() == api.TaskState_TASK_RUNNING && p.behind(t)
 }
 
-// current returns the current version of a secret.
-func (p *page) current(secretID string) uint64 { return p.v.Secret(secretID).GetCurrentVersion() }
+// current returns the current version of a secret or config.
+func (p *page) current(id string) uint64 { return p.v.File(id).GetCurrentVersion() }
 
 // finish adds what else the line shows, and takes out of its record what no list does: 100,000 tasks of one service have its environment.
 func (p *page) finish(line *api.Line) {
@@ -446,6 +449,8 @@ func (p *page) finish(line *api.Line) {
 		o.Task = t
 	case *api.Object_Secret:
 		line.Users = secretUsers(p.v, o.Secret)
+	case *api.Object_Config:
+		line.Users = secretUsers(p.v, o.Config)
 	}
 }
 

@@ -44,6 +44,14 @@ func (c caller) RotateDEK(ctx context.Context, r *api.RotateDEKRequest) (*api.Ch
 	return answer(ctx, c, api.Control_RotateDEK_FullMethodName, r, (*call).rotateDEK)
 }
 
+func (c caller) RequestIssuing(ctx context.Context, r *api.RequestIssuingRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_RequestIssuing_FullMethodName, r, (*call).requestIssuing)
+}
+
+func (c caller) RotateCA(ctx context.Context, r *api.RotateCARequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_RotateCA_FullMethodName, r, (*call).rotateCA)
+}
+
 func (c caller) RotateIssuing(ctx context.Context, r *api.RotateIssuingRequest) (*api.ChangeReply, error) {
 	return answer(ctx, c, api.Control_RotateIssuing_FullMethodName, r, (*call).rotateIssuing)
 }
@@ -62,6 +70,10 @@ func (c caller) RevokeToken(ctx context.Context, r *api.ReferenceRequest) (*api.
 
 func (c caller) UpdateNode(ctx context.Context, r *api.UpdateNodeRequest) (*api.ChangeReply, error) {
 	return answer(ctx, c, api.Control_UpdateNode_FullMethodName, r, (*call).updateNode)
+}
+
+func (c caller) ApproveNode(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_ApproveNode_FullMethodName, r, (*call).approveNode)
 }
 
 func (c caller) RemoveNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.RemoveNodeReply, error) {
@@ -104,8 +116,24 @@ func (c caller) ScaleService(ctx context.Context, r *api.ScaleServiceRequest) (*
 	return answer(ctx, c, api.Control_ScaleService_FullMethodName, r, (*call).scaleService)
 }
 
+func (c caller) RebalanceService(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_RebalanceService_FullMethodName, r, (*call).rebalanceService)
+}
+
+func (c caller) RollBackService(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_RollBackService_FullMethodName, r, (*call).rollBackService)
+}
+
 func (c caller) RemoveService(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	return answer(ctx, c, api.Control_RemoveService_FullMethodName, r, (*call).removeService)
+}
+
+func (c caller) ResolveImage(ctx context.Context, r *api.ResolveImageRequest) (*api.ResolveImageReply, error) {
+	return answer(ctx, c, api.Control_ResolveImage_FullMethodName, r, (*call).resolveImage)
+}
+
+func (c caller) ExplainPlacement(ctx context.Context, r *api.ExplainPlacementRequest) (*api.ExplainPlacementReply, error) {
+	return answer(ctx, c, api.Control_ExplainPlacement_FullMethodName, r, (*call).explainPlacement)
 }
 
 func (c caller) CreateSecret(ctx context.Context, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
@@ -116,8 +144,36 @@ func (c caller) RotateSecret(ctx context.Context, r *api.RotateSecretRequest) (*
 	return answer(ctx, c, api.Control_RotateSecret_FullMethodName, r, (*call).rotateSecret)
 }
 
+func (c caller) Images(ctx context.Context, r *api.NodeImagesRequest) (*api.ImagesReply, error) {
+	return answer(ctx, c, api.Control_Images_FullMethodName, r, (*call).images)
+}
+
+func (c caller) LogIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_LogIn_FullMethodName, r, (*call).logIn)
+}
+
+func (c caller) CreateConfig(ctx context.Context, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_CreateConfig_FullMethodName, r, (*call).createConfig)
+}
+
+func (c caller) RotateConfig(ctx context.Context, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
+	return answer(ctx, c, api.Control_RotateConfig_FullMethodName, r, (*call).rotateConfig)
+}
+
+func (c caller) RemoveConfig(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_RemoveConfig_FullMethodName, r, (*call).removeConfig)
+}
+
 func (c caller) RemoveSecret(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	return answer(ctx, c, api.Control_RemoveSecret_FullMethodName, r, (*call).removeSecret)
+}
+
+func (c caller) CreateVolume(ctx context.Context, r *api.CreateVolumeRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_CreateVolume_FullMethodName, r, (*call).createVolume)
+}
+
+func (c caller) RemoveVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_RemoveVolume_FullMethodName, r, (*call).removeVolume)
 }
 
 func (c caller) Status(ctx context.Context, r *api.StatusRequest) (*api.StatusReply, error) {
@@ -130,6 +186,10 @@ func (c caller) Logs(r *api.ControlLogsRequest, to grpc.ServerStreamingServer[ap
 
 func (c caller) Events(r *api.EventsRequest, to grpc.ServerStreamingServer[api.Event]) error {
 	return stream(c, api.Control_Events_FullMethodName, r, to, (*call).events)
+}
+
+func (c caller) RevocationList(r *api.RevocationListRequest, to grpc.ServerStreamingServer[api.RevocationListPart]) error {
+	return stream(c, api.Control_RevocationList_FullMethodName, r, to, (*call).revocationList)
 }
 
 // answer is caller.answer with the types of one method.

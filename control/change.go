@@ -66,13 +66,18 @@ func (c change) told(err error) error {
 // commit makes a change on the leader, and tries again on fresh state where somebody else was faster. Attempt n has the
 // request ID of the call and n, so that a call which is made again comes upon the stored result of the attempt that counted.
 func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, error)) (*api.ChangeReply, error) {
-	v, err := s.fresh(ctx)
+	v, confirm, err := s.cfg.Store.Draft(ctx)
 	if err != nil {
 		return nil, err
 	}
 	log := s.cfg.Logger.With("subject", s.actor.Kind+":"+s.actor.Name, "via", s.actor.Via, "request_id", string(s.request), "decision", "allow")
 	for attempt := range attemptsMax {
 		c, err := plan(v)
+		if err != nil || c.already != nil { // no command will show that v was fresh
+			if err := confirm(); err != nil {
+				return nil, err
+			}
+		}
 		if err != nil {
 			log.Info("refused a change", "action", c.action, "resource", c.id, "code", string(warden.CodeOf(err)), "reason", err.Error())
 			return nil, err
@@ -127,7 +132,7 @@ func create(v *store.View, op, name string, record store.Record, more ...*api.Op
 	return c, nil
 }
 
-// nameOf returns the name of a zone, service, secret or network.
+// nameOf returns the name of a zone, service, secret, config or network.
 func nameOf(o *api.Object) string {
 	switch o := o.GetOf().(type) {
 	case *api.Object_Zone:
@@ -136,6 +141,8 @@ func nameOf(o *api.Object) string {
 		return o.Service.GetSpec().GetName()
 	case *api.Object_Secret:
 		return o.Secret.GetName()
+	case *api.Object_Config:
+		return o.Config.GetName()
 	case *api.Object_Network:
 		return o.Network.GetName()
 	}

@@ -24,6 +24,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/sensitive"
 	"warden/policy"
 	"warden/store"
 )
@@ -35,10 +36,11 @@ type Cluster interface {
 	CanRemoveManager(id string) error
 	StepDown(ctx context.Context) error
 	RoleLost() <-chan struct{} // closed when this manager ends because its node is a worker now
-	RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (done, todo []string, err error)
-	NextIssuing(c *api.Cluster) error // puts a new issuing CA into the record
+	Keys
 	Managers() *api.ManagerList
 	CheckNetwork(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) // the node looks at its network
+	DeleteVolume(ctx context.Context, nodeID, name string) error                                                   // the node deletes the data of a volume that is being removed
+	NodeImages(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error)               // the node lists or removes its images
 	RelayLogs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error
 }
 
@@ -48,8 +50,11 @@ type Config struct {
 	Store             *store.Store
 	Forward           func(ctx context.Context, req *api.ForwardRequest) (*api.ForwardReply, error) // to the leader
 	Cluster           Cluster
-	Address           func(advertise, seen string) (string, error) // completes an advertised address
-	Facts             func() *api.Facts                            // of this daemon, for Status; nil: none
+	Address           func(advertise, seen string) (string, error)                                                              // completes an advertised address
+	Facts             func() *api.Facts                                                                                         // of this daemon, for Status; nil: none
+	Resolve           func(ctx context.Context, image string, c sensitive.Login) (pinned string, platforms []string, err error) // asks the image's registry; nil: none can be asked
+	LogIn             func(ctx context.Context, registry string, c sensitive.Login) error                                       // asks the registry; nil: none can be asked
+	Explain           func(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict         // which nodes would take a task; nil: unknown
 	Logger            *slog.Logger
 }
 
@@ -57,10 +62,15 @@ type Config struct {
 type Server struct {
 	cfg      Config
 	managers sync.Mutex // held from the check that a manager can go to the commit: two checks at once would both pass
+
+	resolving chan struct{} // has one for each call that asks a registry
+	silent    silent
 }
 
 // New returns a Server.
-func New(cfg Config) *Server { return &Server{cfg: cfg} }
+func New(cfg Config) *Server {
+	return &Server{cfg: cfg, resolving: make(chan struct{}, resolvesAtOnce)}
+}
 
 // forwardFor is how long a call waits for a leader.
 const forwardFor = 10 * time.Second
@@ -95,6 +105,8 @@ func resourceOf(req any) string {
 		return r.GetName()
 	case *api.CreateServiceRequest:
 		return r.GetSpec().GetName()
+	case *api.ResolveImageRequest:
+		return r.GetImage()
 	}
 	return ""
 }
@@ -104,7 +116,8 @@ func here(method string, req any) bool {
 	if l, ok := req.(*api.ListRequest); ok {
 		return l.Local
 	}
-	return method == api.Control_Status_FullMethodName || method == api.Control_DiagnoseNetwork_FullMethodName
+	return method == api.Control_Status_FullMethodName || method == api.Control_DiagnoseNetwork_FullMethodName || method == api.Control_ResolveImage_FullMethodName ||
+		method == api.Control_Images_FullMethodName || method == api.Control_ExplainPlacement_FullMethodName
 }
 
 // wipe clears the value of a secret in a request.

@@ -2,61 +2,26 @@ package control
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
-	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
 	"warden/store"
 )
 
-// Bounds of one diagnosis.
-const (
-	checksMax    = 64               // questions to nodes
-	checksAtOnce = 16               // of them under way
-	checkFor     = 10 * time.Second // how long a node may take
-	findingsMax  = 200
-)
-
-// diagnoseNetwork says what is wrong with the network: of the whole cluster, for callers of one service, or for one that calls another. What
-// the state tells is pure; what only nodes know they are asked, a few at a time.
-func (s *call) diagnoseNetwork(ctx context.Context, r *api.DiagnoseNetworkRequest) (*api.DiagnoseNetworkReply, error) {
-	const op = "checking the network"
-	if len(r.Services) > 2 {
-		return nil, warden.Errorf(warden.CodeInvalid, op, "%d services: it can be between two", len(r.Services))
-	}
-	if err := s.catchUp(ctx); err != nil {
-		return nil, warden.Wrap(op, err)
-	}
-	v := s.cfg.Store.View()
-	if err := needsNetworks(op, v.ApplyVersion()); err != nil {
-		return nil, err
-	}
-	var services []*api.Service
-	for _, ref := range r.Services {
-		id, err := v.Resolve(api.Kind_KIND_SERVICE, ref)
-		if err != nil {
-			return nil, warden.Wrap(op, err)
-		}
-		services = append(services, v.Service(id))
-	}
-	d := diagnose(v, services)
-	found, asked := s.askNodes(ctx, v, d.questions)
-	reply := &api.DiagnoseNetworkReply{Nodes: asked, Findings: append(d.findings, found...)}
-	reply.Findings = reply.Findings[:min(len(reply.Findings), findingsMax)]
-	return reply, nil
-}
-
-// diagnosis is what the state tells, and what nodes have to be asked.
+// diagnosis has what the state says, and the questions to nodes.
 type diagnosis struct {
 	v         *store.View
+	usedUp    bool // no node gets more addresses
+	states    map[string]*api.NodeState
+	starts    bool // a node is about to have its network
 	findings  []*api.NodeFinding
+	notes     []*api.NodeFinding
 	questions []question
 }
 
@@ -66,11 +31,14 @@ type question struct {
 	ask    *api.CheckNetworkRequest
 }
 
-// diagnose looks at the nodes that the services have tasks on, or at all nodes where there is no service; the last service is the one that is
-// called. Pure.
-func diagnose(v *store.View, services []*api.Service) *diagnosis {
-	d := &diagnosis{v: v}
+// diagnose looks at the services and the nodes of their tasks, or at all nodes if there is no service. The last service is the one that is called.
+// states has what the leader knows of nodes. Pure.
+func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.Service) *diagnosis {
+	d := &diagnosis{v: v, usedUp: v.PoolsUsedUp(), states: states}
 	if len(services) == 0 {
+		if slices.ContainsFunc(v.Services(), func(s *api.Service) bool { return len(s.Ports) > 0 }) {
+			d.notes = append(d.notes, onlyIPv4)
+		}
 		for _, n := range v.Nodes() {
 			d.node(n)
 			d.ask(n.Id, &api.CheckNetworkRequest{})
@@ -89,7 +57,7 @@ func diagnose(v *store.View, services []*api.Service) *diagnosis {
 	}
 	from := d.service(services[0], false)
 	d.between(services[0], callee)
-	barred := len(d.findings) > 0 // then no packet is to arrive, and nodes would look for the reason elsewhere
+	barred := len(d.findings) > 0 // then packets are dropped on purpose, and nodes would report other reasons
 	callers, called := onePerNode(from), onePerNode(slices.DeleteFunc(to, func(t *api.Task) bool { return !t.GetStatus().GetReady() }))
 	seen := map[string]bool{}
 	for _, t := range append(slices.Clone(callers), called...) {
@@ -101,37 +69,61 @@ func diagnose(v *store.View, services []*api.Service) *diagnosis {
 	if barred || len(callers) == 0 || len(called) == 0 {
 		return d
 	}
-	for i := range max(len(callers), len(called)) { // so that each node has a part
-		caller, at := callers[i%len(callers)], called[i%len(called)]
+	for i := range max(len(callers), len(called)) { // so that each node takes part, and not only with its own tasks
+		caller, at, next := callers[i%len(callers)], called[i%len(called)], called[(i+1)%len(called)]
 		d.ask(caller.NodeId, &api.CheckNetworkRequest{TaskId: caller.Id, Address: at.Address})
+		if at.NodeId == caller.NodeId && next != at {
+			d.ask(caller.NodeId, &api.CheckNetworkRequest{TaskId: caller.Id, Address: next.Address})
+		}
 	}
 	return d
 }
 
 func (d *diagnosis) ask(nodeID string, r *api.CheckNetworkRequest) {
-	d.questions = append(d.questions, question{nodeID, r})
+	if len(d.questions) < checksMax && !slices.ContainsFunc(d.questions, func(q question) bool { return q.nodeID == nodeID && proto.Equal(q.ask, r) }) {
+		d.questions = append(d.questions, question{nodeID, r})
+	}
 }
 
-// find notes a finding about the cluster, or a node where n is not nil.
+// find adds a finding about a node, or about the cluster if n is nil.
 func (d *diagnosis) find(n *api.Node, class, hint, format string, args ...any) {
 	d.findings = append(d.findings, &api.NodeFinding{NodeId: n.GetId(), Hostname: n.GetHostname(), Finding: &api.NetworkFinding{Class: class, Text: fmt.Sprintf(format, args...), Hint: hint}})
 }
 
-// node says why a node can connect no tasks.
+// node says why a node can connect no tasks. What is wrong on its host at present, the node itself tells: its record may be older.
 func (d *diagnosis) node(n *api.Node) {
 	switch report := n.GetDescription().GetNetwork(); {
-	case n == nil:
-	case report == nil:
-		d.find(n, "old-node", "wait some seconds if it has just started; upgrade it if its version is older than that of the managers", "it reports no network")
-	case report.Trouble != "":
-		d.find(n, "trouble", "", "%s", report.Trouble)
-	case len(report.Keys) == 0:
-		d.find(n, "no-network", "see the log of its daemon", "it has no tunnel key, so its tasks cannot use networks")
+	case n == nil || d.isDown(n.Id):
+	case report == nil && n.GetDescription().GetVersion() != "" && n.GetDescription().GetApplyVersion() < warden.NetworksVersion:
+		d.find(n, "old-node", "upgrade it", "its version has no networks")
+	case len(report.GetKeys()) == 0 && report.GetTrouble() == "":
+		d.starts = true
+		d.find(n, "starting", "repeat the command in a few seconds. If this stays, see the log of its daemon", "its network is starting")
+	case len(report.GetKeys()) == 0:
 	case n.Network == nil:
-		d.find(n, "no-address", "give the cluster more addresses with `wardenctl swarm update --addr-pool-add`", "the address pools have no free addresses for its tasks")
+		d.find(n, "no-address", moreAddresses, "the address pools of the cluster are used up, so it has no addresses for tasks")
 	case !n.Connects():
 		d.find(n, "no-key", "see the log of its daemon", "the cluster refused its tunnel key: another node uses it, or used it before")
+	case d.usedUp && d.isFull(n):
+		d.find(n, "no-address", moreAddresses, "its tasks have all of its addresses, and the address pools of the cluster are used up")
 	}
+}
+
+const moreAddresses = "add addresses with `wardenctl swarm update --addr-pool-add PREFIX`"
+
+// isFull reports whether tasks have all addresses of the node.
+func (d *diagnosis) isFull(n *api.Node) bool {
+	free := d.v.AddressesOf(n.Id)
+	for _, t := range d.v.TasksByNode(n.Id) {
+		if t.Address != "" && t.Holds() {
+			free--
+		}
+	}
+	return free <= 0
+}
+
+func (d *diagnosis) isDown(nodeID string) bool {
+	return d.states[nodeID].GetLiveness() == api.Liveness_LIVENESS_DOWN
 }
 
 // service says why nobody can call a service, or why it can call nobody where it is not the one that is called. It returns its tasks that run and
@@ -178,12 +170,18 @@ func (d *diagnosis) service(s *api.Service, called bool) (tasks []*api.Task) {
 	return tasks
 }
 
+// onlyIPv4 is for those who look for the reason why a client that uses IPv6 gets no answer.
+var onlyIPv4 = &api.NodeFinding{Finding: &api.NetworkFinding{Class: "ipv4", Text: "published ports answer on the IPv4 addresses of the nodes, not on their IPv6 addresses"}}
+
 // published says why nobody outside can call the service.
 func (d *diagnosis) published(s *api.Service) {
+	if len(s.Ports) > 0 {
+		d.notes = append(d.notes, onlyIPv4)
+	}
 	t := s.GetSpec().GetTask()
 	for _, n := range d.v.Nodes() {
 		if len(s.Ports) > 0 && n.Zone == t.GetZone() && n.Connects() && isIPv6Only(n) {
-			d.find(n, "no-ipv4", "call another node, or give this one an IPv4 address", "published ports answer only on IPv4 addresses, and it has none")
+			d.find(n, "no-ipv4", "call another node, or give this one an IPv4 address", "published ports do not answer on IPv6 addresses, and it has no IPv4 address")
 		}
 	}
 	if t.OwnNetwork() && len(s.Ports) == 0 && len(t.GetNetwork().GetNetworks()) == 0 {
@@ -236,70 +234,4 @@ func onePerNode(tasks []*api.Task) (out []*api.Task) {
 		}
 	}
 	return out
-}
-
-// askNodes puts the questions to nodes, and returns what they find and how many answered.
-func (s *call) askNodes(ctx context.Context, v *store.View, questions []question) (found []*api.NodeFinding, asked uint32) {
-	if n := len(questions) - checksMax; n > 0 {
-		questions = questions[:checksMax]
-	}
-	answers := make([][]*api.NodeFinding, len(questions))
-	slots := make(chan struct{}, checksAtOnce)
-	var all sync.WaitGroup
-	for i, q := range questions {
-		all.Go(func() { // ends with the answer, at the latest after checkFor
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			answers[i] = s.askNode(ctx, v, v.Node(q.nodeID), q.ask)
-		})
-	}
-	all.Wait()
-	seen := map[string]bool{}
-	nodes := map[string]bool{}
-	for i, answer := range answers {
-		nodes[questions[i].nodeID] = true
-		for _, f := range answer {
-			if key := f.NodeId + "\x00" + f.GetFinding().GetText(); !seen[key] {
-				seen[key] = true
-				found = append(found, f)
-			}
-		}
-	}
-	return found, uint32(len(nodes))
-}
-
-// askNode returns what the node finds. That it cannot look is a finding, too.
-func (s *call) askNode(ctx context.Context, v *store.View, n *api.Node, ask *api.CheckNetworkRequest) (found []*api.NodeFinding) {
-	about := func(f *api.NetworkFinding) {
-		f.Text, f.Hint = named(v, f.Text), named(v, f.Hint)
-		found = append(found, &api.NodeFinding{NodeId: n.GetId(), Hostname: n.GetHostname(), Finding: f})
-	}
-	if n.GetDescription().GetNetwork() == nil {
-		return nil // the state has told
-	}
-	ctx, cancel := context.WithTimeout(ctx, checkFor)
-	defer cancel()
-	reply, err := s.cfg.Cluster.CheckNetwork(ctx, n.GetId(), ask)
-	if err != nil {
-		about(&api.NetworkFinding{Class: "no-answer", Text: "it could not check its network: " + api.FromError(err).Error(), Hint: "see `wardenctl node ls`"})
-		return found
-	}
-	for _, f := range reply.GetFindings() {
-		if f.GetText() != n.GetDescription().GetNetwork().GetTrouble() { // the state has told
-			about(f)
-		}
-	}
-	return found
-}
-
-var anID = regexp.MustCompile(fmt.Sprintf(`\b[0-9a-z]{%d}\b`, warden.IDLength))
-
-// named returns what a node says with the names of other nodes and of tasks: it knows only their IDs. Pure.
-func named(v *store.View, text string) string {
-	return anID.ReplaceAllStringFunc(text, func(id string) string {
-		if t := v.Task(id); t != nil {
-			return t.Name()
-		}
-		return cmp.Or(v.Node(id).GetHostname(), id)
-	})
 }

@@ -17,7 +17,7 @@ import (
 var eventKinds = []api.Kind{
 	api.Kind_KIND_CLUSTER, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_ZONE, api.Kind_KIND_TOKEN,
 	api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_EXPOSURE,
-	api.Kind_KIND_NETWORK,
+	api.Kind_KIND_NETWORK, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION, api.Kind_KIND_VOLUME,
 }
 
 // events streams what this manager applies from now on. A watcher that falls too far behind gets one "resync".
@@ -131,7 +131,7 @@ func event(before, after *api.Object, k store.Key, v *store.View) *api.Event {
 	case *api.Object_Token:
 		e.Name, e.Detail = o.Token.Role.Word(), fmt.Sprintf("uses: %d, revoked: %t", o.Token.Uses, o.Token.RevokedNs != 0)
 	case *api.Object_Service:
-		e.Name, e.Detail = o.Service.Spec.GetName(), fmt.Sprintf("replicas: %d", o.Service.Spec.GetReplicas())
+		e.Name, e.Detail = o.Service.Spec.GetName(), fmt.Sprintf("replicas: %d", o.Service.Wanted())
 		if was := before.GetService(); was != nil && was.SpecVersion != o.Service.SpecVersion {
 			e.Detail += ", task spec: changed"
 		}
@@ -154,6 +154,15 @@ func event(before, after *api.Object, k store.Key, v *store.View) *api.Event {
 		e.Name, e.Detail = o.Secret.Name, fmt.Sprintf("version: %d", o.Secret.CurrentVersion)
 	case *api.Object_SecretVersion:
 		e.Name, e.Detail = v.Secret(o.SecretVersion.SecretId).GetName(), fmt.Sprintf("version: %d", o.SecretVersion.Version)
+	case *api.Object_Config:
+		e.Name, e.Detail = o.Config.Name, fmt.Sprintf("version: %d", o.Config.CurrentVersion)
+	case *api.Object_ConfigVersion:
+		e.Name, e.Detail = v.Config(o.ConfigVersion.SecretId).GetName(), fmt.Sprintf("version: %d", o.ConfigVersion.Version)
+	case *api.Object_Volume:
+		e.Name, e.Detail = o.Volume.Name, "node: "+o.Volume.NodeId
+		if o.Volume.Removing && e.Action == "update" {
+			e.Detail += ", being removed"
+		}
 	case *api.Object_Exposure:
 		e.Name, e.Detail = o.Exposure.SecretName, fmt.Sprintf("version: %d, node: %s", o.Exposure.Version, o.Exposure.NodeId)
 	}
@@ -172,6 +181,12 @@ func nodeDetail(before, n *api.Node) string {
 		return "availability: " + n.Availability.Word()
 	case before.Zone != n.Zone:
 		return "zone: " + n.Zone
+	case before.NextZone != n.NextZone && n.Leaves():
+		return "moves to zone: " + n.NextZone
+	case before.Leaves() && n.NextZone == "":
+		return "stays in zone: " + n.Zone
+	case before.NextZone != "" && n.NextZone == "":
+		return "certificate renewed, takes tasks of zone: " + n.Zone
 	case !bytes.Equal(before.KeyHash, n.KeyHash):
 		return "certificate renewed"
 	case !bytes.Equal(before.NextKeyHash, n.NextKeyHash):

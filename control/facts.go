@@ -86,5 +86,5 @@ func notAfter(der []byte) int64 {
 	if err != nil {
 		return 0
 	}
-	return c.NotAfter.UnixNano()
+	return warden.Nanos(c.NotAfter)
 }

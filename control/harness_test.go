@@ -30,6 +30,7 @@ type fake struct {
 	liveness map[string]api.Liveness // of nodes; else unknown
 	message  map[string]string
 	raft     map[string]string // a manager's part
+	waits    map[string]string // for an approval, at this address
 	silent   []string
 	stays    error                 // of CanRemoveManager
 	goes     func(id string) error // instead of stays
@@ -38,6 +39,7 @@ type fake struct {
 	issuing  error            // of NextIssuing
 	logs     map[string]error // by task ID; a missing one gives one line
 	address  func() error     // runs in the midst of a promotion's plan
+	remove   func(nodeID, volume string) error
 	check    func(nodeID string, r *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
 	relay    func(ctx context.Context, nodeID string, r *api.LogsRequest, send func(*api.LogChunk) error) error // instead of logs
 }
@@ -52,7 +54,7 @@ func (f *fake) NodeStates(ids []string) []*api.NodeState {
 	var out []*api.NodeState
 	for _, id := range ids {
 		l := f.liveness[id]
-		out = append(out, &api.NodeState{NodeId: id, Liveness: l, Reachable: l == api.Liveness_LIVENESS_READY, Message: f.message[id], Raft: f.raft[id]})
+		out = append(out, &api.NodeState{NodeId: id, Liveness: l, Reachable: l == api.Liveness_LIVENESS_READY, Message: f.message[id], Raft: f.raft[id], WaitsAt: f.waits[id]})
 	}
 	return out
 }
@@ -84,7 +86,21 @@ func (f *fake) RotateKeys(context.Context, *api.Actor, uint64) (done, todo []str
 	return []string{"rotated"}, []string{"root"}, nil
 }
 
-func (f *fake) NextIssuing(c *api.Cluster) error {
+// RevocationList is longer than one message may be.
+func (f *fake) RevocationList(_ context.Context, root bool) ([]byte, error) {
+	return bytes.Repeat([]byte{map[bool]byte{true: 'r', false: 'i'}[root]}, warden.MessageMax+1), nil
+}
+
+func (f *fake) RequestIssuing(c *api.Cluster) (bool, error) {
+	c.SealedNextKey, c.IssuingCsr = []byte("sealed"), []byte("csr")
+	return true, f.stays
+}
+
+func (f *fake) NextCA(ctx context.Context, c *api.Cluster, _ *api.RotateCARequest, _ *api.Actor) error {
+	return f.NextIssuing(ctx, c)
+}
+
+func (f *fake) NextIssuing(_ context.Context, c *api.Cluster) error {
 	f.called("issuing")
 	c.IssuingGeneration++
 	return cmp.Or(f.issuing, f.stays)
@@ -99,6 +115,19 @@ func (f *fake) CheckNetwork(_ context.Context, nodeID string, r *api.CheckNetwor
 		return &api.CheckNetworkReply{}, nil
 	}
 	return f.check(nodeID, r)
+}
+
+// NodeImages returns what it was asked to keep.
+func (f *fake) NodeImages(_ context.Context, nodeID string, r *api.ImagesRequest) (*api.ImagesReply, error) {
+	return &api.ImagesReply{Images: []*api.NodeImage{{Id: nodeID, Names: r.Keep}}}, nil
+}
+
+func (f *fake) DeleteVolume(_ context.Context, nodeID, name string) error {
+	f.called("delete " + name)
+	if f.remove != nil {
+		return f.remove(nodeID, name)
+	}
+	return nil
 }
 
 func (f *fake) RelayLogs(ctx context.Context, nodeID string, r *api.LogsRequest, send func(*api.LogChunk) error) error {

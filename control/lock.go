@@ -33,6 +33,16 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 		if ttl != 0 && c.LeafTtlNs != r.LeafTtlNs {
 			c.LeafTtlNs, changed = r.LeafTtlNs, true
 		}
+		if to := r.PlacementStrategy; to != api.PlacementStrategy_PLACEMENT_STRATEGY_UNSPECIFIED {
+			switch {
+			case !to.Known():
+				return false, warden.Errorf(warden.CodeInvalid, op, "the placement strategy is none of spread, binpack and random")
+			case c.ApplyVersion < warden.ContainersVersion:
+				return false, upgradeFirst(op, "older managers would ignore the placement strategy")
+			case to != c.PlacementStrategy:
+				c.PlacementStrategy, changed = to, true
+			}
+		}
 		for _, pool := range r.AddressPoolsAdd {
 			if err := needsNetworks(op, c.ApplyVersion); err != nil {
 				return false, err
@@ -95,14 +105,6 @@ func (s *call) rotateDEK(ctx context.Context, _ *api.RotateDEKRequest) (*api.Cha
 	return reply, err
 }
 
-// rotateIssuing makes a new issuing CA. Every node renews its leaf by itself; until it has, its record vouches for its key.
-func (s *call) rotateIssuing(ctx context.Context, _ *api.RotateIssuingRequest) (*api.ChangeReply, error) {
-	reply, err := s.changeCluster(ctx, "rotate issuing CA", func(c *api.Cluster) (bool, error) {
-		return true, s.cfg.Cluster.NextIssuing(c)
-	})
-	return reply, err
-}
-
 // rotateTunnelKeys has every node make new keys for the traffic between nodes.
 func (s *call) rotateTunnelKeys(ctx context.Context, _ *api.RotateTunnelKeysRequest) (*api.ChangeReply, error) {
 	reply, err := s.changeCluster(ctx, "rotate tunnel keys", func(c *api.Cluster) (bool, error) {
@@ -144,7 +146,7 @@ func rotations(v *store.View, states []*api.NodeState) (notes []string) {
 			keys++
 		}
 	}
-	if leaves < nodes && c.GetIssuingGeneration() > 1 {
+	if leaves < nodes && c.GetIssuingGeneration() > 1 && !c.GetRootRotation().UnderWay() {
 		notes = append(notes, fmt.Sprintf("%d of %d nodes have a certificate of issuing CA generation %d", leaves, nodes, c.GetIssuingGeneration()))
 	}
 	if keys < managers && c.GetDekGeneration() > 1 {

@@ -373,7 +373,7 @@ func (l *logCall) over(v *store.View, tasks []*api.Task, ended map[string]time.T
 		want := s.GetSpec().GetTask()
 		final := s == nil || api.Finished(want, t) || want.GetRestart() == api.RestartCondition_RESTART_NONE ||
 			want.GetRestartAttemptsMax() > 0 && now.Sub(ended[t.Id]) >= logRestFor
-		if t.DesiredState == api.TaskState_TASK_RUNNING && final {
+		if t.DesiredState == api.TaskState_TASK_RUNNING && final && !t.CutOff() {
 			current[t.ServiceId]++
 		}
 	}

@@ -10,19 +10,12 @@ import (
 	"warden/store"
 )
 
-// networksVersion is the apply version from which on the state has networks.
-const networksVersion = 3
-
-// networkWords are no names of networks: `--network` gives them a meaning.
-var networkWords = []string{"host", "none", "bridge"}
-
 // needsNetworks refuses what older managers would store without a meaning. Errors: CodeUnsupported.
 func needsNetworks(op string, version uint32) error {
-	if version >= networksVersion {
+	if version >= warden.NetworksVersion {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "networks and ports become available when all managers are upgraded"),
-		"upgrade all managers first: `wardenctl status` names the others")
+	return upgradeFirst(op, "networks and ports become available when all managers are upgraded")
 }
 
 // createNetwork makes a network. Its virtual IPs are given out by the apply.
@@ -31,7 +24,7 @@ func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (
 		return nil, err
 	}
 	op := "creating network " + r.Name
-	if slices.Contains(networkWords, r.Name) {
+	if slices.Contains(store.ReservedNetworks, r.Name) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q is reserved: it has a special meaning in `service create --network`", r.Name), "choose another name")
 	}
 	if err := checkLabels(op, r.Labels); err != nil {

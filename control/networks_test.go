@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -62,6 +63,9 @@ func TestNetworks(t *testing.T) {
 	second.Spec.Name = "second"
 	_, err = call(t.Context(), w.Server, "CreateService", second)
 	wantError(t, "publishing a port that is taken", err, warden.CodeInUse, "creating service second: port 80/tcp is taken in zone default: service new publishes it")
+	second.Spec.Ports[0].Protocol, second.Spec.Ports[0].Published = api.Protocol_PROTOCOL_UDP, warden.PassPort
+	_, err = call(t.Context(), w.Server, "CreateService", second)
+	wantError(t, "publishing a port that the nodes need", err, warden.CodeInUse, "port 7790/udp is taken: the nodes use it")
 	do[*api.ChangeReply](t, w.Server, "RemoveService", &api.ReferenceRequest{Reference: "new"})
 	do[*api.ChangeReply](t, w.Server, "RemoveNetwork", &api.ReferenceRequest{Reference: "back"})
 }
@@ -83,8 +87,9 @@ func TestNetworksNeedTheirRules(t *testing.T) {
 }
 
 func TestUpdateZone(t *testing.T) {
-	shares := storetest.Service("shares", "pci")
-	w := newWorld(t, shares)
+	shares, bridged := storetest.Service("shares", "pci"), storetest.Service("bridged", "default") // both from before there were networks
+	bridged.Spec.Task.Image = "redis"
+	w := newWorld(t, shares, bridged)
 	udp, tcp := &api.HostPort{Protocol: api.Protocol_PROTOCOL_UDP, Port: 53}, &api.HostPort{Protocol: api.Protocol_PROTOCOL_TCP, Port: 22}
 	ask := &api.UpdateZoneRequest{Reference: "pci", HostNetworkForbidden: proto.Bool(true), HostPortsAdd: []*api.HostPort{udp, tcp, udp}}
 	reply := do[*api.ChangeReply](t, w.Server, "UpdateZone", ask)
@@ -104,7 +109,55 @@ func TestUpdateZone(t *testing.T) {
 	_, err := call(t.Context(), w.Server, "CreateService", task(func(s *api.TaskSpec) { s.Zone = "pci" }))
 	wantError(t, "sharing the network of a node where that is forbidden", err, warden.CodeWrongZone, "--network NAME")
 	if st := do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{}); st.ServicesHostNetwork != 1 || st.ServicesNetworkUnset != 1 {
-		t.Errorf("the status counts %d services on the host's network and %d without the field, want 1 and 1", st.ServicesHostNetwork, st.ServicesNetworkUnset)
+		t.Errorf("the status counts %d services on the host's network and %d on the engine's bridge, want 1 and 1", st.ServicesHostNetwork, st.ServicesNetworkUnset)
+	}
+}
+
+// What a zone allows its tasks is changed in parts, and stored in one spelling.
+func TestUpdateTaskPolicy(t *testing.T) {
+	w := newWorld(t, storetest.Service("shares", "pci"))
+	update := func(r *api.UpdateZoneRequest) (*api.ChangeReply, error) {
+		r.Reference = "pci"
+		reply, err := call(t.Context(), w.Server, "UpdateZone", r)
+		if err != nil {
+			return nil, err
+		}
+		return reply.(*api.ChangeReply), nil
+	}
+	for _, c := range []struct {
+		ask  *api.UpdateZoneRequest
+		want *api.TaskPolicy
+		warn string
+	}{
+		{&api.UpdateZoneRequest{CapabilityAdd: []string{"cap_net_admin"}}, &api.TaskPolicy{CapabilityAdd: []string{"NET_ADMIN"}}, ""},
+		{&api.UpdateZoneRequest{CapabilityDrop: []string{"NET_ADMIN"}, ImagesAdd: []string{"nginx", "host", "docker.io/nginx"}},
+			&api.TaskPolicy{CapabilityDrop: []string{"NET_ADMIN"}, Images: []string{"docker.io/library/nginx", "host"}}, ""},
+		{&api.UpdateZoneRequest{CapabilityDrop: []string{"RESET"}, ImagesRemove: []string{"host"}, Confinement: api.Confinement_CONFINEMENT_STRICT},
+			&api.TaskPolicy{Confinement: api.Confinement_CONFINEMENT_STRICT, Images: []string{"docker.io/library/nginx"}}, "shares"},
+		{&api.UpdateZoneRequest{ImagesAdd: []string{"*"}, Confinement: api.Confinement_CONFINEMENT_ORDINARY}, nil, ""},
+	} {
+		reply, err := update(c.ask)
+		if got := w.store.View().Zone("pci").TaskPolicy; err != nil || !proto.Equal(got, c.want) {
+			t.Errorf("after %v the zone allows %v, want %v: %v", c.ask, got, c.want, err)
+		}
+		if warned := strings.Join(reply.GetWarnings(), " "); !strings.Contains(warned, c.warn) || (warned == "") != (c.warn == "") {
+			t.Errorf("%v warns %q, want %q", c.ask, warned, c.warn)
+		}
+	}
+	if _, err := update(&api.UpdateZoneRequest{ImagesAdd: []string{"host"}}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := update(&api.UpdateZoneRequest{ImagesRemove: []string{"host"}})
+	wantError(t, "removing the last image", err, warden.CodeInvalid, "--image-add '*'")
+	_, err = update(&api.UpdateZoneRequest{ImagesAdd: []string{"nginx:1"}})
+	wantError(t, "a tag", err, warden.CodeInvalid, "tag")
+	_, err = call(t.Context(), w.Server, "CreateService", task(func(s *api.TaskSpec) {
+		s.Image, s.Container = "web", &api.Container{CapabilityAdd: []string{"NET_ADMIN"}}
+	}))
+	wantError(t, "a further capability", err, warden.CodeWrongZone, "`wardenctl zone update --cap-add NET_ADMIN default`")
+	do[*api.ChangeReply](t, w.Server, "CreateZone", &api.CreateZoneRequest{Name: "edge", TaskPolicy: &api.TaskPolicy{Images: []string{"nginx"}}})
+	if got := w.store.View().Zone("edge").TaskPolicy.GetImages(); !slices.Equal(got, []string{"docker.io/library/nginx"}) {
+		t.Errorf("the new zone allows the images %q", got)
 	}
 }
 
@@ -130,6 +183,7 @@ func TestAddressPools(t *testing.T) {
 func TestDiagnoseNetwork(t *testing.T) {
 	a, b, old, lost := linked("a", 1), linked("b", 2), worker("old"), linked("lost", 3)
 	lost.Description.Network = &api.NetworkReport{Trouble: "UDP port 51820 is taken"}
+	old.Description.Version, old.Description.ApplyVersion = "1", 2
 	front, back, cards := &api.Network{Id: warden.NewID(), Name: "front", Zones: []string{"default"}}, &api.Network{Id: warden.NewID(), Name: "back", Zones: []string{"default"}},
 		&api.Network{Id: warden.NewID(), Name: "cards", Zones: []string{"pci"}}
 	own, host := api.NetworkMode_NETWORK_MODE_OWN, api.NetworkMode_NETWORK_MODE_HOST
@@ -150,10 +204,14 @@ func TestDiagnoseNetwork(t *testing.T) {
 	open[0].(*api.Service).Ports = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Published: 80, Target: 80, Mode: api.PublishMode_PUBLISH_INGRESS}}
 	records = append(append(records, open...), six)
 	w := newWorld(t, records...)
+	storetest.Propose(t, w.store, describe(w.self, "me"))
 	w.cluster.check = func(nodeID string, r *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
 		w.cluster.called(w.store.View().Node(nodeID).Hostname + ">" + r.Address)
 		if nodeID == a.Id && r.Address == "10.192.2.12" {
 			return &api.CheckNetworkReply{Findings: []*api.NetworkFinding{{Class: "firewall", Text: "node " + b.Id + " does not answer"}}}, nil
+		}
+		if trouble := w.store.View().Node(nodeID).GetDescription().GetNetwork().GetTrouble(); trouble != "" {
+			return &api.CheckNetworkReply{Findings: []*api.NetworkFinding{{Class: "trouble", Text: trouble}}}, nil
 		}
 		return &api.CheckNetworkReply{}, nil
 	}
@@ -162,7 +220,7 @@ func TestDiagnoseNetwork(t *testing.T) {
 		want     []string // classes, with the node's name where it is about one
 		asked    string
 	}{
-		{"", []string{"old-node me", "old-node old", "trouble lost"}, "a> b> lost> six>"},
+		{"", []string{"old-node old", "trouble lost"}, "a> b> lost> me> six>"},
 		{"open", []string{"no-ipv4 six"}, "b>"},
 		{"web", nil, "a> b>"},
 		{"web db", []string{"firewall a"}, "a>10.192.2.12 b>10.192.2.12"},
@@ -193,5 +251,83 @@ func TestDiagnoseNetwork(t *testing.T) {
 		if !slices.Equal(got, c.want) || strings.Join(asked, " ") != c.asked {
 			t.Errorf("DiagnoseNetwork(%s) = %q after asking %q, want %q and %q", c.services, got, asked, c.want, c.asked)
 		}
+	}
+}
+
+// describe returns what a node says once its network works.
+func describe(id, hostname string) *api.Operation {
+	return &api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: id, Ip: "10.0.0.1", Description: &api.NodeDescription{
+		Hostname: hostname, Os: "linux", Version: "1", ApplyVersion: warden.ApplyVersion, Network: linked(hostname, 1).Description.Network}}}}
+}
+
+// TestDiagnoseStartingNetwork: a node that has just joined is no problem, unless it stays as it is.
+func TestDiagnoseStartingNetwork(t *testing.T) {
+	for _, comes := range []bool{true, false} {
+		w := newWorld(t)
+		if comes {
+			time.AfterFunc(300*time.Millisecond, func() { storetest.Propose(t, w.store, describe(w.self, "me")) })
+		}
+		reply := do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{})
+		if got := len(reply.Findings); comes != (got == 0) || got > 0 && reply.Findings[0].Finding.Class != "starting" {
+			t.Errorf("for a node that starts its network (%t) = %v", comes, reply.Findings)
+		}
+	}
+}
+
+// TestDiagnoseWays: what several nodes say of one another becomes the one thing that is wrong, and healthy nodes are not named for it.
+func TestDiagnoseWays(t *testing.T) {
+	const silent, oneWay, large = api.FindingSilent, api.FindingOneWay, api.FindingLarge
+	for name, c := range map[string]struct {
+		says map[string]string // "from>to" to the class
+		down string            // a node whose daemon has no session
+		want []string
+	}{
+		"all is well":                     {},
+		"a closed port":                   {says: map[string]string{"a>d": silent, "b>d": silent, "c>d": silent, "d>a": silent, "d>b": silent, "d>c": silent}, want: []string{"d: nodes a, b, c do not reach this node by UDP"}},
+		"a port that is closed to others": {says: map[string]string{"a>d": oneWay, "b>d": oneWay, "c>d": oneWay, "d>a": silent, "d>b": silent, "d>c": silent}, want: []string{"d: UDP packets from nodes a, b, c do not arrive at this node"}},
+		"nothing gets out":                {says: map[string]string{"d>a": oneWay, "d>b": oneWay, "a>d": silent, "b>d": silent}, want: []string{"d: UDP packets from this node do not arrive at nodes a, b"}},
+		"one direction of one path":       {says: map[string]string{"a>b": oneWay, "b>a": silent}, want: []string{"a: b " + oneWay}},
+		"one path":                        {says: map[string]string{"a>b": silent, "b>a": silent}, want: []string{"a: b " + silent}},
+		"two halves":                      {says: map[string]string{"a>c": silent, "a>d": silent, "b>c": silent, "b>d": silent}, want: []string{"a: c " + silent, "a: d " + silent, "b: c " + silent, "b: d " + silent}},
+		"a small MTU":                     {says: map[string]string{"a>d": large, "b>d": large, "d>a": large}, want: []string{"d: large packets between this node and nodes a, b are lost"}},
+		"a dead daemon":                   {down: "d", want: []string{"d: no manager has a connection to its daemon. Tasks that run there keep their network, but learn of no changes"}},
+		"a dead host":                     {says: map[string]string{"a>d": silent, "b>d": silent, "c>d": silent}, down: "d", want: []string{"d: neither managers nor other nodes reach this host"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var records []store.Record
+			ids := map[string]string{}
+			for i, host := range []string{"a", "b", "c", "d"} {
+				n := linked(host, uint32(i+2))
+				n.Id = host + n.Id[1:] // so that the order is known
+				ids[host] = n.Id
+				records = append(records, n)
+			}
+			w := newWorld(t, records...)
+			storetest.Propose(t, w.store, describe(w.self, "me"))
+			if c.down != "" {
+				w.cluster.liveness[ids[c.down]] = api.Liveness_LIVENESS_DOWN
+			}
+			w.cluster.check = func(nodeID string, _ *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
+				reply := &api.CheckNetworkReply{}
+				if nodeID == ids[c.down] {
+					return nil, warden.Errorf(warden.CodeUnavailable, "", "it has no session with this manager")
+				}
+				for way, class := range c.says {
+					from, to, _ := strings.Cut(way, ">")
+					if ids[from] == nodeID {
+						reply.Findings = append(reply.Findings, &api.NetworkFinding{Class: class, Text: ids[to] + " " + class, PeerId: ids[to]})
+					}
+				}
+				return reply, nil
+			}
+			var got []string
+			for _, f := range do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{}).Findings {
+				got = append(got, f.Hostname+": "+f.Finding.Text)
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("DiagnoseNetwork() = %q, want %q", got, c.want)
+			}
+		})
 	}
 }

@@ -26,7 +26,7 @@ func TestUpdateNode(t *testing.T) {
 		Reference: box.Id[:12], Availability: api.Availability_AVAILABILITY_DRAIN, Zone: "pci", LabelsAdd: map[string]string{"new": "3"}, LabelsRemove: []string{"old", "typo"},
 	})
 	n := w.store.View().Node(box.Id)
-	if n.Availability != api.Availability_AVAILABILITY_DRAIN || n.Zone != "pci" || fmt.Sprint(n.Labels) != "map[keep:2 new:3]" || reply.Version != n.Meta.Version {
+	if n.Availability != api.Availability_AVAILABILITY_DRAIN || n.Zone != "default" || n.NextZone != "pci" || fmt.Sprint(n.Labels) != "map[keep:2 new:3]" || reply.Version != n.Meta.Version {
 		t.Errorf("UpdateNode made %v, said %v", n, reply)
 	}
 	if got := strings.Join(reply.Warnings, "; "); !strings.Contains(got, `no label "typo"`) || !strings.Contains(got, "its tasks move to other nodes") {

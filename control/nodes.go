@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -15,7 +16,7 @@ import (
 	"warden/store"
 )
 
-// updateNode changes availability, labels, zone or role. A change of role answers when every manager has acknowledged it, or
+// updateNode changes availability, labels, zone, addresses or role. A change of role answers when every manager has acknowledged it, or
 // its lease is over; silent_managers names those. What the node has already is not an error, so that a call can be made again.
 func (s *call) updateNode(ctx context.Context, r *api.UpdateNodeRequest) (*api.ChangeReply, error) {
 	op := "updating node " + r.Reference
@@ -46,14 +47,17 @@ func (s *call) updateNode(ctx context.Context, r *api.UpdateNodeRequest) (*api.C
 		if warnings, err = relabel(n, r); err != nil {
 			return c, err
 		}
-		if r.Zone != "" && r.Zone != n.Zone {
-			if v.Zone(r.Zone) == nil {
-				return c, noZone("moving node "+n.Id, r.Zone)
-			}
-			n.Zone = r.Zone
-			warnings = append(warnings, "its tasks move to other nodes, and its certificate is renewed with the new zone")
+		w, err := rezone(v, n, r.Zone)
+		if err != nil {
+			return c, err
 		}
-		w, err := s.rerole(ctx, v, n, r.Role)
+		warnings = append(warnings, w...)
+		w, err = readdress(v, n, r)
+		if err != nil {
+			return c, err
+		}
+		warnings = append(warnings, w...)
+		w, err = s.rerole(ctx, v, n, r.Role)
 		if err != nil {
 			return c, err
 		}
@@ -167,6 +171,9 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 	}
 	t := e.tombstone
 	reply := &api.RemoveNodeReply{Id: t.Id, Hostname: t.Hostname, Role: t.Role, Index: e.index}
+	if n := len(e.volumes); n > 0 {
+		reply.Done = append(reply.Done, fmt.Sprintf("forgot the volumes of the node (%s): their data stays on that host", strings.Join(e.volumes[:min(n, volumesShown)], ", ")+more(n-volumesShown)))
+	}
 	if e.knew { // new keys first: the answers of the others can wait
 		s.afterManager(ctx, reply, e.revoked)
 	}
@@ -176,12 +183,34 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 		reply.Exposures, reply.OlderExposures = fitting(allSecrets(s.cfg.Store.View(), t.Id), exposuresBytesMax)
 	} else if r.Compromised {
 		reply.Exposures, reply.OlderExposures = fitting(exposures(e.seen, s.cfg.Store.View().ExposuresByNode(t.Id)), exposuresBytesMax)
-		if len(reply.Exposures) > 0 {
+		reply.Todo = append(reply.Todo, changeLogins(reply.Exposures)...)
+		if slices.ContainsFunc(reply.Exposures, func(e *api.Exposure) bool { return e.Registry == "" }) {
 			reply.SecretsTodo = "rotate each listed secret with `wardenctl secret rotate`: the node may have seen its current value"
 			reply.Todo = append(reply.Todo, reply.SecretsTodo)
 		}
 	}
 	return reply, nil
+}
+
+// changeLogins says for which registries the node had a password.
+func changeLogins(seen []*api.Exposure) (todo []string) {
+	for _, e := range seen {
+		if line := fmt.Sprintf("change the password for registry %s there, then run `wardenctl registry login`: the node had it, or an earlier one", e.Registry); e.Registry != "" && !slices.Contains(todo, line) {
+			todo = append(todo, line)
+		}
+	}
+	return todo
+}
+
+// volumesShown bounds how many volumes or their nodes a line names.
+const volumesShown = 10
+
+// more says how many others there are.
+func more(n int) string {
+	if n <= 0 {
+		return ""
+	}
+	return fmt.Sprintf(" and %d more", n)
 }
 
 // eviction is what the command of one did.
@@ -191,6 +220,7 @@ type eviction struct {
 	revoked   int
 	index     uint64
 	seen      []*api.Exposure // before the command, which forgets those of versions that are gone
+	volumes   []string        // names of those that it had, with their data
 }
 
 func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, error) {
@@ -211,6 +241,9 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 		c.kind, c.id, c.name = api.Kind_KIND_TOMBSTONE, id, n.Hostname
 		manager := n.WasManager && (n.Role == api.Role_ROLE_MANAGER || n.DesiredRole == api.Role_ROLE_MANAGER) // else it joined as one, and never came
 		e = &eviction{knew: n.WasManager, seen: v.ExposuresByNode(id)}
+		for _, o := range v.VolumesByNode(id) {
+			e.volumes = append(e.volumes, o.Name)
+		}
 		if err := s.mayRemove(ctx, op, n, manager, r.Force || r.Compromised); err != nil {
 			return c, err
 		}
@@ -223,7 +256,7 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 		}
 		c.ops = []*api.Operation{store.Put(e.tombstone, 0), store.Delete(n)}
 		if e.knew {
-			tokens := revokeAll(v, now, func(*api.Token) bool { return true })
+			tokens := store.RevokeTokens(v, now, func(*api.Token) bool { return true })
 			e.revoked = len(tokens)
 			c.ops = append(c.ops, tokens...)
 		}
@@ -314,7 +347,7 @@ func fitting(all []*api.Exposure, bytesMax int) (kept []*api.Exposure, left uint
 	}
 	for _, e := range all {
 		if newest[e.SecretId] == e {
-			kept = append(kept, &api.Exposure{SecretId: e.SecretId, SecretName: e.SecretName, Version: e.Version, FirstNs: e.FirstNs, LastNs: e.LastNs})
+			kept = append(kept, &api.Exposure{SecretId: e.SecretId, SecretName: e.SecretName, Version: e.Version, FirstNs: e.FirstNs, LastNs: e.LastNs, Older: e.Older, Registry: e.Registry})
 		}
 	}
 	return kept, uint32(len(all) - len(kept))
@@ -339,7 +372,7 @@ func allSecrets(v *store.View, nodeID string) []*api.Exposure {
 	var out []*api.Exposure
 	for _, sec := range v.Secrets() {
 		for _, sv := range v.SecretVersions(sec.Id) {
-			e := &api.Exposure{Id: store.ExposureID(nodeID, sec.Id, sv.Version), NodeId: nodeID, SecretId: sec.Id, SecretName: sec.Name, Version: sv.Version}
+			e := &api.Exposure{Id: store.ExposureID(nodeID, sec.Id, sv.Version), NodeId: nodeID, SecretId: sec.Id, SecretName: sec.Name, Version: sv.Version, Registry: sec.GetLogin().GetRegistry()}
 			if seen := v.Object(api.Kind_KIND_EXPOSURE, e.Id).GetExposure(); seen != nil {
 				e = seen
 			}

@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+
 	"google.golang.org/protobuf/proto"
 
 	"warden"
@@ -9,8 +10,10 @@ import (
 	"warden/store"
 )
 
-// list returns records of one kind, redacted. References of a secret version are its secret's, those of an exposure its
-// node's (also a removed node's whole ID), those of an address block the ID of the node or network that has it.
+// list returns records of one kind, redacted. References of a secret version are its secret's, that of a config version is
+// NAME[@VERSION], without which it means the current one, and comes with its value. Those of an exposure are its
+// node's (also a removed node's whole ID), those of an address block the ID of the node or network that has it. Those of a volume are its name, for those of all
+// nodes, or NODE/NAME.
 func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
 	v := s.cfg.Store.View()
 	if !r.Local {
@@ -34,6 +37,11 @@ func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, er
 			sv.Previous = nil
 			o = store.Wrap(sv)
 		}
+		if cv := o.GetConfigVersion(); cv != nil && len(r.References) == 0 { // all values together may be too long
+			cv = api.Shallow(cv)
+			cv.Data = nil
+			o = store.Wrap(cv)
+		}
 		reply.Objects = append(reply.Objects, redact(o))
 		if n := o.GetNode(); n != nil {
 			ids = append(ids, n.Id)
@@ -46,6 +54,12 @@ func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, er
 		var of []*api.Secret
 		for _, o := range objects {
 			of = append(of, o.GetSecret())
+		}
+		reply.Uses = secretUses(v, of)
+	case api.Kind_KIND_CONFIG:
+		var of []*api.Secret
+		for _, o := range objects {
+			of = append(of, o.GetConfig())
 		}
 		reply.Uses = secretUses(v, of)
 	case api.Kind_KIND_NETWORK:
@@ -84,6 +98,16 @@ func find(v *store.View, kind api.Kind, references []string) ([]*api.Object, err
 			for _, sv := range v.SecretVersions(id) {
 				out = append(out, store.Wrap(sv))
 			}
+		case api.Kind_KIND_CONFIG_VERSION:
+			name, n, err := cutVersion("looking up the config", ref)
+			if err != nil {
+				return nil, err
+			}
+			cv, err := findVersion(v, "looking up the config", api.Kind_KIND_CONFIG, name, n)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, store.Wrap(cv))
 		case api.Kind_KIND_EXPOSURE:
 			id := ref
 			if v.Tombstone(ref) == nil {
@@ -95,6 +119,12 @@ func find(v *store.View, kind api.Kind, references []string) ([]*api.Object, err
 			for _, e := range v.ExposuresByNode(id) {
 				out = append(out, store.Wrap(e))
 			}
+		case api.Kind_KIND_VOLUME:
+			volumes, err := volumesOf(v, ref, "")
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, wrap(volumes)...)
 		case api.Kind_KIND_ADDRESS_BLOCK:
 			out = append(out, wrap(append(v.BlocksByNode(ref), v.BlocksByNetwork(ref)...))...)
 		default:
@@ -135,12 +165,22 @@ func every(v *store.View, kind api.Kind) ([]*api.Object, error) {
 			out = append(out, wrap(v.SecretVersions(s.Id))...)
 		}
 		return out, nil
+	case api.Kind_KIND_CONFIG:
+		return wrap(v.Configs()), nil
+	case api.Kind_KIND_CONFIG_VERSION:
+		var out []*api.Object
+		for _, s := range v.Configs() {
+			out = append(out, wrap(v.SecretVersions(s.Id))...)
+		}
+		return out, nil
 	case api.Kind_KIND_EXPOSURE:
 		return wrap(v.Exposures()), nil
 	case api.Kind_KIND_NETWORK:
 		return wrap(v.Networks()), nil
 	case api.Kind_KIND_ADDRESS_BLOCK:
 		return wrap(v.AddressBlocks()), nil
+	case api.Kind_KIND_VOLUME:
+		return wrap(v.Volumes()), nil
 	}
 	return nil, warden.Errorf(warden.CodeInvalid, "listing", "unknown kind %d", kind)
 }
@@ -159,7 +199,7 @@ func redact(o *api.Object) *api.Object {
 	case *api.Object_Cluster:
 		o = proto.Clone(o).(*api.Object)
 		c := o.GetCluster()
-		c.Keyset, c.SealedRootKey, c.SealedIssuingKey = nil, nil, nil
+		c.Keyset, c.SealedRootKey, c.SealedIssuingKey, c.SealedNextKey, c.SealedRootKms = nil, nil, nil, nil, nil
 	case *api.Object_Token:
 		o = proto.Clone(o).(*api.Object)
 		o.GetToken().Key = nil

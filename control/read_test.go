@@ -1,6 +1,7 @@
 package control_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/hex"
@@ -77,7 +78,7 @@ func TestList(t *testing.T) {
 func TestListShowsNoUnknownBytes(t *testing.T) {
 	public := map[string]bool{}
 	for _, f := range strings.Fields(`Cluster.root_cert Cluster.issuing_cert Cluster.unlock_recipient Cluster.distrusted_issuers Node.key_hash
-		Node.next_key_hash Node.leaf Node.join_key_hash Tombstone.key_hashes Token.root_hash`) {
+		Node.next_key_hash Node.leaf Node.join_key_hash Tombstone.key_hashes Token.root_hash Cluster.issuing_csr Cluster.cross_cert Cluster.distrusted_keys Cluster.old_root_keys`) {
 		public[f] = true
 	}
 	plant := []byte("planted-in-every-bytes-field")
@@ -344,6 +345,25 @@ func watch(t *testing.T, w *world) (next func() *api.Event, stop func() error, e
 	return nil, nil, nil
 }
 
+// A revocation list that is longer than a message arrives whole.
+func TestRevocationList(t *testing.T) {
+	w := newWorld(t)
+	for _, of := range []bool{false, true} {
+		want, _ := w.cluster.RevocationList(t.Context(), of)
+		var got []byte
+		err := w.As(root).RevocationList(&api.RevocationListRequest{Root: of}, &stream[api.RevocationListPart]{ctx: t.Context(), send: func(p *api.RevocationListPart) error {
+			if proto.Size(p) > warden.MessageMax {
+				t.Errorf("a message of %d bytes", proto.Size(p))
+			}
+			got = append(got, p.Data...)
+			return nil
+		}})
+		if err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%d bytes of %d, %v", len(got), len(want), err)
+		}
+	}
+}
+
 func TestEvents(t *testing.T) {
 	box := worker("box")
 	w := newWorld(t, box)
@@ -357,7 +377,20 @@ func TestEvents(t *testing.T) {
 	do[*api.ChangeReply](t, w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: "box", Availability: api.Availability_AVAILABILITY_PAUSE})
 	await("update", api.Kind_KIND_NODE, "availability: pause")
 	do[*api.ChangeReply](t, w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: "box", Zone: "pci"})
+	await("update", api.Kind_KIND_NODE, "moves to zone: pci")
+	change := func(f func(*api.Node)) {
+		n := api.Clone(w.store.View().Node(box.Id))
+		f(n)
+		storetest.Propose(t, w.store, store.Put(n, n.Meta.Version))
+	}
+	change(func(n *api.Node) { n.Zone = "pci" })
 	await("update", api.Kind_KIND_NODE, "zone: pci")
+	change(func(n *api.Node) { n.LeafZone = "pci" })
+	await("update", api.Kind_KIND_NODE, "takes tasks of zone: pci")
+	do[*api.ChangeReply](t, w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: "box", Zone: "default"})
+	await("update", api.Kind_KIND_NODE, "moves to zone: default")
+	do[*api.ChangeReply](t, w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: "box", Zone: "pci"})
+	await("update", api.Kind_KIND_NODE, "stays in zone: pci")
 	do[*api.CreateTokenReply](t, w.Server, "CreateToken", &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER})
 	await("create", api.Kind_KIND_TOKEN, "uses: 0")
 	do[*api.ChangeReply](t, w.Server, "UpdateCluster", &api.UpdateClusterRequest{LeafTtlNs: int64(warden.LeafTTLMin)})

@@ -34,7 +34,7 @@ func Recovery(v *store.View, self string, now time.Time) (ops []*api.Operation, 
 	if len(gone) == 0 {
 		return nil, nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is already the only manager"), "start its daemon: it needs no other manager")
 	}
-	return append(ops, revokeAll(v, now.UnixNano(), func(*api.Token) bool { return true })...), gone, nil
+	return append(ops, store.RevokeTokens(v, now.UnixNano(), func(*api.Token) bool { return true })...), gone, nil
 }
 
 // Missing returns the nodes that have not been heard since the cluster was recovered, by host name: until they are, a manager of before could

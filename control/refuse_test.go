@@ -48,6 +48,10 @@ func task(change func(*api.TaskSpec)) *api.CreateServiceRequest {
 	return spec(func(s *api.ServiceSpec) { change(s.Task) })
 }
 
+func placed(p *api.Placement) *api.CreateServiceRequest {
+	return spec(func(s *api.ServiceSpec) { s.Placement = p })
+}
+
 // connected asks for a service in the networks that publishes the ports.
 func connected(networks []string, ports ...*api.PortConfig) *api.CreateServiceRequest {
 	return spec(func(s *api.ServiceSpec) {
@@ -118,6 +122,12 @@ func TestRefusals(t *testing.T) {
 		{method: "UpdateCluster", req: &api.UpdateClusterRequest{Autolock: &on, UnlockRecipient: make([]byte, 32)}, code: warden.CodeInvalid, text: "low order"},
 		{method: "RotateUnlockKey", req: &api.RotateUnlockKeyRequest{UnlockRecipient: recipient(t)}, code: warden.CodeInvalid, text: "--autolock=true"},
 		{method: "RotateUnlockKey", req: &api.RotateUnlockKeyRequest{}, code: warden.CodeInvalid, text: "0 bytes"},
+		{method: "RequestIssuing", req: &api.RequestIssuingRequest{}, stays: warden.Errorf(warden.CodeCorrupt, "", "no keyset"), code: warden.CodeCorrupt, text: "no keyset"},
+		{method: "RotateCA", req: &api.RotateCARequest{DeadlineNs: -1}, code: warden.CodeInvalid, text: "deadline"},
+		{method: "RotateCA", req: &api.RotateCARequest{DeadlineNs: int64(warden.RotationMax) + 1}, code: warden.CodeInvalid, text: "deadline"},
+		{method: "RotateCA", req: &api.RotateCARequest{OnDeadline: 9}, code: warden.CodeInvalid, text: "unknown"},
+		{method: "RotateCA", req: &api.RotateCARequest{Place: 9}, code: warden.CodeInvalid, text: "unknown"},
+		{method: "RotateCA", req: &api.RotateCARequest{RootCert: make([]byte, warden.CertBytesMax+1)}, code: warden.CodeTooLarge},
 		{method: "RotateIssuing", req: &api.RotateIssuingRequest{}, stays: warden.Errorf(warden.CodeTooLarge, "", "no room"), code: warden.CodeTooLarge, text: "no room"},
 
 		{method: "CreateToken", req: &api.CreateTokenRequest{}, code: warden.CodeInvalid, text: "neither worker nor manager"},
@@ -166,6 +176,7 @@ func TestRefusals(t *testing.T) {
 		{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: "back"}, code: warden.CodeExists, text: "another name"},
 		{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: "new", Subnet: "10.0.0.1/33"}, code: warden.CodeInvalid, text: "10.0.0.1/33"},
 		{method: "RemoveNetwork", req: ref("nobody"), code: warden.CodeNotFound},
+		{method: "ExplainPlacement", req: &api.ExplainPlacementRequest{}, code: warden.CodeInvalid, text: "want a service"},
 		{method: "DiagnoseNetwork", req: &api.DiagnoseNetworkRequest{Services: []string{"nobody"}}, code: warden.CodeNotFound},
 		{method: "DiagnoseNetwork", req: &api.DiagnoseNetworkRequest{Services: []string{"web", "web", "web"}}, code: warden.CodeInvalid},
 
@@ -174,6 +185,14 @@ func TestRefusals(t *testing.T) {
 		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Name = "No" }), code: warden.CodeInvalid},
 		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Name = "web" }), code: warden.CodeExists, text: "another name"},
 		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Replicas = warden.ReplicasMax + 1 }), code: warden.CodeTooLarge},
+		{method: "CreateService", req: task(func(s *api.TaskSpec) { s.Constraints = many(10_000, "node.labels.a%d==b") }), code: warden.CodeInvalid, text: "10000 constraints; the limit is 32"},
+		{method: "CreateService", req: placed(&api.Placement{Spreads: many(10_000, "node.labels.a%d")}), code: warden.CodeTooLarge, text: "10000 placement preferences; the limit is 8"},
+		{method: "CreateService", req: placed(&api.Placement{Spreads: []string{"rack"}}), code: warden.CodeInvalid, text: "spread=node.labels.NAME"},
+		{method: "CreateService", req: placed(&api.Placement{Spreads: []string{"node.labels.a", "node.labels.a"}}), code: warden.CodeInvalid, text: "twice"},
+		{method: "CreateService", req: placed(&api.Placement{Affinities: []string{"db"}}), code: warden.CodeInvalid, text: "service==NAME"},
+		{method: "CreateService", req: placed(&api.Placement{AntiAffinities: []string{"service!=db"}}), code: warden.CodeInvalid, text: "use --anti-affinity"},
+		{method: "CreateService", req: placed(&api.Placement{Affinities: []string{"service == db"}, AntiAffinities: []string{"service==db"}}), code: warden.CodeInvalid, text: "with and without"},
+		{method: "CreateService", req: placed(&api.Placement{Strategy: 9}), code: warden.CodeInvalid, text: "spread, binpack and random"},
 		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Labels = labels(65) }), code: warden.CodeTooLarge},
 		{method: "CreateService", req: task(func(s *api.TaskSpec) { s.Labels = labels(65) }), code: warden.CodeTooLarge},
 		{method: "CreateService", req: task(func(s *api.TaskSpec) { s.Image = "" }), code: warden.CodeInvalid, text: "image"},
@@ -235,6 +254,10 @@ func TestRefusals(t *testing.T) {
 		{method: "ScaleService", req: &api.ScaleServiceRequest{Reference: "web", Replicas: warden.ReplicasMax + 1}, code: warden.CodeTooLarge},
 		{method: "ScaleService", req: &api.ScaleServiceRequest{Reference: "nobody"}, code: warden.CodeNotFound},
 		{method: "RemoveService", req: ref("nobody"), code: warden.CodeNotFound},
+		{method: "RollBackService", req: ref("nobody"), code: warden.CodeNotFound},
+		{method: "RollBackService", req: ref("web"), code: warden.CodeNotFound, text: "no earlier version"},
+		{method: "RebalanceService", req: ref("nobody"), code: warden.CodeNotFound},
+		{method: "ApproveNode", req: ref("nobody"), code: warden.CodeNotFound},
 
 		{method: "CreateSecret", req: &api.CreateSecretRequest{Name: "new"}, code: warden.CodeInvalid, text: "empty"},
 		{method: "CreateSecret", req: &api.CreateSecretRequest{Name: "NEW", Data: []byte("x")}, code: warden.CodeInvalid},
@@ -255,6 +278,19 @@ func TestRefusals(t *testing.T) {
 		{method: "RemoveSecret", req: ref("db@1@2"), code: warden.CodeInvalid},
 		{method: "RemoveSecret", req: ref("db"), code: warden.CodeInUse, text: "service web"},
 		{method: "RemoveSecret", req: ref("nobody"), code: warden.CodeNotFound},
+
+		{method: "CreateConfig", req: &api.CreateSecretRequest{Name: "new"}, code: warden.CodeInvalid, text: "empty"},
+		{method: "CreateConfig", req: &api.CreateSecretRequest{Name: "new", Data: make([]byte, warden.ConfigBytesMax+1)}, code: warden.CodeTooLarge, text: "1024000"},
+		{method: "RotateConfig", req: &api.RotateSecretRequest{Reference: "db", Data: []byte("x")}, code: warden.CodeNotFound, text: "no config"},
+		{method: "CreateVolume", req: &api.CreateVolumeRequest{Name: "a/b", Node: "up"}, code: warden.CodeInvalid, text: "a/b"},
+		{method: "CreateVolume", req: &api.CreateVolumeRequest{Name: "data", Node: "nobody"}, code: warden.CodeNotFound, text: "nobody"},
+		{method: "RemoveVolume", req: &api.RemoveVolumeRequest{Reference: "data"}, code: warden.CodeNotFound, text: "no volume"},
+		{method: "Images", req: &api.NodeImagesRequest{Reference: "nobody"}, code: warden.CodeNotFound, text: "nobody"},
+		{method: "LogIn", req: &api.LogInRequest{Registry: "registry.example", Data: []byte("x")}, code: warden.CodeInvalid, text: "a user has a name"},
+		{method: "LogIn", req: &api.LogInRequest{Registry: "registry.example", User: "ci"}, code: warden.CodeInvalid, text: "the password is empty"},
+		{method: "RemoveConfig", req: ref("db"), code: warden.CodeNotFound, text: "no config"},
+		{method: "RemoveConfig", req: ref("db@1"), code: warden.CodeNotFound, text: "no config"},
+		{method: "UpdateService", req: update("web", 1, func(s *api.ServiceSpec) { s.Task.Configs = []*api.SecretReference{{SecretName: "db"}} }), code: warden.CodeNotFound, text: "no config"},
 	}
 	methods := map[string]bool{}
 	for _, r := range rows {
@@ -276,7 +312,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
-		if m.MethodName != "Status" && m.MethodName != "RotateDEK" && m.MethodName != "RotateTunnelKeys" && !methods[m.MethodName] {
+		if m.MethodName != "Status" && m.MethodName != "RotateDEK" && m.MethodName != "RotateTunnelKeys" && m.MethodName != "ResolveImage" && !methods[m.MethodName] {
 			t.Errorf("no refusal of %s is in the table", m.MethodName)
 		}
 	}

@@ -66,6 +66,8 @@ func TestLostReply(t *testing.T) {
 		{"UpdateCluster", &api.UpdateClusterRequest{Autolock: &on, UnlockRecipient: recipient(t)}},
 		{"RotateUnlockKey", &api.RotateUnlockKeyRequest{UnlockRecipient: recipient(t)}},
 		{"RotateDEK", &api.RotateDEKRequest{}},
+		{"RequestIssuing", &api.RequestIssuingRequest{}},
+		{"RotateCA", &api.RotateCARequest{}},
 		{"RotateIssuing", &api.RotateIssuingRequest{}},
 		{"UpdateNode", &api.UpdateNodeRequest{Reference: "box", LabelsAdd: map[string]string{"a": "b"}, Role: api.Role_ROLE_MANAGER}},
 		{"UpdateNode", &api.UpdateNodeRequest{Reference: "box", LabelsRemove: []string{"a"}, Role: api.Role_ROLE_WORKER}},

@@ -15,13 +15,24 @@ import (
 	"warden/store"
 )
 
-// createSecret seals a value under a data key of its own and stores it as version 1. The value is in no reply, log or error.
+// Secrets and configs are alike but for their values: kind says which of them a function is about.
+
 func (s *call) createSecret(ctx context.Context, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
-	if err := warden.CheckName("secret", r.Name); err != nil {
+	return s.createFile(ctx, api.Kind_KIND_SECRET, r)
+}
+
+func (s *call) createConfig(ctx context.Context, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
+	return s.createFile(ctx, api.Kind_KIND_CONFIG, r)
+}
+
+// createFile stores a value as version 1. The value of a secret is sealed under a data key of its own, and is in no reply, log or error.
+func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
+	noun := store.Noun(kind)
+	if err := warden.CheckName(noun, r.Name); err != nil {
 		return nil, err
 	}
-	op := "creating secret " + r.Name
-	if err := checkValue(op, r.Data); err != nil {
+	op := "creating " + noun + " " + r.Name
+	if err := checkValue(op, kind, r.Data); err != nil {
 		return nil, err
 	}
 	if len(r.Zones) > warden.ZonesMax {
@@ -30,23 +41,28 @@ func (s *call) createSecret(ctx context.Context, r *api.CreateSecretRequest) (*a
 	if err := checkLabels(op, r.Labels); err != nil {
 		return nil, err
 	}
-	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_SECRET)
+	id := s.request.newID(s.cfg.ClusterID, kind)
 	zones := slices.Compact(slices.Sorted(slices.Values(r.Zones)))
 	return s.alter(ctx, func(v *store.View) (change, error) {
-		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, CurrentVersion: 1}
+		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG}
+		if err := needsConfigs(v, op, record.Config); err != nil {
+			return change{}, err
+		}
 		c, err := create(v, op, r.Name, record)
 		if err != nil || c.already != nil {
 			return c, err
 		}
-		if v.SecretByName(r.Name) != nil {
-			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a secret with this name exists"), "choose another name, or remove that secret")
+		if now := v.FileByName(kind, r.Name); now.GetLogin() != nil { // which no list of secrets shows
+			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "the login for registry %s has this name", now.Login.Registry), "choose another name")
+		} else if now != nil {
+			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a %s with this name exists", noun), "choose another name, or remove that "+noun)
 		}
 		for _, z := range zones {
 			if v.Zone(z) == nil {
 				return c, noZone(op, z)
 			}
 		}
-		version, err := seal(v, id, 1, r.Data)
+		version, err := seal(v, record, 1, r.Data)
 		if err != nil {
 			return c, warden.Wrap(op, err)
 		}
@@ -55,18 +71,34 @@ func (s *call) createSecret(ctx context.Context, r *api.CreateSecretRequest) (*a
 	})
 }
 
-func checkValue(op string, data []byte) error {
+// needsConfigs refuses configs while some managers do not know them.
+func needsConfigs(v *store.View, op string, config bool) error {
+	if !config || v.ApplyVersion() >= warden.ContainersVersion {
+		return nil
+	}
+	return upgradeFirst(op, "older managers do not know configs")
+}
+
+func checkValue(op string, kind api.Kind, data []byte) error {
+	bytesMax := warden.SecretBytesMax
+	if kind == api.Kind_KIND_CONFIG {
+		bytesMax = warden.ConfigBytesMax
+	}
 	switch {
 	case len(data) == 0:
 		return warden.Errorf(warden.CodeInvalid, op, "the value is empty")
-	case len(data) > warden.SecretBytesMax:
-		return warden.Errorf(warden.CodeTooLarge, op, "the value has %d bytes; the limit is %d", len(data), warden.SecretBytesMax)
+	case len(data) > bytesMax:
+		return warden.Errorf(warden.CodeTooLarge, op, "the value has %d bytes; the limit is %d", len(data), bytesMax)
 	}
 	return nil
 }
 
-// seal returns a new version of the secret under the cluster's keyset.
-func seal(v *store.View, secretID string, version uint64, data []byte) (*api.SecretVersion, error) {
+// seal returns a new version of the secret under the cluster's keyset, or of the config as it is.
+func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.SecretVersion, error) {
+	secretID := of.Id
+	if of.Config {
+		return &api.SecretVersion{Id: store.SecretVersionID(secretID, version), SecretId: secretID, Version: version, Data: data, SizeBytes: uint64(len(data)), Config: true}, nil
+	}
 	cluster := v.Cluster()
 	ks, err := secrets.ParseKeyset(cluster.Keyset)
 	if err != nil {
@@ -82,31 +114,42 @@ func seal(v *store.View, secretID string, version uint64, data []byte) (*api.Sec
 	}, nil
 }
 
-// rotateSecret seals a value as the next version and makes it the current one, in one command. The orchestrator replaces the
-// tasks of the services that follow the secret; services that pin a version keep it. The value is in no reply, log or error.
 func (s *call) rotateSecret(ctx context.Context, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
-	op := "rotating secret " + r.Reference
-	if err := checkValue(op, r.Data); err != nil {
+	return s.rotateFile(ctx, api.Kind_KIND_SECRET, r)
+}
+
+func (s *call) rotateConfig(ctx context.Context, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
+	return s.rotateFile(ctx, api.Kind_KIND_CONFIG, r)
+}
+
+// rotateFile stores a value as the next version and makes it the current one, in one command. The orchestrator replaces the
+// tasks of the services that follow it, or has their nodes replace the file; services that pin a version keep that. The value of a secret is in no reply, log or error.
+func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
+	op := "rotating " + store.Noun(kind) + " " + r.Reference
+	if err := checkValue(op, kind, r.Data); err != nil {
 		return nil, err
 	}
 	full := "" // ID of the secret, where it has as many versions as it may
 	done, err := s.alter(ctx, func(v *store.View) (change, error) {
-		c := change{kind: api.Kind_KIND_SECRET, action: "rotate secret", name: r.Reference}
-		id, err := v.Resolve(api.Kind_KIND_SECRET, r.Reference)
+		c := change{kind: kind, action: "rotate " + store.Noun(kind), name: r.Reference}
+		id, err := v.Resolve(kind, r.Reference)
 		if err != nil {
 			return c, err
 		}
-		now := v.Secret(id)
+		now := v.File(id)
 		next := api.Clone(now)
 		next.CurrentVersion++
 		c.id, c.name = id, now.Name
+		if err := noLogin(op, now); err != nil {
+			return c, err
+		}
 		if err := mayRotate(v, op, now, uint64(len(r.Data))); err != nil {
 			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
 				full = id
 			}
 			return c, err
 		}
-		version, err := seal(v, id, next.CurrentVersion, r.Data)
+		version, err := seal(v, next, next.CurrentVersion, r.Data)
 		if err != nil {
 			return c, warden.Wrap(op, err)
 		}
@@ -127,11 +170,16 @@ func (s *call) rotateSecret(ctx context.Context, r *api.RotateSecretRequest) (*a
 		return nil, doneBefore(done.Index, nil)
 	}
 	for _, sv := range v.Services() {
-		if sv.Wanted() > 0 && follows(sv, done.Id) {
+		switch {
+		case sv.Wanted() == 0 || !follows(sv, done.Id):
+		case slices.ContainsFunc(sv.Spec.Task.Files(), func(r *api.SecretReference) bool { return r.SecretId == done.Id && r.Version == 0 && !r.InPlace() }):
 			reply.Services = append(reply.Services, sv.Spec.Name)
+		default:
+			reply.Refreshed = append(reply.Refreshed, sv.Spec.Name)
 		}
 	}
 	slices.Sort(reply.Services)
+	slices.Sort(reply.Refreshed)
 	return reply, nil
 }
 
@@ -145,16 +193,20 @@ func rotatedAt(v *store.View, secretID string, index uint64) uint64 {
 		resealed = resealed || sv.Meta.Version > 1 && sv.Meta.Index > index
 	}
 	if resealed { // which has changed the index of the one that was made; a repeated call comes here, and nothing newer than it
-		return v.Secret(secretID).GetCurrentVersion()
+		return v.File(secretID).GetCurrentVersion()
 	}
 	return 0
 }
 
-// mayRotate refuses one version too many, and a value that a service which follows the secret can't have.
+// mayRotate refuses one version too many, and a value that a service which follows the secret or config can't have.
 func mayRotate(v *store.View, op string, secret *api.Secret, size uint64) error {
+	noun, bytesMax := nounOf(secret), uint64(warden.TaskSecretsMax)
+	if secret.Config {
+		bytesMax = warden.TaskConfigsMax
+	}
 	if versions := v.SecretVersions(secret.Id); len(versions) >= warden.SecretVersionsMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "it has %d versions, and cannot have more", len(versions)),
-			fmt.Sprintf("remove old versions that nothing uses: `wardenctl secret inspect %s` shows them, `wardenctl secret rm %s@N` removes one", secret.Name, secret.Name))
+			fmt.Sprintf("remove old versions that nothing uses: `wardenctl %[1]s inspect %[2]s` shows them, `wardenctl %[1]s rm %[2]s@N` removes one", noun, secret.Name))
 	}
 	known := func(zone string) bool { return v.Zone(zone) != nil }
 	for _, sv := range v.Services() {
@@ -163,65 +215,106 @@ func mayRotate(v *store.View, op string, secret *api.Secret, size uint64) error 
 		}
 		name, zone := sv.Spec.Name, sv.Spec.Task.Zone
 		if d := policy.SecretMayEnter(secret.Zones, zone, known); !d.Allow {
-			return warden.Hint(warden.Errorf(warden.CodeWrongZone, op, "service %s follows this secret in zone %q: %s", name, zone, d.Reason),
-				"move the service to a zone that the secret may enter, or remove the secret from the service, with `wardenctl service update`")
+			return warden.Hint(warden.Errorf(warden.CodeWrongZone, op, "service %s follows this %s in zone %q: %s", name, noun, zone, d.Reason),
+				fmt.Sprintf("move the service to a zone that the %[1]s may enter, or remove the %[1]s from the service, with `wardenctl service update`", noun))
 		}
 		total := uint64(0)
-		for _, ref := range sv.Spec.Task.Secrets {
+		refs := sv.Spec.Task.Secrets
+		if secret.Config {
+			refs = sv.Spec.Task.Configs
+		}
+		for _, ref := range refs {
 			switch n := ref.Version; {
 			case n == 0 && ref.SecretId == secret.Id:
 				total += size
 			case n == 0:
-				total += v.SecretVersion(ref.SecretId, v.Secret(ref.SecretId).GetCurrentVersion()).GetSizeBytes()
+				total += v.FileVersion(ref.SecretId, v.File(ref.SecretId).GetCurrentVersion()).GetSizeBytes()
 			default:
-				total += v.SecretVersion(ref.SecretId, n).GetSizeBytes()
+				total += v.FileVersion(ref.SecretId, n).GetSizeBytes()
 			}
 		}
-		if total > warden.TaskSecretsMax {
-			return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "service %s follows this secret, and its secrets would have %d bytes together; the limit is %d", name, total, warden.TaskSecretsMax),
-				fmt.Sprintf("give a shorter value, or pin the service first: `wardenctl service update --secret-rm %s --secret-add %s@%d %s`", secret.Name, secret.Name, secret.CurrentVersion, name))
+		if total > bytesMax {
+			return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "service %s follows this %[2]s, and its %[2]ss would have %[3]d bytes together; the limit is %[4]d", name, noun, total, bytesMax),
+				fmt.Sprintf("give a shorter value, or pin the service first: `wardenctl service update --%[1]s-rm %[2]s --%[1]s-add %[2]s@%[3]d %[4]s`", noun, secret.Name, secret.CurrentVersion, name))
 		}
 	}
 	return nil
 }
 
-// follows reports whether a service takes whatever version of the secret is current.
-func follows(sv *api.Service, secretID string) bool {
-	return slices.ContainsFunc(sv.Spec.Task.Secrets, func(r *api.SecretReference) bool { return r.SecretId == secretID && r.Version == 0 })
+// nounOf returns what the record is for users: a secret or a config.
+func nounOf(s *api.Secret) string {
+	kind, _ := store.Unwrap(store.Wrap(s))
+	return store.Noun(kind)
 }
 
-// removeSecret removes a secret and all its versions, or with "NAME@VERSION" that version. Refused while a service or task uses
-// it; the error names the users.
+// follows reports whether a service takes whatever version of the secret or config is current.
+func follows(sv *api.Service, secretID string) bool {
+	return slices.ContainsFunc(sv.Spec.Task.Files(), func(r *api.SecretReference) bool { return r.SecretId == secretID && r.Version == 0 })
+}
+
 func (s *call) removeSecret(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	name, number, one := strings.Cut(r.Reference, "@")
-	if !one {
-		reply, err := s.remove(ctx, api.Kind_KIND_SECRET, r.Reference)
-		return reply, err
+	return s.removeFile(ctx, api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, r)
+}
+
+func (s *call) removeConfig(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return s.removeFile(ctx, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION, r)
+}
+
+// removeFile removes a secret or config and all its versions, or with "NAME@VERSION" that version. Refused while a service or task uses
+// it; the error names the users.
+func (s *call) removeFile(ctx context.Context, kind, versions api.Kind, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	op := "removing " + store.Noun(kind) + " " + r.Reference
+	name, n, err := cutVersion(op, r.Reference)
+	if err != nil {
+		return nil, err
 	}
-	op := "removing secret " + r.Reference
-	n, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || n == 0 || strconv.FormatUint(n, 10) != number {
-		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q is not a version", warden.Clip(number)), "write NAME@VERSION, such as db@3")
+	if n == 0 {
+		return s.remove(ctx, kind, r.Reference)
 	}
-	reply, err := s.removeFound(ctx, api.Kind_KIND_SECRET_VERSION, r.Reference, func(v *store.View) (string, error) {
-		id, err := v.Resolve(api.Kind_KIND_SECRET, name)
+	reply, err := s.removeFound(ctx, versions, r.Reference, func(v *store.View) (string, error) {
+		version, err := findVersion(v, op, kind, name, n)
 		if err != nil {
 			return "", err
 		}
-		secret := v.Secret(id)
-		if v.SecretVersion(id, n) == nil {
-			return "", warden.Hint(warden.Errorf(warden.CodeNotFound, op, "secret %q has no version %d", secret.Name, n), fmt.Sprintf("see `wardenctl secret inspect %s`", secret.Name))
-		}
-		return store.SecretVersionID(id, n), mayRemove(v, op, secret, n)
+		return version.Id, mayRemove(v, op, v.File(version.SecretId), n)
 	})
 	return reply, err
 }
 
+// cutVersion parses NAME or NAME@VERSION; version 0 is none.
+func cutVersion(op, ref string) (name string, version uint64, err error) {
+	name, number, one := strings.Cut(ref, "@")
+	if !one {
+		return name, 0, nil
+	}
+	version, err = strconv.ParseUint(number, 10, 64)
+	if err != nil || version == 0 || strconv.FormatUint(version, 10) != number {
+		return "", 0, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q is not a version", warden.Clip(number)), "write NAME@VERSION, such as db@3")
+	}
+	return name, version, nil
+}
+
+// findVersion returns a version of a secret or config; of version 0 the current one.
+func findVersion(v *store.View, op string, kind api.Kind, ref string, version uint64) (*api.SecretVersion, error) {
+	id, err := v.Resolve(kind, ref)
+	if err != nil {
+		return nil, err
+	}
+	of := v.File(id)
+	version = cmp.Or(version, of.CurrentVersion)
+	if found := v.FileVersion(id, version); found != nil {
+		return found, nil
+	}
+	return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "%s %q has no version %d", store.Noun(kind), of.Name, version),
+		fmt.Sprintf("see `wardenctl %s inspect %s`", store.Noun(kind), of.Name))
+}
+
 // mayRemove refuses the removal of a version that is in use; the hint names the users and what frees it.
 func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) error {
+	noun := nounOf(secret)
 	if secret.CurrentVersion == version {
 		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "it is the current version"),
-			fmt.Sprintf("rotate the secret first: `wardenctl secret rotate %s FILE`; or remove the whole secret: `wardenctl secret rm %s`", secret.Name, secret.Name))
+			fmt.Sprintf("rotate the %[1]s first: `wardenctl %[1]s rotate %[2]s FILE`; or remove the whole %[1]s: `wardenctl %[1]s rm %[2]s`", noun, secret.Name))
 	}
 	for _, u := range secretUses(v, []*api.Secret{secret}) {
 		if u.Version != version || len(u.Services) == 0 && u.Tasks == 0 {
@@ -230,7 +323,7 @@ func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) err
 		var who, frees []string
 		if len(u.Services) > 0 {
 			who = append(who, "pinned by "+some(u.Services))
-			frees = append(frees, fmt.Sprintf("`wardenctl service update --secret-rm %s --secret-add %s SERVICE` lets a service follow the secret", secret.Name, secret.Name))
+			frees = append(frees, fmt.Sprintf("`wardenctl service update --%[1]s-rm %[2]s --%[1]s-add %[2]s SERVICE` lets a service follow the %[1]s", noun, secret.Name))
 		}
 		if u.Tasks > 0 {
 			held := "1 task that has not ended"
@@ -247,7 +340,7 @@ func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) err
 	return nil
 }
 
-// secretUses returns each version of the secrets and who uses it: by secret in the order given, oldest first.
+// secretUses returns each version of the secrets or configs and who uses it: in the order given, oldest first.
 func secretUses(v *store.View, of []*api.Secret) []*api.SecretUse {
 	var all []*api.SecretUse
 	for _, s := range of {
@@ -280,10 +373,10 @@ func secretUses(v *store.View, of []*api.Secret) []*api.SecretUse {
 	return all
 }
 
-// versionsOf returns the versions of the secret that a spec has, each once, however many files have it.
+// versionsOf returns the versions of the secret or config that a spec has, each once, however many files have it.
 func versionsOf(s *api.Secret, spec *api.TaskSpec) []uint64 {
 	var out []uint64
-	for _, r := range spec.GetSecrets() {
+	for _, r := range spec.Files() {
 		if n := cmp.Or(r.Version, s.CurrentVersion); r.SecretId == s.Id && !slices.Contains(out, n) {
 			out = append(out, n)
 		}
@@ -291,7 +384,7 @@ func versionsOf(s *api.Secret, spec *api.TaskSpec) []uint64 {
 	return out
 }
 
-// secretUsers sums secretUses up for a list. It looks at tasks only where no service has the secret: there may be many.
+// secretUsers sums secretUses up for a list. It looks at tasks only where no service has it: there may be many.
 func secretUsers(v *store.View, s *api.Secret) *api.SecretUsers {
 	u := &api.SecretUsers{Versions: uint32(len(v.SecretVersions(s.Id)))}
 	for sv := range v.ServicesBySecret(s.Id) {

@@ -25,12 +25,12 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 		ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID, LeaderId: st.Leader(), AppliedIndex: st.AppliedIndex(), CommitIndex: st.CommitIndex(),
 		Autolock: c.GetAutolock(), Services: uint32(len(v.Services())), Secrets: uint32(len(v.Secrets())), Networks: uint32(len(v.Networks())), AddressPools: c.GetAddressPools(),
 	}
-	for _, sv := range v.Services() {
-		if t := sv.GetSpec().GetTask(); v.ApplyVersion() >= networksVersion {
-			if t.SharesHostNetwork() {
+	if v.ApplyVersion() >= warden.NetworksVersion {
+		for _, sv := range v.Services() {
+			switch t := sv.GetSpec().GetTask(); {
+			case t.SharesHostNetwork():
 				r.ServicesHostNetwork++
-			}
-			if t.GetNetwork() == nil {
+			case t.GetNetwork() == nil: // an image
 				r.ServicesNetworkUnset++
 			}
 		}
@@ -82,9 +82,8 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 		r.Unwell = append(r.Unwell, fmt.Sprintf("%d of %d tasks running", r.TasksRunning, r.TasksWanted))
 	}
 	r.Unwell = append(r.Unwell, pausedUpdates(v)...)
-	if len(c.GetSealedRootKey()) > 0 {
-		r.Notes = append(r.Notes, "the root CA key is in the replicated state")
-	}
+	r.Notes = append(r.Notes, sharedRoots(v)...)
+	report{r}.authority(v, now)
 	if r.Managers > 0 && r.Managers%2 == 0 {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d managers tolerate no more failures than %d: use an odd number", r.Managers, r.Managers-1))
 	}
@@ -130,7 +129,7 @@ func pausedUpdates(v *store.View) []string {
 	var names []string
 	var why string
 	for _, s := range v.Services() {
-		if st := s.GetUpdateStatus(); st.GetState() == api.UpdateState_UPDATE_PAUSED {
+		if st := s.GetUpdateStatus(); st.GetState().Paused() {
 			names, why = append(names, s.Spec.Name), cmp.Or(why, st.GetMessage())
 		}
 	}
@@ -138,6 +137,27 @@ func pausedUpdates(v *store.View) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("the update of %s is paused: %s", some(names), why)}
+}
+
+// sharedRoots names the services with tasks whose root is root of their node. Pure.
+func sharedRoots(v *store.View) []string {
+	shares := map[string]bool{}
+	for _, n := range v.Nodes() {
+		shares[n.Id] = slices.ContainsFunc(n.GetDescription().GetAbilities(), (*api.Ability).GetSharesRoot)
+	}
+	var names []string
+	for _, s := range v.Services() {
+		if t := s.GetSpec().GetTask(); t.GetContainer().GetConfinement() != api.Confinement_CONFINEMENT_ORDINARY || warden.KindOf(t.GetImage()) == warden.KindHost {
+			continue
+		}
+		if slices.ContainsFunc(v.TasksByService(s.Id), func(t *api.Task) bool { return t.Holds() && shares[t.NodeId] }) {
+			names = append(names, s.Spec.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("root of a container is root of its node for service %s: the Docker Engine does not remap users (userns-remap). `wardenctl service update --confinement strict` takes root away", some(names))}
 }
 
 // some names a few.
@@ -217,6 +237,9 @@ func (r report) node(n *api.Node, state *api.NodeState, now time.Time) {
 	if m := state.GetMessage(); m != "" {
 		r.Unwell = append(r.Unwell, name+": "+m)
 	}
+	if m := n.Moving(state); m != "" {
+		r.Notes = append(r.Notes, name+": "+m)
+	}
 	if state.GetRaft() == "nonvoter" {
 		r.Notes = append(r.Notes, name+": has no vote yet, so it does not count towards a majority")
 	}
@@ -231,6 +254,8 @@ func (r report) node(n *api.Node, state *api.NodeState, now time.Time) {
 		r.Notes = append(r.Notes, name+": its kernel does not support detached mounts; secrets are bind-mounted from a tmpfs that only root can read")
 	}
 	switch expired, near, left := expiry(n, now); {
+	case expired && -left > warden.ExpiredKept && !n.RenewsAlone():
+		r.expiring(name, "certificate expired at "+warden.FormatTime(time.Unix(0, n.LeafNotAfterNs))+"; when the node comes back, its renewal needs `wardenctl node approve`")
 	case expired:
 		r.expiring(name, "certificate expired at "+warden.FormatTime(time.Unix(0, n.LeafNotAfterNs))+"; the node renews it when it comes back")
 	case near:

@@ -65,10 +65,10 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 			return c, usedBefore(op)
 		} else {
 			if r.Rotate {
-				c.ops = revokeAll(v, now.UnixNano(), func(o *api.Token) bool { return o.Role == r.Role })
+				c.ops = store.RevokeTokens(v, now.UnixNano(), func(o *api.Token) bool { return o.Role == r.Role })
 				reply.Revoked = uint32(len(c.ops))
 			}
-			if left := outstanding(v, now.UnixNano()) - len(c.ops); left >= warden.TokensMax {
+			if left := len(v.OutstandingTokens(now.UnixNano())) - len(c.ops); left >= warden.TokensMax {
 				return c, warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "a cluster has at most %d outstanding tokens", warden.TokensMax),
 					"revoke those that are not needed: `wardenctl swarm token ls`")
 			}
@@ -84,32 +84,6 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 		reply.Addresses = append(reply.Addresses, m.Address)
 	}
 	return reply, token.Text().Use(func(b []byte) error { reply.Token = string(b); return nil })
-}
-
-func isOutstanding(t *api.Token, now int64) bool {
-	return t.RevokedNs == 0 && t.ExpiresNs > now && (t.UsesMax == 0 || t.Uses < t.UsesMax)
-}
-
-func outstanding(v *store.View, now int64) (n int) {
-	for _, t := range v.Tokens() {
-		if isOutstanding(t, now) {
-			n++
-		}
-	}
-	return n
-}
-
-// revokeAll returns the operations that revoke the outstanding tokens that match.
-func revokeAll(v *store.View, now int64, match func(*api.Token) bool) []*api.Operation {
-	var ops []*api.Operation
-	for _, o := range v.Tokens() {
-		if isOutstanding(o, now) && match(o) {
-			t := api.Clone(o)
-			t.RevokedNs = now
-			ops = append(ops, store.Put(t, o.Meta.Version))
-		}
-	}
-	return ops
 }
 
 // revokeToken ends one token. One that was revoked before stays so, and the reply says since when.

@@ -20,7 +20,15 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	op := "creating zone " + r.Name
 	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_ZONE)
 	return s.alter(ctx, func(v *store.View) (change, error) {
-		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: sortedPorts(r.HostPorts)}
+		asked := r.GetTaskPolicy()
+		policy, err := changePolicy(nil, &api.UpdateZoneRequest{Confinement: asked.GetConfinement(), CapabilityAdd: asked.GetCapabilityAdd(), CapabilityDrop: asked.GetCapabilityDrop(), ImagesAdd: asked.GetImages(), BindMountsAdd: asked.GetBindMounts()})
+		if err != nil {
+			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
+		}
+		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: sortedPorts(r.HostPorts), TaskPolicy: policy, OfflineLimitNs: r.OfflineLimitNs}
+		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
+			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
+		}
 		c, err := create(v, op, r.Name, z)
 		switch {
 		case err != nil || c.already != nil:
@@ -29,6 +37,10 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a zone with this name exists"), "use it, or choose another name")
 		case len(v.Zones()) >= warden.ZonesMax:
 			return c, warden.Errorf(warden.CodeTooLarge, op, "a cluster has at most %d zones", warden.ZonesMax)
+		case z.OfflineLimitNs != 0 && v.ApplyVersion() < warden.OfflineVersion:
+			return c, needsOffline(op)
+		case z.TaskPolicy != nil:
+			return c, needsContainers(op, v.ApplyVersion())
 		case z.HostNetworkForbidden || len(z.HostPorts) > 0:
 			return c, needsNetworks(op, v.ApplyVersion())
 		}
@@ -36,7 +48,7 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	})
 }
 
-// updateZone changes what tasks of the zone may do with the network of their nodes. What the zone has already makes no new version.
+// updateZone changes what tasks of the zone may be, what they may do with the network of their nodes, and how long they go on without a manager. What the zone has already makes no new version.
 func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.ChangeReply, error) {
 	op := "updating zone " + r.Reference
 	var warnings []string
@@ -56,11 +68,29 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 		}
 		z.HostPorts = slices.DeleteFunc(z.HostPorts, func(p *api.HostPort) bool { return hasPort(r.HostPortsRemove, p) })
 		z.HostPorts = sortedPorts(append(z.HostPorts, r.HostPortsAdd...))
+		if z.TaskPolicy, err = changePolicy(now.TaskPolicy, r); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		if !proto.Equal(now.TaskPolicy, z.TaskPolicy) {
+			if err := needsContainers(op, v.ApplyVersion()); err != nil {
+				return c, err
+			}
+		}
+		if r.OfflineLimitNs != nil {
+			z.OfflineLimitNs = *r.OfflineLimitNs
+		}
+		if now.OfflineLimitNs != z.OfflineLimitNs && v.ApplyVersion() < warden.OfflineVersion {
+			return c, needsOffline(op)
+		}
+		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		if proto.Equal(now, z) {
 			c.already = now.Meta
 		}
-		if warnings = nil; z.HostNetworkForbidden && !now.HostNetworkForbidden {
-			warnings = sharing(v, z.Name)
+		warnings = shutOut(v, now, z)
+		if z.OfflineLimitNs != now.OfflineLimitNs {
+			warnings = append(warnings, unlimited(v, z)...)
 		}
 		c.id, c.name, c.ops = id, z.Name, []*api.Operation{store.Put(z, now.Meta.Version)}
 		return c, nil
@@ -71,11 +101,14 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 	return reply, err
 }
 
-// sharing warns of the services of the zone whose tasks share their nodes' network.
-func sharing(v *store.View, zone string) []string {
+// shutOut warns of the services whose tasks a change of their zone from now to next forbids.
+func shutOut(v *store.View, now, next *api.Zone) []string {
+	forbids := func(z *api.Zone, t *api.TaskSpec) bool {
+		return z.HostNetworkForbidden && t.SharesHostNetwork() || z.TaskPolicy.Check(t, nil) != nil
+	}
 	var names []string
 	for _, sv := range v.Services() {
-		if t := sv.GetSpec().GetTask(); t.GetZone() == zone && t.SharesHostNetwork() {
+		if t := sv.GetSpec().GetTask(); t.GetZone() == next.Name && forbids(next, t) && !forbids(now, t) {
 			names = append(names, sv.GetSpec().GetName())
 		}
 	}
@@ -83,7 +116,27 @@ func sharing(v *store.View, zone string) []string {
 		return nil
 	}
 	slices.Sort(names)
-	return []string{"running tasks stay on the host network, but these services cannot start new ones: " + some(names)}
+	return []string{"running tasks stay as they are, but these services cannot start new ones: " + some(names)}
+}
+
+// needsOffline refuses a limit that older managers would not pass on.
+func needsOffline(op string) error {
+	return upgradeFirst(op, "offline limits become available when all managers are upgraded")
+}
+
+// unlimited warns of the nodes of a zone with an offline limit that are too old to know it.
+func unlimited(v *store.View, z *api.Zone) []string {
+	var names []string
+	for _, n := range v.Nodes() {
+		if d := n.GetDescription(); z.OfflineLimitNs != 0 && n.GetZone() == z.Name && d != nil && d.GetApplyVersion() < warden.OfflineVersion {
+			names = append(names, n.GetHostname())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return []string{"these nodes ignore the offline limit until they are upgraded: " + some(names)}
 }
 
 // removeZone removes a zone that nothing names any more.

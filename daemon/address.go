@@ -273,7 +273,7 @@ func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.R
 	if m != nil {
 		through = warden.DoorRaft // the one that is open while the managers have no leader
 	}
-	conn, err := door.Dial(ctx, address, through, i.certificate(), peers.Expect(i.trust(), all, known.DistrustedIssuers, stale))
+	conn, err := door.Dial(ctx, address, through, i.certificate(), peers.Expect(i.trust(known), all, stale))
 	if err != nil {
 		return nil, warden.Hint(warden.Wrap(op, err), "name the address and port of a running manager of this node's cluster")
 	}

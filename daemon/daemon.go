@@ -54,10 +54,13 @@ type Config struct {
 	Socket       string
 	Hostname     string // empty: the host's own, as it changes
 	EngineLabels map[string]string
-	Version      string
-	Executor     executor.Executor
-	Metrics      string // where metrics are shown, as metrics.Address takes it; empty: nowhere
-	Logger       *slog.Logger
+	// GenericResources are how many things of each kind tasks of this node can reserve.
+	GenericResources map[string]int64
+	Version          string
+	Executor         executor.Executor
+	Metrics          string // where metrics are shown, as plainhttp.Purpose.Address takes it; empty: nowhere
+	CRL              string // the same for revocation lists
+	Logger           *slog.Logger
 
 	// Network starts what connects tasks, or finds it running, and keeps it running until ctx ends; then it is left as it is. nil: this node
 	// knows no networks. It is called for a node that belongs to a cluster, also while it is locked.
@@ -135,13 +138,13 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := d.load(); err != nil {
 		return err
 	}
-	stopMetrics, err := d.showMetrics(ctx)
+	stopShowing, err := d.showOutside(ctx)
 	if err != nil {
 		d.halt()
 		d.endNetwork(false)
 		return err
 	}
-	defer stopMetrics()
+	defer stopShowing()
 	d.logger.Info("started", "state", d.state, "state_dir", cfg.StateDir, "socket", cfg.Socket, "version", cfg.Version)
 	server := d.socketServer()
 	served := make(chan error, 1)
@@ -181,6 +184,7 @@ func (d *Daemon) load() error {
 		}
 		d.set(func() { d.state, d.locked, d.inbox = StateLocked, kf, inbox })
 		d.startNetwork() // tasks go on
+		d.guardTasks(kf)
 		d.logger.Warn("locked: needs the unlock key", "unlock_key_id", kf.KeyID)
 		return nil
 	}
@@ -215,6 +219,9 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 		d.set(func() { d.identity = nil })
 		return err
 	}
+	if err := writeCert(d.cfg.StateDir, id.Chain); err != nil { // a crash may have come between the key file and this one
+		d.logger.Warn("could not write the node's certificate for other programs", "error", err)
+	}
 	d.startNetwork()
 	d.startAgent()
 	d.set(func() { d.state, d.message, d.locked, d.inbox = StateRunning, "", nil, nil })
@@ -225,7 +232,7 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 	id, sealer := i.sealed()
 	return manager.Config{
 		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Listen: d.cfg.Listen,
-		Root: i.trust(), Sealer: sealer, Certificate: i.certificate,
+		Root: i.ownRoot, Handovers: i.keyHandovers, Sealer: sealer, Certificate: i.certificate,
 		Known:   func() *api.ManagerList { l, _ := i.known(); return l },
 		Lock:    func() *api.ManagerLock { return d.lockStatus(i) },
 		Address: func(inForce string) string { return d.addresses.now(i, inForce) },
@@ -294,20 +301,26 @@ func (d *Daemon) halt() {
 }
 
 func (d *Daemon) startAgent() {
-	i := d.identity
+	d.mu.Lock()
+	guard := d.stop // of a manager that was locked
+	d.mu.Unlock()
+	if guard != nil {
+		guard()
+	}
+	i, offline := d.identity, d.openOffline()
 	id, _ := i.now()
 	var network agent.Network
 	if d.network != nil {
 		network = d.network
 	}
 	a := agent.New(agent.Config{
-		NodeID: id.NodeID, Zone: func() string { _, leaf := i.now(); return leaf.Zone }, Executor: d.cfg.Executor, Network: network, Describe: d.describe, Dial: d.dial, Renew: i.renew, Install: d.install,
+		NodeID: id.NodeID, ClusterID: id.ClusterID, Zone: func() string { _, leaf := i.now(); return leaf.Zone }, Executor: d.cfg.Executor, Network: network, Describe: d.describe, Dial: d.dial, Renew: i.renew, Install: d.install,
 		SetManagers: func(l *api.ManagerList) {
 			if err := i.setManagers(l); err != nil {
 				d.logger.Error("failed to store the list of managers", "error", err)
 			}
 		},
-		Evicted: d.evicted, Logger: d.logger.With("part", "agent"),
+		Evicted: d.evicted, Offline: offline, Logger: d.logger.With("part", "agent"),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -319,9 +332,12 @@ func (d *Daemon) startAgent() {
 	}()
 	d.set(func() {
 		d.agent = a
-		d.stop = func() { cancel(); <-done }
+		d.stop = func() { cancel(); <-done; offline.save() }
 	})
 }
+
+// ownTime is how long a manager's node waits for its own manager to catch up with a leader. An election takes about a second.
+const ownTime = 3 * time.Second
 
 // dial reaches the next manager's node door. Other managers come first: this node's own may be cut off, or not be one any more.
 func (d *Daemon) dial(ctx context.Context) (net.Conn, string, error) {
@@ -347,7 +363,12 @@ func (d *Daemon) dial(ctx context.Context) (net.Conn, string, error) {
 	}
 	var errs []error
 	for _, info := range order {
-		conn, err := door.Dial(ctx, info.Address, warden.DoorNode, i.certificate(), peers.Expect(i.trust(), info, l.DistrustedIssuers, stale))
+		if m != nil && info.NodeId == id.NodeID && len(order) == 1 { // beside others it is the last resort
+			ready, cancel := context.WithTimeout(ctx, ownTime)
+			m.AwaitReady(ready) // it refuses every node before
+			cancel()
+		}
+		conn, err := door.Dial(ctx, info.Address, warden.DoorNode, i.certificate(), peers.Expect(i.trust(l), info, stale))
 		if err == nil {
 			if !stale { // A loose match does not count as contact with the cluster. The session counts: it brings a new list of managers.
 				i.heard()
@@ -462,13 +483,17 @@ func (d *Daemon) describe() *api.NodeDescription {
 		memory = int64(si.Totalram) * int64(si.Unit)
 	}
 	var abilities []*api.Ability
-	for _, a := range d.cfg.Executor.Abilities() {
-		abilities = append(abilities, &api.Ability{Kind: a.Kind, Executor: a.Executor, Trouble: strings.ToValidUTF8(a.Trouble[:min(len(a.Trouble), warden.LabelValueMax)], ""),
-			LimitsCpu: a.LimitsCPU, LimitsMemory: a.LimitsMemory})
+	for _, kind := range []string{warden.KindHost, warden.KindImage} {
+		a, able := d.cfg.Executor.Ability(kind)
+		if !able {
+			continue
+		}
+		abilities = append(abilities, &api.Ability{Kind: a.Kind, Executor: a.Executor, Trouble: agent.OneLine(a.Trouble),
+			LimitsCpu: a.LimitsCPU, LimitsMemory: a.LimitsMemory, SharesRoot: a.SharesRoot, GrantsAny: a.GrantsAny})
 	}
 	return &api.NodeDescription{
 		Hostname: d.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
-		EngineLabels: d.cfg.EngineLabels, Version: d.cfg.Version, Executor: d.cfg.Executor.Name(), SecretMounts: d.cfg.Executor.SecretMounts(),
+		EngineLabels: d.cfg.EngineLabels, GenericResources: d.cfg.GenericResources, Version: d.cfg.Version, Executor: d.cfg.Executor.Name(), SecretMounts: d.cfg.Executor.SecretMounts(),
 		Advertise: d.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities,
 	}
 }

@@ -1,14 +1,12 @@
 package daemon
 
 import (
-	"context"
 	"time"
 
 	"warden"
 	"warden/api"
 	"warden/ca"
 	"warden/internal/tally"
-	"warden/metrics"
 )
 
 // counts is what a daemon counts itself; its parts count the rest.
@@ -46,24 +44,4 @@ func (d *Daemon) facts() *api.Facts {
 		m.Facts(f)
 	}
 	return f
-}
-
-// showMetrics opens what Config.Metrics names, and shows metrics there until stop is called. Errors: CodeUsage, CodeUnavailable.
-func (d *Daemon) showMetrics(ctx context.Context) (stop func(), err error) {
-	if d.cfg.Metrics == "" {
-		return func() {}, nil
-	}
-	l, err := metrics.Listen(d.cfg.Metrics, d.logger.With("part", "metrics"))
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() { // ends with ctx
-		defer close(done)
-		if err := metrics.Serve(ctx, l, d.facts, d.logger.With("part", "metrics")); err != nil {
-			d.logger.Error("stopped showing metrics", "error", err)
-		}
-	}()
-	return func() { cancel(); <-done }, nil
 }

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
@@ -22,6 +23,31 @@ func (p *place) scrape() string {
 	}
 	defer resp.Body.Close()
 	return string(must[[]byte](p.t)(io.ReadAll(resp.Body)))
+}
+
+// A manager serves its revocation lists to whoever asks, a daemon without a cluster says why it has none.
+func TestRevocationListsOverHTTP(t *testing.T) {
+	p := newPlace(t)
+	p.cfg.CRL = testcluster.Address(2379)
+	p.start()
+	get := func(name string, want int) []byte {
+		t.Helper()
+		resp := must[*http.Response](t)(http.Get("http://" + p.cfg.CRL + name))
+		defer resp.Body.Close()
+		b := must[[]byte](t)(io.ReadAll(resp.Body))
+		if resp.StatusCode != want {
+			t.Fatalf("GET %s = %s: %s, want %d", name, resp.Status, b, want)
+		}
+		return b
+	}
+	if b := get("/root.crl", http.StatusServiceUnavailable); !strings.Contains(string(b), "no manager") {
+		t.Errorf("before init: %s", b)
+	}
+	must[*api.InitReply](t)(p.local.Init(t.Context(), &api.InitRequest{Advertise: p.cfg.Listen}))
+	for _, name := range []string{"/issuing.crl", "/root.crl"} {
+		must[*x509.RevocationList](t)(x509.ParseRevocationList(get(name, http.StatusOK)))
+	}
+	get("/", http.StatusNotFound)
 }
 
 // Metrics are there in every state of the daemon, and say which; they say what Info and Status say.

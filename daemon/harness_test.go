@@ -33,9 +33,9 @@ func must[T any](t testing.TB) func(T, error) T {
 // idle is an executor without tasks.
 type idle struct{}
 
-func (idle) Name() string                  { return "process" }
-func (idle) SecretMounts() string          { return "detached" }
-func (idle) Abilities() []executor.Ability { return nil }
+func (idle) Name() string                                   { return "process" }
+func (idle) SecretMounts() string                           { return "detached" }
+func (idle) Ability(string) (a executor.Ability, able bool) { return a, false }
 func (idle) Start(context.Context, executor.Spec) (executor.Task, error) {
 	return nil, warden.Errorf(warden.CodeUnsupported, "starting a task", "this test has none")
 }

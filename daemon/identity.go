@@ -24,6 +24,7 @@ import (
 	"warden/ca"
 	"warden/internal/durable"
 	"warden/internal/sensitive"
+	"warden/peers"
 )
 
 // Files of the state directory.
@@ -33,6 +34,7 @@ const (
 	certFile     = "identity/node.crt"      // the chain once more, for people and tools
 	managersFile = "identity/managers.json" // where to dial, and the keys to expect there
 	addressFile  = "identity/address.json"  // how a manager came by its own address
+	offlineFile  = "identity/offline.json"  // how long tasks go on without a manager, and since when none was heard
 	raftDir      = "raft"
 	tasksDir     = "tasks"
 	lockFile     = "lock"
@@ -52,6 +54,7 @@ type identity struct {
 	leaf      ca.Identity
 	root      *x509.Certificate
 	cert      *tls.Certificate
+	handovers [][]byte      // from the keys that this process had as a manager to the present one
 	pending   crypto.Signer // made by Renew, spent by Install
 	held      time.Time     // when id or recipient last changed
 	managers  *api.ManagerList
@@ -76,7 +79,7 @@ func openIdentity(dir string, id autolock.Identity, to *autolock.Recipient) (*id
 	}
 	b, err := os.ReadFile(filepath.Join(dir, managersFile))
 	if err == nil {
-		err = protojson.Unmarshal(b, i.managers)
+		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, i.managers)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, warden.Hint(warden.Recode(warden.CodeCorrupt, "reading "+filepath.Join(dir, managersFile), err),
@@ -146,12 +149,16 @@ func writeIdentity(dir string, id autolock.Identity, recipient *autolock.Recipie
 	return writeCert(dir, id.Chain)
 }
 
+// writeCert writes the chain for people and tools, unless it is there.
 func writeCert(dir string, chain [][]byte) error {
 	var b bytes.Buffer
 	for _, der := range chain {
 		if err := pem.Encode(&b, &pem.Block{Type: "CERTIFICATE", Bytes: der}); err != nil {
 			return err
 		}
+	}
+	if has, _ := os.ReadFile(filepath.Join(dir, certFile)); bytes.Equal(has, b.Bytes()) {
+		return nil
 	}
 	return durable.WriteFile(filepath.Join(dir, certFile), b.Bytes(), 0o644)
 }
@@ -162,7 +169,20 @@ func (i *identity) certificate() *tls.Certificate {
 	return i.cert
 }
 
-func (i *identity) trust() *x509.Certificate {
+// trust returns what this node judges managers by, with this list of them.
+func (i *identity) trust(l *api.ManagerList) ca.Trust {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return peers.Trust(i.id.ClusterID, i.root, l)
+}
+
+func (i *identity) keyHandovers() [][]byte {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.handovers
+}
+
+func (i *identity) ownRoot() *x509.Certificate {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.root
@@ -204,7 +224,7 @@ func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err e
 	if len(r.Chain) < 2 || len(r.Chain) > warden.ChainMax {
 		return false, false, warden.Errorf(warden.CodeInvalid, op, "%d certificates", len(r.Chain))
 	}
-	if !bytes.Equal(r.Chain[len(r.Chain)-1], i.root.Raw) {
+	if !r.GetManagers().Leads(i.root.Raw, r.Chain[len(r.Chain)-1]) {
 		return false, false, warden.Errorf(warden.CodeWrongRoot, op, "the chain ends in another root")
 	}
 	chain := make([]*x509.Certificate, len(r.Chain))
@@ -213,7 +233,8 @@ func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err e
 			return false, false, warden.Recode(warden.CodeInvalid, op, err)
 		}
 	}
-	leaf, err := ca.Verify(chain, i.root, ca.VerifyOptions{Now: time.Now()})
+	root := chain[len(chain)-1]
+	leaf, err := ca.Verify(chain, root, ca.VerifyOptions{Now: time.Now()})
 	if err != nil {
 		return false, false, warden.Wrap(op, err)
 	}
@@ -255,6 +276,19 @@ func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err e
 	}
 	promoted = leaf.Role == ca.RoleManager && i.id.Role != ca.RoleManager
 	demoted = leaf.Role != ca.RoleManager && i.id.Role == ca.RoleManager
+	var handovers [][]byte
+	if leaf.Role == ca.RoleManager && !promoted {
+		h, err := ca.HandOverKey(i.cert.PrivateKey.(crypto.Signer), hash, time.Now())
+		if err != nil {
+			return false, false, warden.Wrap(op, err)
+		}
+		handovers = slices.Concat(i.handovers[max(0, len(i.handovers)+1-warden.HandoversMax):], [][]byte{h})
+	}
+	if !root.Equal(i.root) { // first the list: without it, a node under the new root would not know the old one, which managers may still be under
+		if err := i.keepManagers(r.Managers); err != nil {
+			return false, false, warden.Wrap(op, err)
+		}
+	}
 	if err := writeIdentity(i.dir, next, to); err != nil {
 		return false, false, warden.Wrap(op, err)
 	}
@@ -263,7 +297,7 @@ func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err e
 		return false, false, err
 	}
 	old.Wipe()
-	i.pending = nil
+	i.pending, i.handovers = nil, handovers
 	return promoted, demoted, nil
 }
 
@@ -295,6 +329,9 @@ func (i *identity) setManagers(l *api.ManagerList) error {
 	defer i.mu.Unlock()
 	i.contact = time.Now()
 	if l == nil || len(l.Managers) == 0 || proto.Equal(l, i.managers) {
+		return nil
+	}
+	if i.managers.HasRoot(i.root.Raw) && !l.HasRoot(i.root.Raw) { // of a manager that has yet to hear of the rotation
 		return nil
 	}
 	i.managers = l
@@ -332,10 +369,15 @@ func (i *identity) moved(to *api.ManagerInfo) error {
 	defer i.mu.Unlock()
 	next := api.Clone(i.managers)
 	next.Managers = append(slices.DeleteFunc(next.Managers, func(x *api.ManagerInfo) bool { return x.NodeId == to.NodeId }), to)
-	if err := writeManagers(i.dir, next); err != nil {
+	return i.keepManagers(next)
+}
+
+// keepManagers stores the list, and then goes by it. i.mu is held.
+func (i *identity) keepManagers(l *api.ManagerList) error {
+	if err := writeManagers(i.dir, l); err != nil {
 		return err
 	}
-	i.managers = next
+	i.managers = l
 	return nil
 }
 

@@ -2,15 +2,19 @@ package daemon
 
 import (
 	"bytes"
+	"context"
 	"crypto"
+	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"warden"
 	"warden/api"
 	"warden/autolock"
 	"warden/ca"
+	"warden/door"
 )
 
 func TestInstallRefuses(t *testing.T) {
@@ -98,7 +102,7 @@ func TestCrashDuringAJoin(t *testing.T) {
 			if s := at.info().State; s != StateUninitialized || exists(at.path(managersFile)) {
 				t.Errorf("without a key file: %s, %s is left: %t", s, managersFile, exists(at.path(managersFile)))
 			}
-		} else if r := at.info(); r.State != StateRunning || r.NodeId != id.NodeID || !exists(at.path(managersFile)) {
+		} else if r := at.info(); r.State != StateRunning || r.NodeId != id.NodeID || !exists(at.path(managersFile)) || !exists(at.path(certFile)) {
 			t.Errorf("with a key file: %+v", r)
 		}
 		at.stop()
@@ -198,6 +202,36 @@ func TestLockMisses(t *testing.T) {
 		file, dek := c.want.misses(autolock.Identity{LockGeneration: c.lock, DEKGeneration: c.dek}, c.to)
 		if file != c.file || dek != c.new {
 			t.Errorf("%s: misses = %t, %t, want %t, %t", c.name, file, dek, c.file, c.new)
+		}
+	}
+}
+
+// TestPinsFollowAManager: a node that has pinned one of a manager's last keys accepts its present one.
+func TestPinsFollowAManager(t *testing.T) {
+	p, self := newPKI(t, warden.NewID()), warden.NewID()
+	i := must[*identity](t)(openIdentity(t.TempDir(), p.node(t, self, ca.RoleWorker), nil))
+	var keys [][32]byte
+	for range warden.HandoversMax + 2 {
+		if _, _, err := i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleManager), Lock: &api.LockState{}}); err != nil {
+			t.Fatal(err)
+		}
+		keys = append(keys, i.leaf.KeyHash)
+	}
+	l := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	s := door.New(door.Config{
+		Certificate: i.certificate, Handovers: i.keyHandovers, Trust: func() ca.Trust { return i.trust(nil) },
+		Handlers: map[string]func(context.Context, *door.Conn){warden.DoorNode: nil}, // a client without a certificate never gets there
+	})
+	var serving sync.WaitGroup
+	serving.Go(func() { s.Serve(t.Context(), l) })
+	t.Cleanup(serving.Wait)
+	for n, key := range keys {
+		conn, err := door.Dial(t.Context(), l.Addr().String(), warden.DoorNode, nil, door.Expect{Trust: i.trust(nil), NodeID: self, KeyHashes: [][32]byte{key}})
+		if err == nil {
+			conn.Close()
+		}
+		if forgotten := n == 0; forgotten && warden.CodeOf(err) != warden.CodeWrongKey || !forgotten && err != nil {
+			t.Errorf("Dial() with key %d of %d pinned = %v", n+1, len(keys), err)
 		}
 	}
 }

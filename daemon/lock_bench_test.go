@@ -32,3 +32,27 @@ func BenchmarkRotateDEK(b *testing.B) {
 		tick.Stop()
 	}
 }
+
+// BenchmarkUnlock is from the unlock key until a sole manager with 500 tasks has committed a change.
+func BenchmarkUnlock(b *testing.B) {
+	const tasks = 500
+	p, key, _ := newAutolocked(b)
+	p.start()
+	if err := p.unlock(key); err != nil {
+		b.Fatal(err)
+	}
+	must[*api.ChangeReply](b)(p.ctl.CreateService(b.Context(), &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: "s", Replicas: tasks, Task: &api.TaskSpec{Image: "host", Command: []string{"true"}}}}))
+	poll(b, "the tasks exist", func() bool {
+		return len(must[*api.ListReply](b)(p.ctl.List(b.Context(), &api.ListRequest{Kind: api.Kind_KIND_TASK})).Objects) == tasks
+	})
+	for i := 0; b.Loop(); i++ {
+		b.StopTimer()
+		p.stop()
+		p.start()
+		b.StartTimer()
+		if err := p.unlock(key); err != nil {
+			b.Fatal(err)
+		}
+		must[*api.ChangeReply](b)(p.ctl.UpdateNode(b.Context(), &api.UpdateNodeRequest{Reference: "h", LabelsAdd: map[string]string{"k": fmt.Sprint(i)}}))
+	}
+}

@@ -63,7 +63,7 @@ func Recover(ctx context.Context, r Recovery) (Recovered, error) {
 	}
 	_, sealer := i.sealed()
 	done, err := manager.Recover(ctx, manager.Config{
-		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: filepath.Join(r.StateDir, raftDir), Root: i.trust(), Sealer: sealer, Certificate: i.certificate, Logger: r.Logger,
+		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: filepath.Join(r.StateDir, raftDir), Root: i.ownRoot, Sealer: sealer, Certificate: i.certificate, Logger: r.Logger,
 	}, func(found Recovered) error {
 		if r.DryRun {
 			return errDryRun

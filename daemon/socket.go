@@ -23,6 +23,9 @@ import (
 // socketGroup is the group whose members may use the local socket, where it exists.
 const socketGroup = "warden"
 
+// socketWindow is how much a caller may send ahead of what is read.
+const socketWindow = 1 << 20
+
 // groupHint is what the daemon says where there is no such group.
 const groupHint = "to let other users use it, run `groupadd --system " + socketGroup + "` and `usermod -aG " + socketGroup + " USER`, and restart the daemon"
 
@@ -118,6 +121,8 @@ func (d *Daemon) actorOf(ctx context.Context) (*api.Actor, error) {
 // socketServer serves Local, and Control by whatever manager runs at the time of the call.
 func (d *Daemon) socketServer() *grpc.Server {
 	s := grpc.NewServer(grpc.Creds(peerCredentials{}), grpc.MaxRecvMsgSize(warden.MessageMax), grpc.MaxSendMsgSize(warden.MessageMax),
+		grpc.StaticStreamWindowSize(socketWindow), grpc.StaticConnWindowSize(2*socketWindow), // else each call brings a ping, to measure the bandwidth
+		grpc.NumStreamWorkers(2), // their stacks stay grown; further calls get goroutines of their own
 		grpc.UnaryInterceptor(d.decide))
 	api.RegisterLocalServer(s, &local{d: d})
 	desc := api.Control_ServiceDesc

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -108,7 +109,7 @@ func holdsTasks(dir string) (bool, error) {
 		if warden.ValidID(e.Name()) {
 			return true, nil
 		}
-		if !e.IsDir() {
+		if !e.IsDir() || strings.HasPrefix(e.Name(), ".") { // such as that of the volumes, whose names are anything
 			continue
 		}
 		below, berr := os.ReadDir(filepath.Join(dir, e.Name()))

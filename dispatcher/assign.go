@@ -21,12 +21,12 @@ const setBytesMax = 1 << 20
 type view interface {
 	Node(id string) *api.Node
 	Zone(name string) *api.Zone
-	Secret(id string) *api.Secret
-	SecretVersion(secretID string, version uint64) *api.SecretVersion
+	File(id string) *api.Secret
+	FileVersion(id string, version uint64) *api.SecretVersion
 	TasksByNode(id string) []*api.Task
 }
 
-// version names a secret version.
+// version names a version of a secret or config. For a node they are the same: values that its tasks get as files.
 type version struct {
 	secretID string
 	number   uint64
@@ -56,11 +56,12 @@ type refusal struct{ taskID, reason string }
 // wanted returns what the node should have by this view, and the tasks that it should not although they name it (I6).
 // A secret version counts only while a task that has not ended, with desired state running, refers to it. An ended task stays
 // until its record goes, so that its logs can be read, as far as there is room; an orphaned one was given up, and is wiped. broken are versions that
-// could not be opened. A node whose leaf names another zone than its record gets nothing before its leaf is renewed. Pure.
+// could not be opened. A node whose leaf names another zone than its record gets nothing before its leaf is renewed, and
+// one that leaves its zone keeps nothing once its tasks have ended. Pure.
 func wanted(v view, nodeID, leafZone string, broken map[version]string) (assignment, []refusal) {
 	node := v.Node(nodeID)
 	want := newAssignment(node.GetZone())
-	if node == nil || node.GetZone() != leafZone {
+	if node == nil || node.GetZone() != leafZone || leaving(v, nodeID) != nil {
 		return want, nil
 	}
 	declared := map[string]bool{}
@@ -118,9 +119,9 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 		return nil, "" // it is only told to stop
 	}
 	needs := map[version]int{}
-	for _, ref := range task.GetSpec().GetSecrets() {
+	for _, ref := range task.GetSpec().Files() {
 		ver := version{ref.GetSecretId(), ref.GetVersion()}
-		secret, record := v.Secret(ver.secretID), v.SecretVersion(ver.secretID, ver.number)
+		secret, record := v.File(ver.secretID), v.FileVersion(ver.secretID, ver.number)
 		if secret == nil || record == nil {
 			return nil, fmt.Sprintf("secret %s does not exist", ver)
 		}
@@ -130,9 +131,30 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 		if why, bad := broken[ver]; bad {
 			return nil, fmt.Sprintf("secret %s cannot be opened: %s", ver, why)
 		}
-		needs[ver] = int(min(record.GetSizeBytes(), warden.SecretBytesMax))
+		needs[ver] = int(min(record.GetSizeBytes(), warden.ConfigBytesMax))
+	}
+	if ref := task.GetLogin(); pulls(task) && logsIn(node) {
+		ver := version{ref.GetSecretId(), ref.GetVersion()}
+		secret, record := v.File(ver.secretID), v.FileVersion(ver.secretID, ver.number)
+		if _, bad := broken[ver]; secret.GetLogin() != nil && record != nil && !bad && policy.SecretMayEnter(secret.GetZones(), node.GetZone(), known).Allow {
+			needs[ver] = int(min(record.GetSizeBytes(), warden.SecretBytesMax)) // one that is gone, or has changed, keeps no task: the node may have the image
+		}
 	}
 	return needs, ""
+}
+
+// pulls reports whether the node of a task may need the login for its image: until its program runs, the image may not be there.
+func pulls(task *api.Task) bool {
+	return task.GetLogin() != nil && task.GetStatus().GetState() < api.TaskState_TASK_RUNNING && task.GetStatus().GetHealth() == api.Health_HEALTH_UNSPECIFIED
+}
+
+// values returns the references of a task to all that its node needs the values of.
+func values(task *api.Task) []*api.SecretReference {
+	files := task.GetSpec().Files()
+	if task.GetLogin() == nil {
+		return files
+	}
+	return append(slices.Clip(files), task.GetLogin())
 }
 
 // change leads from one assignment towards another. The slices are sorted by ID.
@@ -158,27 +180,50 @@ func diff(have, want assignment, bytesMax int) change {
 			c.dropTasks = append(c.dropTasks, id)
 		}
 	}
+	c.add(have, want, bytesMax)
+	keep := map[version]bool{} // what a task that has yet to hear of a newer version may still start with
+	if c.more {
+		told := map[string]bool{}
+		for _, task := range c.addTasks {
+			told[task.GetId()] = true
+		}
+		for id, task := range have.tasks {
+			if want.tasks[id] != nil && !told[id] {
+				for _, ref := range task.GetSpec().Files() {
+					keep[version{ref.GetSecretId(), ref.GetVersion()}] = true
+				}
+			}
+		}
+	}
 	for _, ver := range slices.SortedFunc(maps.Keys(have.secrets), version.compare) {
-		if _, ok := want.secrets[ver]; !ok {
+		if _, ok := want.secrets[ver]; !ok && !keep[ver] {
 			c.dropSecrets = append(c.dropSecrets, ver)
 		}
 	}
-	room := bytesMax
+	slices.SortFunc(c.addSecrets, version.compare)
+	return c
+}
+
+// add puts into the change as much of what comes as fits.
+func (c *change) add(have, want assignment, room int) {
 	added := map[version]bool{}
 	for _, id := range slices.Sorted(maps.Keys(want.tasks)) {
 		task := want.tasks[id]
-		if old := have.tasks[id]; old.GetDesiredState() == task.GetDesiredState() && old != nil {
+		if old := have.tasks[id]; old != nil && old.GetDesiredState() == task.GetDesiredState() && old.GetRefreshes() == task.GetRefreshes() {
 			continue
 		}
 		if task.GetDesiredState() == api.TaskState_TASK_RUNNING {
-			for _, ref := range task.GetSpec().GetSecrets() {
+			for _, ref := range values(task) {
 				ver := version{ref.GetSecretId(), ref.GetVersion()}
 				if _, ok := have.secrets[ver]; ok || added[ver] {
 					continue
 				}
+				if _, needed := want.secrets[ver]; !needed { // a login
+					continue
+				}
 				if room <= 0 {
 					c.more = true
-					return c.sorted()
+					return
 				}
 				added[ver] = true
 				c.addSecrets = append(c.addSecrets, ver)
@@ -187,17 +232,11 @@ func diff(have, want assignment, bytesMax int) change {
 		}
 		if room <= 0 {
 			c.more = true
-			return c.sorted()
+			return
 		}
 		c.addTasks = append(c.addTasks, task)
 		room -= proto.Size(task)
 	}
-	return c.sorted()
-}
-
-func (c change) sorted() change {
-	slices.SortFunc(c.addSecrets, version.compare)
-	return c
 }
 
 // apply returns what a node that had `have` has after the change. sizes gives those of the secrets that came.

@@ -29,8 +29,8 @@ func (v *fakeView) Zone(name string) *api.Zone {
 	}
 	return &api.Zone{Name: name}
 }
-func (v *fakeView) Secret(id string) *api.Secret { return v.secrets[id] }
-func (v *fakeView) SecretVersion(id string, n uint64) *api.SecretVersion {
+func (v *fakeView) File(id string) *api.Secret { return v.secrets[id] }
+func (v *fakeView) FileVersion(id string, n uint64) *api.SecretVersion {
 	return v.versions[version{id, n}]
 }
 func (v *fakeView) TasksByNode(string) []*api.Task { return v.tasks } // of all nodes: wanted has to look
@@ -76,10 +76,12 @@ func TestDiff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		have, _ := wantedIn(drawView(t), nil)
 		want, _ := wantedIn(drawView(t), nil)
-		// A task's specification never changes: the second view's task with a known ID gets the first's secrets.
+		// A task's specification changes only in the versions of its secrets, which its record says.
 		for id, task := range want.tasks {
 			if old := have.tasks[id]; old != nil && old.GetDesiredState() == api.TaskState_TASK_RUNNING && !proto.Equal(old.GetSpec(), task.GetSpec()) {
-				delete(have.tasks, id)
+				task = api.Clone(task)
+				task.Refreshes = 1
+				want.tasks[id] = task
 			}
 		}
 		bytesMax := rapid.IntRange(1, 2000).Draw(t, "bytes")
@@ -108,6 +110,14 @@ func TestDiff(t *testing.T) {
 				t.Fatalf("%d bytes, want %d", bytes, bytesMax)
 			}
 			have = c.apply(have, want.secrets)
+			for id, task := range have.tasks { // which may not have been started yet
+				for _, ref := range task.GetSpec().GetSecrets() {
+					_, ok := have.secrets[version{ref.GetSecretId(), ref.GetVersion()}]
+					if !ok && task.GetDesiredState() == api.TaskState_TASK_RUNNING && want.tasks[id].GetDesiredState() == api.TaskState_TASK_RUNNING {
+						t.Fatalf("task %s is left without secret %s", id, ref.GetSecretId())
+					}
+				}
+			}
 			for _, task := range c.addTasks {
 				for _, ref := range task.GetSpec().GetSecrets() {
 					if _, ok := have.secrets[version{ref.GetSecretId(), ref.GetVersion()}]; !ok && task.GetDesiredState() == api.TaskState_TASK_RUNNING {
@@ -196,6 +206,27 @@ func TestEndedTasksAsRoomAllows(t *testing.T) {
 	if len(want.tasks) != warden.AssignTasksMax || want.tasks["t0"] == nil || want.tasks["t1"] != nil || want.tasks[fmt.Sprint("t", warden.AssignTasksMax+9)] == nil {
 		t.Errorf("%d tasks, want %d: the running one and the newest", len(want.tasks), warden.AssignTasksMax)
 	}
+}
+
+// TestLeavingNodeKeepsNothing: a node that is to move to another zone has what it had while a task of its own has not ended, and nothing after.
+func TestLeavingNodeKeepsNothing(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		v := drawView(t)
+		v.tasks = slices.DeleteFunc(v.tasks, func(t *api.Task) bool { return t.NodeId != "n" })
+		stays, _ := wantedIn(v, nil)
+		if v.nodes["n"] == nil {
+			return
+		}
+		v.nodes["n"].NextZone = "next"
+		leaves, _ := wantedIn(v, nil)
+		if slices.ContainsFunc(v.tasks, (*api.Task).Holds) {
+			if !same(stays, leaves) {
+				t.Fatalf("with tasks that have not ended it has %v, want %v", leaves, stays)
+			}
+		} else if len(leaves.tasks)+len(leaves.secrets) > 0 {
+			t.Fatalf("after the end of its tasks it has %v", leaves)
+		}
+	})
 }
 
 // TestI6NothingBeforeTheLeafIsOfTheZone: a node that was moved is sent nothing while its leaf names the old zone.

@@ -39,7 +39,8 @@ type Peer struct {
 	KeyHash             [32]byte // SHA-256 of the SPKI of the leaf of this connection
 	NotBefore, NotAfter time.Time
 	IP                  string
-	RenewOnly           bool           // the leaf has expired, but its key is the recorded one: its renewal is all that is done
+	RenewOnly           bool           // the leaf has expired, but its key is the recorded one: its renewal is all that is done, if NeedsApproval allows it
+	RootLeft            bool           // the leaf is under a root that has left; RenewOnly is set, too
 	Tombstone           *api.Tombstone // set: the node was removed; it is sent one Evict and nothing else
 
 	Up func() // called once, when the node has answered and this session has replaced its last; may be nil
@@ -55,6 +56,7 @@ type Config struct {
 	}
 	Open     func(secretID string, version uint64) (sensitive.Bytes, error)                                                     // opens a sealed version; the dispatcher wipes the bytes
 	Issue    func(ctx context.Context, nodeID string, keyHash [32]byte, csr []byte, reason string) (*api.InstallRequest, error) // commits the hash of the CSR's key as next and issues; keyHash is the session's current key
+	Move     func(ctx context.Context, node *api.Node) error                                                                    // commits that the node, whose record this was before it was wiped, is in its next zone
 	Report   func(ctx context.Context, reports []*api.NodeTaskReport) error                                                     // hands states of tasks to the leader
 	Parting  func(ctx context.Context) error                                                                                    // has the leader told what Claims returns now: a node leaves the cluster
 	MayPush  func() bool                                                                                                        // the lease: while false, nothing is sent to nodes
@@ -65,11 +67,12 @@ type Config struct {
 
 // Dispatcher holds the sessions of one manager. Safe for concurrent use.
 type Dispatcher struct {
-	cfg     Config
-	reports *reports
-	counts  counts
-	vault   *vault
-	feed    *feed.Feed
+	cfg      Config
+	renewals chan struct{} // has one for each renewal whose turn it is
+	reports  *reports
+	counts   counts
+	vault    *vault
+	feed     *feed.Feed
 
 	managers atomic.Pointer[api.ManagerList] // as of the last change that could concern it; nil before the first look
 	placed   map[string]placed               // by task ID; used by follow alone
@@ -83,7 +86,7 @@ type Dispatcher struct {
 
 // New returns a Dispatcher without sessions. Run must run while Serve is called.
 func New(cfg Config) *Dispatcher {
-	return &Dispatcher{cfg: cfg, reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store), sessions: map[string]*session{}}
+	return &Dispatcher{cfg: cfg, renewals: make(chan struct{}, renewalsAtOnce), reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store), sessions: map[string]*session{}}
 }
 
 // Run delivers the reports of all sessions and tells sessions of changes in the store. It returns when ctx ends (its cause)
@@ -102,7 +105,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 
 // follow kicks the sessions that a change concerns.
 func (d *Dispatcher) follow(ctx context.Context) error {
-	w := d.cfg.Store.Watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_NODE, api.Kind_KIND_TASK, api.Kind_KIND_SECRET)
+	w := d.cfg.Store.Watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_NODE, api.Kind_KIND_TASK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_ZONE)
 	defer w.Close()
 	d.spread(store.Changes{Resync: true})
 	for {
@@ -117,7 +120,7 @@ func (d *Dispatcher) follow(ctx context.Context) error {
 	}
 }
 
-// spread kicks the sessions of the nodes that the changes concern: all, where the list of managers, the cluster or a secret has
+// spread kicks the sessions of the nodes that the changes concern: all, where the list of managers, the cluster, a zone or an existing secret has
 // changed.
 func (d *Dispatcher) spread(changes store.Changes) {
 	v := d.cfg.Store.View()
@@ -151,6 +154,8 @@ func (d *Dispatcher) spread(changes store.Changes) {
 			managers = managers || node == nil || node.GetRole() == api.Role_ROLE_MANAGER || node.GetDesiredRole() == api.Role_ROLE_MANAGER
 		case api.Kind_KIND_CLUSTER:
 			all, records, managers = true, true, true
+		case api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG: // a new one reaches nodes with the tasks that name it
+			all = all || v.File(key.ID).GetMeta().GetVersion() != 1
 		default:
 			all = true
 		}
@@ -172,6 +177,8 @@ type placed struct {
 	nodeID          string
 	stops           bool // it is to end
 	ended, orphaned bool
+	refreshes       uint32 // which versions of secrets and configs it has
+	pulls           bool   // its node may need the login for its image
 }
 
 func placedOf(t *api.Task) placed {
@@ -179,7 +186,7 @@ func placedOf(t *api.Task) placed {
 		return placed{}
 	}
 	state := t.GetStatus().GetState()
-	return placed{t.GetNodeId(), t.GetDesiredState() != api.TaskState_TASK_RUNNING, state.Ended(), state == api.TaskState_TASK_ORPHANED}
+	return placed{t.GetNodeId(), t.GetDesiredState() != api.TaskState_TASK_RUNNING, state.Ended(), state == api.TaskState_TASK_ORPHANED, t.GetRefreshes(), pulls(t)}
 }
 
 // of returns the sessions of these nodes, or all.

@@ -19,7 +19,7 @@ func (s *session) describe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, warden.HeartbeatMissed)
 	defer cancel()
 	before := time.Now()
-	reply, err := s.client.Describe(ctx, &api.DescribeRequest{TimeNs: before.UnixNano()}, recvMax(describeMessageMax))
+	reply, err := s.client.Describe(ctx, &api.DescribeRequest{TimeNs: before.UnixNano(), NeedsApproval: s.needsApproval()}, recvMax(describeMessageMax))
 	if err != nil {
 		return warden.Wrap("asking the node for its description", api.FromError(err))
 	}
@@ -87,7 +87,7 @@ func (s *session) claim() *api.SessionClaim {
 	if s.seen.IsZero() || s.peer.RenewOnly {
 		return nil
 	}
-	c := &api.SessionClaim{NodeId: s.peer.NodeID, SessionId: s.id, Ip: s.peer.IP, SkewNs: int64(s.skew)}
+	c := &api.SessionClaim{NodeId: s.peer.NodeID, SessionId: s.id, Ip: s.peer.IP, SkewNs: int64(s.skew), RenewError: s.renewError}
 	c.SeenNs = time.Now().Add(-time.Since(s.seen)).UnixNano() // by the clock of now, which the report is of: it may have been set since
 	if !s.stored {
 		c.Description = s.description

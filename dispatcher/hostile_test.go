@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -364,6 +365,39 @@ func TestI6NothingUnneeded(t *testing.T) {
 		}
 		if len(m.opened) != 1 || m.opened[0].Use(func([]byte) error { return nil }) == nil {
 			t.Errorf("%d values were opened, want one, wiped", len(m.opened))
+		}
+	})
+}
+
+// TestI6LoginIsTakenBack: a node has the login for a registry no longer than it gets the image, though nothing else changes for it.
+func TestI6LoginIsTakenBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		login := strings.Repeat("1", warden.IDLength)
+		web := task('a', strings.Repeat("n", warden.IDLength))
+		web.Login = &api.SecretReference{SecretId: login, Version: 1}
+		m := newManager(t, store.Wrap(web), store.Wrap(&api.Secret{Id: login, Name: "registry.example", CurrentVersion: 1, Login: &api.RegistryLogin{Registry: "registry.example"}}),
+			store.Wrap(&api.SecretVersion{Id: login + "@1", SecretId: login, Version: 1, SizeBytes: 10}))
+		var sets []*api.AssignmentSet
+		n := &node{assign: func(s grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
+			for {
+				set, err := s.Recv()
+				if err != nil {
+					return err
+				}
+				sets = append(sets, set)
+				s.Send(&api.AssignmentAck{Sequence: set.Sequence})
+			}
+		}}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var wg sync.WaitGroup
+		wg.Go(func() { m.serve(ctx, n) })
+		time.Sleep(5 * time.Second)
+		storetest.Propose(t, m.store, &api.Operation{Of: &api.Operation_ReportTask{ReportTask: &api.ReportTask{TaskId: web.Id, NodeId: web.NodeId,
+			Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING}}}})
+		wg.Wait()
+		if len(sets) != 2 || len(sets[0].PutSecrets) != 1 || !slices.Equal(sets[1].RemoveSecrets, []string{login + "@1"}) {
+			t.Errorf("sets = %v, want the login with the task, and that it goes when the task runs", sets)
 		}
 	})
 }

@@ -21,27 +21,27 @@ const (
 	networkBackoffMax = 30 * time.Second
 )
 
-// feeder tells one node of the network. Its lasting goroutine takes acknowledgements, and sends the next set after each; where there was nothing
-// to send, a change in the feed has one started that sends the first.
+// feeder sends the network state to one node. One goroutine receives the acknowledgements, and sends the next set after each. If there was nothing to
+// send, the next change of the feed starts another goroutine, which sends that set.
 type feeder struct {
 	s        *session
 	follower *feed.Follower
 
 	mu     sync.Mutex // guards what follows; held for access only
 	stream grpc.BidiStreamingClient[api.NetworkSet, api.NetworkAck]
-	busy   bool        // a set is being made, sent or taken
-	again  bool        // … and there may be another
-	sent   *feed.Set   // that is not acknowledged yet
-	late   *time.Timer // ends the stream where that does not come
+	busy   bool        // a set is on its way to the node
+	again  bool        // the feed has changed since
+	sent   *feed.Set   // the set that is not acknowledged yet
+	late   *time.Timer // ends the stream if the acknowledgement does not come
 }
 
-// feed tells the node of the network until the session ends. What goes wrong with that does not concern the node's tasks: it is tried again.
+// feed sends the network state to the node until the session ends. After an error it tries again; the session and its tasks go on.
 func (s *session) feed(ctx context.Context) error {
 	for backoff := networkBackoffMin; ctx.Err() == nil; backoff = min(2*backoff, networkBackoffMax) {
 		start := time.Now()
 		err := s.feedOnce(ctx)
 		if warden.CodeOf(err) == warden.CodeUnsupported || ctx.Err() != nil {
-			return nil // a node without networks is left in peace
+			return nil // its version has no networks
 		}
 		if time.Since(start) > networkBackoffMax {
 			backoff = networkBackoffMin
@@ -52,7 +52,7 @@ func (s *session) feed(ctx context.Context) error {
 	return nil
 }
 
-// feedOnce is one stream.
+// feedOnce serves one stream, until it ends.
 func (s *session) feedOnce(ctx context.Context) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -99,7 +99,7 @@ func streamEnd(ctx context.Context, err error) error {
 	return cmpErr(err, warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream"))
 }
 
-// wake sends the next set, unless one is on its way.
+// wake sends the next set. If one is on its way, the next one follows its acknowledgement.
 func (f *feeder) wake() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -116,7 +116,7 @@ func (f *feeder) wake() {
 	})
 }
 
-// next sends the next set, if the node lacks something. A manager that is behind sends nothing.
+// next sends the next set, if there is one. A manager that is behind the leader first catches up.
 func (f *feeder) next(ctx context.Context) {
 	for {
 		f.s.hold(ctx)
@@ -129,7 +129,7 @@ func (f *feeder) next(ctx context.Context) {
 			f.sent, f.again = set, false
 			f.mu.Unlock()
 			f.late.Reset(ackTimeout)
-			_ = f.stream.SendMsg(set) // whoever receives learns why it failed
+			_ = f.stream.SendMsg(set) // Recv says why it failed
 			return
 		}
 		if !f.again {
@@ -158,7 +158,7 @@ func (c setCodec) Marshal(v any) (mem.BufferSlice, error) {
 	return out, nil
 }
 
-// checkTime bounds a node's look at its network.
+// checkTime is how long a node may take to check its network.
 const checkTime = 15 * time.Second
 
 // CheckNetwork asks the node to check its network. Errors: CodeUnavailable if the node has no session with this manager; CodeUnsupported if its version has
@@ -190,12 +190,15 @@ const (
 	findingTextMax = 1 << 10
 )
 
-// checkFindings returns the findings within their bounds.
+// checkFindings cuts the number and the length of findings to their limits.
 func checkFindings(reply *api.CheckNetworkReply) *api.CheckNetworkReply {
-	out := &api.CheckNetworkReply{}
-	for _, f := range reply.GetFindings()[:min(len(reply.GetFindings()), findingsMax)] {
-		out.Findings = append(out.Findings, &api.NetworkFinding{Class: warden.Cut(f.GetClass(), warden.NameMax), Text: warden.Cut(f.GetText(), findingTextMax),
-			Hint: warden.Cut(f.GetHint(), findingTextMax)})
+	return &api.CheckNetworkReply{Findings: cutFindings(reply.GetFindings()), Notes: cutFindings(reply.GetNotes())}
+}
+
+func cutFindings(all []*api.NetworkFinding) (out []*api.NetworkFinding) {
+	for _, f := range all[:min(len(all), findingsMax)] {
+		out = append(out, &api.NetworkFinding{Class: warden.Cut(f.GetClass(), warden.NameMax), Text: warden.Cut(f.GetText(), findingTextMax),
+			Hint: warden.Cut(f.GetHint(), findingTextMax), PeerId: warden.Cut(f.GetPeerId(), warden.IDLength)})
 	}
 	return out
 }

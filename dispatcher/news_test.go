@@ -6,7 +6,7 @@ import (
 	"warden/api"
 )
 
-// TestNews: of a running task a report says anew whether it takes connections, and why not. Nothing else of the same state is news.
+// TestNews: of a running task a report says anew whether it takes connections, and why not, and that it has newer secrets. Nothing else of the same state is news.
 func TestNews(t *testing.T) {
 	last := &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Message: "running"}
 	for _, c := range []struct {
@@ -15,6 +15,7 @@ func TestNews(t *testing.T) {
 	}{
 		{func(s *api.TaskStatus) { s.Message = "adopted" }, false},
 		{func(s *api.TaskStatus) { s.Ready = true }, true},
+		{func(s *api.TaskStatus) { s.Refreshes = 1 }, true},
 		{func(s *api.TaskStatus) { s.Error = "nothing listens on port 99/tcp" }, true},
 		{func(s *api.TaskStatus) { s.State = api.TaskState_TASK_STARTING; s.Error = "late" }, false},
 	} {

@@ -18,6 +18,7 @@ type pusher struct {
 	complete bool // the node has all that it should have had at one time
 	have     assignment
 	managers *api.ManagerList
+	offline  int64              // the offline limit of its zone
 	broken   map[version]string // versions that could not be opened since the store last changed
 	refused  map[string]string  // reasons by task ID, as logged
 }
@@ -56,12 +57,14 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 	if managers == p.managers {
 		managers = nil
 	}
-	if next.empty() && managers == nil && p.complete {
+	zone := view.Zone(want.zone)
+	if next.empty() && managers == nil && p.complete && p.offline == zone.GetOfflineLimitNs() {
+		p.s.checkMove(view)
 		return true, nil
 	}
 	set := next.set(p.sequence+1, !p.complete && !next.more)
 	set.Managers = managers
-	set.HostNetworkForbidden = view.Zone(want.zone).GetHostNetworkForbidden()
+	set.HostNetworkForbidden, set.TaskPolicy, set.OfflineLimitNs = zone.GetHostNetworkForbidden(), zone.GetTaskPolicy(), zone.GetOfflineLimitNs()
 	defer func() { d.vault.release(next.addSecrets) }()
 	for i, ver := range next.addSecrets {
 		value, err := d.vault.open(ver)
@@ -71,8 +74,8 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 			p.broken = with(p.broken, ver, string(warden.CodeOf(err)))
 			return false, nil // decide again without the tasks that need it
 		}
-		set.PutSecrets = append(set.PutSecrets, &api.SecretMaterial{SecretId: ver.secretID, Version: ver.number, Data: value,
-			Zones: view.Secret(ver.secretID).GetZones()})
+		of := view.File(ver.secretID)
+		set.PutSecrets = append(set.PutSecrets, &api.SecretMaterial{SecretId: ver.secretID, Version: ver.number, Data: value, Zones: of.GetZones(), Config: of.GetConfig()})
 	}
 	if err := p.send(ctx, set); err != nil {
 		return false, err
@@ -80,7 +83,7 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 	d.counts.acknowledged(next.addTasks)
 	p.sequence++
 	p.complete = p.complete || set.GetComplete()
-	p.have = next.apply(p.have, want.secrets)
+	p.have, p.offline = next.apply(p.have, want.secrets), set.GetOfflineLimitNs()
 	if managers != nil {
 		p.managers = managers
 	}

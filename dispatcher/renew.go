@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"time"
 
 	"warden"
@@ -18,6 +19,9 @@ const (
 	renewBackoffMax = time.Minute
 )
 
+// renewErrorMax bounds in bytes what is reported of a failed renewal. The node chooses a part of it, and one report has room for that of all nodes.
+const renewErrorMax = 240
+
 // RenewAt returns when to renew the leaf of p, and why: two thirds of its life, less up to 10 % of jitter drawn from node ID
 // and leaf, so that nodes enrolled together do not renew together. Earlier where the records want another leaf: at once
 // (now) where the leaf has expired, a renewal was begun and not finished, role, zone or issuing CA have changed, or managers
@@ -29,6 +33,8 @@ func RenewAt(node *api.Node, cluster *api.Cluster, p Peer, now time.Time) (at ti
 	}
 	next := node.GetNextKeyHash()
 	switch {
+	case p.RootLeft:
+		return now, warden.Reason{Class: "issuer", Text: "the root CA was replaced"}
 	case p.RenewOnly || now.After(p.NotAfter):
 		return now, warden.Reason{Class: "expired", Text: "the leaf has expired"}
 	case len(next) > 0 && !bytes.Equal(next, p.KeyHash[:]):
@@ -55,6 +61,28 @@ func RenewAt(node *api.Node, cluster *api.Cluster, p Peer, now time.Time) (at ti
 	return at, reason
 }
 
+// NeedsApproval reports whether an operator has to approve the renewal of p's leaf first: it ended more than warden.ExpiredKept ago or its root has left, and
+// there is no approval of its key. Pure.
+func NeedsApproval(node *api.Node, p Peer, now time.Time) bool {
+	away := p.RootLeft || now.After(p.NotAfter.Add(warden.ExpiredKept))
+	return away && !node.RenewsAlone() && !(bytes.Equal(node.GetKeyHash(), p.KeyHash[:]) && node.Approved(now))
+}
+
+func (s *session) needsApproval() bool {
+	return NeedsApproval(s.d.cfg.Store.View().Node(s.peer.NodeID), s.peer, time.Now())
+}
+
+// Waiting returns the IP addresses of the nodes that have a session with this manager and need an approval, by node ID.
+func (d *Dispatcher) Waiting() map[string]string {
+	waiting := map[string]string{}
+	for _, s := range d.of(nil, true) {
+		if s.peer.RenewOnly && s.needsApproval() {
+			waiting[s.peer.NodeID] = s.peer.IP
+		}
+	}
+	return waiting
+}
+
 // jitter returns a number in [0, 1) that is the same each time for one leaf of one node.
 func jitter(p Peer) float64 {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d", p.NodeID, p.NotBefore.UnixNano()))
@@ -68,7 +96,7 @@ func (s *session) renew(ctx context.Context) error {
 	for ctx.Err() == nil {
 		now, v := time.Now(), s.d.cfg.Store.View()
 		node, cluster := v.Node(s.peer.NodeID), v.Cluster()
-		if node == nil || cluster == nil { // whoever judges connections closes this one
+		if node == nil || cluster == nil || NeedsApproval(node, s.peer, now) { // whoever judges connections closes the first two
 			if !s.awaitKick(ctx, warden.LeaseHold) {
 				return nil
 			}
@@ -81,6 +109,9 @@ func (s *session) renew(ctx context.Context) error {
 		if wait := at.Sub(now); wait > 0 {
 			s.awaitKick(ctx, wait)
 			continue
+		}
+		if node.EffectiveRole() != api.Role_ROLE_MANAGER {
+			s.d.awaitTurn(ctx)
 		}
 		s.hold(ctx)
 		if ctx.Err() != nil {
@@ -95,10 +126,29 @@ func (s *session) renew(ctx context.Context) error {
 		if ctx.Err() == nil {
 			s.d.cfg.Logger.Warn("could not renew leaf", "node_id", s.peer.NodeID, "reason", reason.Text, "error", err)
 		}
+		s.mu.Lock()
+		s.renewError = warden.Cut(strings.ToValidUTF8(err.Error(), ""), renewErrorMax)
+		s.mu.Unlock()
 		notBefore = time.Now().Add(backoff)
 		backoff = min(2*backoff, renewBackoffMax)
 	}
 	return nil
+}
+
+// After a rotation all nodes are due at once. Their handshakes would leave raft no time for its heartbeats, so workers take turns.
+const (
+	renewalsAtOnce = 16
+	renewalTurn    = time.Second // a node that is slower holds up no other
+)
+
+// awaitTurn returns when a session may renew, or has ended. The turn lasts until the node's next session has replaced it, at most renewalTurn.
+func (d *Dispatcher) awaitTurn(session context.Context) {
+	select {
+	case d.renewals <- struct{}{}:
+		turn, end := context.WithTimeout(session, renewalTurn)
+		context.AfterFunc(turn, func() { end(); <-d.renewals })
+	case <-session.Done():
+	}
 }
 
 // awaitKick waits for a change in the store, for d, or for the end of ctx: then it is false.

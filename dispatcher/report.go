@@ -140,7 +140,15 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 	s := r.GetStatus()
 	return &api.TaskReport{TaskId: r.GetTaskId(), Status: &api.TaskStatus{State: s.GetState(), Message: warden.Cut(s.GetMessage(), reportTextMax),
 		Error: warden.Cut(s.GetError(), reportTextMax), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(),
-		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING}}
+		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth())}}
+}
+
+// known returns a health that exists. A task with another one is not known to be well.
+func known(h api.Health) api.Health {
+	if _, exists := api.Health_name[int32(h)]; exists {
+		return h
+	}
+	return api.Health_HEALTH_STARTING
 }
 
 // checkDescription refuses what is out of bounds. Errors: CodeInvalid.
@@ -226,7 +234,12 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 			continue
 		}
 		r = cutReport(r)
-		if was := s.told[r.GetTaskId()]; state == was.GetStatus().GetState() { // it says anew whether it takes connections
+		r.Status.Refreshes = min(r.Status.Refreshes, task.GetRefreshes())
+		if s.told[r.GetTaskId()].GetStatus().GetState() < api.TaskState_TASK_RUNNING {
+			explainPull(v, task, r.Status)
+		}
+		was := s.told[r.GetTaskId()]
+		if state == was.GetStatus().GetState() && r.Status.Refreshes <= was.GetStatus().GetRefreshes() { // it says anew whether it takes connections
 			if s.flips[r.GetTaskId()]++; s.flips[r.GetTaskId()] > flipsMax {
 				s.told[r.GetTaskId()] = r
 				continue // repeat reports the last word
@@ -238,8 +251,8 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 	return news
 }
 
-// isNews reports whether a status moves a task forward from all that is known of it, or says anew whether it takes connections, or why not. The last of
-// known is the newest.
+// isNews reports whether a status moves a task forward from all that is known of it, says that it has newer secrets, or says anew whether it takes connections or is healthy, or why not. The last
+// of known is the newest.
 func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	var last *api.TaskStatus
 	for _, k := range known {
@@ -248,7 +261,8 @@ func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 		}
 	}
 	if s.GetState() == last.GetState() {
-		return s.GetState() == api.TaskState_TASK_RUNNING && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError())
+		runs := s.GetState() == api.TaskState_TASK_RUNNING || s.GetState() == api.TaskState_TASK_STARTING
+		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || s.GetRefreshes() > last.GetRefreshes())
 	}
 	return s.GetState() > last.GetState()
 }

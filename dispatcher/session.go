@@ -53,6 +53,8 @@ type session struct {
 	pushing     bool                       // a goroutine brings the assignment up to date
 	again       bool                       // … and looks at the store once more before it ends
 	renewing    bool                       // a goroutine renews the leaf, until the session's end
+	renewError  string                     // why that failed last
+	wiping      bool                       // a goroutine waits until the node is wiped, which is to move to another zone
 	due         *time.Timer                // looks whether the leaf is to be renewed; nil before the first look
 }
 
@@ -231,6 +233,9 @@ func (s *session) checkRenewal() {
 		return
 	}
 	now := time.Now()
+	if NeedsApproval(node, s.peer, now) { // its record changes with the approval
+		return
+	}
 	at, _ := RenewAt(node, cluster, s.peer, now)
 	s.mu.Lock()
 	defer s.mu.Unlock()

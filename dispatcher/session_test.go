@@ -31,6 +31,7 @@ type node struct {
 	watch    func(*reporter) error
 	renew    func(*api.RenewRequest) ([]byte, error)
 	evict    func(context.Context, *api.EvictRequest) error
+	wipe     func(context.Context) error
 	network  func(grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error
 }
 
@@ -120,6 +121,13 @@ func (n *node) Install(context.Context, *api.InstallRequest) (*api.InstallReply,
 	return &api.InstallReply{}, nil // and stays
 }
 
+func (n *node) Wipe(ctx context.Context, r *api.WipeRequest) (*api.WipeReply, error) {
+	if n.wipe == nil {
+		return n.UnimplementedSessionServer.Wipe(ctx, r) // as an older node
+	}
+	return &api.WipeReply{}, api.Error(n.wipe(ctx))
+}
+
 func (n *node) Evict(ctx context.Context, r *api.EvictRequest) (*api.EvictReply, error) {
 	if n.evict == nil {
 		return nil, errors.New("no evict expected")
@@ -143,6 +151,7 @@ type manager struct {
 	held    bool // without the lease
 	opened  []sensitive.Bytes
 	issued  []time.Time
+	moved   []time.Time
 }
 
 // lines is a log that keeps messages.
@@ -175,7 +184,8 @@ func newManager(t *testing.T, objects ...*api.Object) *manager {
 	m.peer = dispatcher.Peer{NodeID: m.nodeID, Zone: "default", NotBefore: now, NotAfter: now.Add(warden.LeafTTLDefault)}
 	m.store = storetest.New(t, append(objects,
 		store.Wrap(&api.Node{Id: m.nodeID, Hostname: "n", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, LeafRole: api.Role_ROLE_WORKER,
-			Zone: "default", LeafZone: "default", KeyHash: make([]byte, 32), Availability: api.Availability_AVAILABILITY_ACTIVE}),
+			Zone: "default", LeafZone: "default", KeyHash: make([]byte, 32), Availability: api.Availability_AVAILABILITY_ACTIVE,
+			Description: &api.NodeDescription{Hostname: "n", ApplyVersion: warden.ApplyVersion}}),
 		store.Wrap(&api.Cluster{Id: warden.NewID(), LeafTtlNs: int64(warden.LeafTTLDefault)}),
 		store.Wrap(&api.Zone{Id: warden.NewID(), Name: "default"}))...)
 	m.Dispatcher = dispatcher.New(dispatcher.Config{
@@ -192,6 +202,17 @@ func newManager(t *testing.T, objects ...*api.Object) *manager {
 			defer m.mu.Unlock()
 			m.issued = append(m.issued, time.Now())
 			return &api.InstallRequest{}, nil
+		},
+		Move: func(ctx context.Context, n *api.Node) error {
+			next := api.Clone(n)
+			next.Zone = n.NextZone
+			_, err := m.store.Propose(ctx, storetest.Command(store.Put(next, n.Meta.Version)))
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			if err == nil {
+				m.moved = append(m.moved, time.Now())
+			}
+			return err
 		},
 		Report: func(_ context.Context, r []*api.NodeTaskReport) error {
 			m.mu.Lock()

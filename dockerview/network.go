@@ -145,6 +145,8 @@ func nodeNetwork(n *api.Node, blocks []*api.AddressBlock) Object {
 		{"Address", n.GetNetwork().GetAddress()},
 		{"Blocks", prefixes},
 		{"ReportedAddresses", append([]string{}, report.GetIps()...)},
+		{"AddedAddresses", append([]string{}, n.GetAddedIps()...)},
+		{"UnconfirmedAddresses", append([]string{}, n.UnconfirmedIPs()...)},
 		{"Tunnel", report.GetTunnel()},
 		{"Trouble", report.GetTrouble()},
 		{"Keys", keyViews(n.GetNetwork().GetKeys())},

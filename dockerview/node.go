@@ -3,6 +3,7 @@ package dockerview
 import (
 	"crypto/x509"
 	"encoding/hex"
+	"math/big"
 
 	"warden/api"
 )
@@ -37,13 +38,14 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 			{"Labels", labelsOf(n.GetLabels())},
 			{"Zone", n.GetZone()},
 		}},
+		Member{"ZoneMove", zoneMove(n, st)},
 		Member{"Role", n.EffectiveRole().Word()},
 		Member{"RaftRole", n.GetRole().Word()},
 		Member{"Hostname", n.GetHostname()},
 		Member{"Description", Object{
 			{"Hostname", d.GetHostname()},
 			{"Platform", Object{{"Architecture", d.GetArch()}, {"OS", d.GetOs()}}},
-			{"Resources", Object{{"NanoCPUs", d.GetNanoCpus()}, {"MemoryBytes", d.GetMemoryBytes()}}},
+			{"Resources", Object{{"NanoCPUs", d.GetNanoCpus()}, {"MemoryBytes", d.GetMemoryBytes()}, {"GenericResources", generic(d.GetGenericResources())}}},
 			{"Engine", Object{{"EngineVersion", d.GetVersion()}, {"Labels", labelsOf(d.GetEngineLabels())}}},
 			{"Executor", d.GetExecutor()},
 			{"SecretMounts", d.GetSecretMounts()},
@@ -65,12 +67,20 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 	)
 }
 
+// zoneMove shows how far the node is on its way to another zone; null where it stays.
+func zoneMove(n *api.Node, st *api.NodeState) Object {
+	if n.GetNextZone() == "" {
+		return nil
+	}
+	return Object{{"Zone", n.GetNextZone()}, {"Step", st.GetZoneStep().Word()}, {"Tasks", st.GetZoneTasks()}, {"Message", n.Moving(st)}}
+}
+
 // abilityViews returns what a node can run. Trouble is why it cannot at present.
 func abilityViews(abilities []*api.Ability) []Object {
 	views := make([]Object, 0, len(abilities))
 	for _, a := range abilities {
 		views = append(views, Object{{"Image", a.GetKind()}, {"Executor", a.GetExecutor()}, {"Trouble", a.GetTrouble()},
-			{"LimitsCPU", a.GetLimitsCpu()}, {"LimitsMemory", a.GetLimitsMemory()}})
+			{"LimitsCPU", a.GetLimitsCpu()}, {"LimitsMemory", a.GetLimitsMemory()}, {"SharesRoot", a.GetSharesRoot()}, {"GrantsAny", a.GetGrantsAny()}})
 	}
 	return views
 }
@@ -79,6 +89,10 @@ func certificateView(n *api.Node) Object {
 	serial, subject := "", ""
 	if leaf, err := x509.ParseCertificate(n.GetLeaf()); err == nil {
 		serial, subject = leaf.SerialNumber.Text(16), leaf.Subject.String()
+	}
+	issued := make([]Object, 0, len(n.GetIssued()))
+	for _, c := range n.GetIssued() {
+		issued = append(issued, Object{{"Serial", new(big.Int).SetBytes(c.GetSerial()).Text(16)}, {"NotAfter", Stamp(c.GetNotAfterNs())}, {"IssuerGeneration", c.GetGeneration()}})
 	}
 	return Object{
 		{"Subject", subject},
@@ -91,5 +105,7 @@ func certificateView(n *api.Node) Object {
 		{"NotAfter", Stamp(n.GetLeafNotAfterNs())},
 		{"KeyHash", hex.EncodeToString(n.GetKeyHash())},
 		{"NextKeyHash", hex.EncodeToString(n.GetNextKeyHash())},
+		{"Unexpired", issued},
+		{"RenewalApproved", Stamp(n.GetApprovedNs())},
 	}
 }

@@ -1,7 +1,9 @@
 package dockerview
 
 import (
-	"warden"
+	"fmt"
+	"strings"
+
 	"warden/api"
 )
 
@@ -17,8 +19,8 @@ func Service(s *api.Service, r *api.Rollout) Object {
 	}
 	if p := s.GetPrevious(); p != nil {
 		spec := api.Clone(p.GetSpec())
-		for i, ref := range spec.GetTask().GetSecrets() {
-			if i < len(p.GetSecretVersions()) {
+		for i, ref := range spec.GetTask().Files() {
+			if i < len(p.GetSecretVersions()) && (ref.GetVersion() != 0 || !ref.InPlace()) { // else it goes on to follow
 				ref.Version = p.GetSecretVersions()[i]
 			}
 		}
@@ -30,27 +32,75 @@ func Service(s *api.Service, r *api.Rollout) Object {
 // UpdateState returns how far the service's last update is, in Docker's words. Pure.
 func UpdateState(s *api.Service, r *api.Rollout) string {
 	switch {
-	case s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_PAUSED:
-		return "paused"
+	case s.GetUpdateStatus().GetState().Paused() || s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_ROLLING_BACK:
+		return s.GetUpdateStatus().GetState().Word()
 	case !r.Complete() || s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_UPDATING: // until the last has run for warden.UpdateMonitor
 		return "updating"
 	}
-	return "completed"
+	if s.GetUpdateStatus() == nil {
+		return api.UpdateState_UPDATE_COMPLETED.Word()
+	}
+	return s.GetUpdateStatus().GetState().Word()
 }
 
 // ServiceSpec shows what an operator wants of a service.
 func ServiceSpec(spec *api.ServiceSpec) Object {
-	parallelism := uint32(1)
-	if spec.GetUpdate() != nil {
-		parallelism = spec.GetUpdate().GetParallelism()
-	}
 	return Object{
 		{"Name", spec.GetName()},
 		{"Labels", labelsOf(spec.GetLabels())},
-		{"TaskTemplate", TaskSpec(spec.GetTask())},
-		{"Mode", Object{{"Replicated", Object{{"Replicas", spec.GetReplicas()}}}}},
-		{"UpdateConfig", Object{{"Parallelism", parallelism}, {"Delay", length(spec.GetUpdate().GetDelayNs())}, {"Monitor", warden.UpdateMonitor.String()},
-			{"FailureAction", "pause"}, {"Order", "stop-first"}}},
+		{"TaskTemplate", taskSpec(spec.GetTask(), placement(spec.GetPlacement()))},
+		{"Mode", mode(spec)},
+		{"UpdateConfig", updatePolicy(spec.GetUpdate())},
+		{"RollbackConfig", updatePolicy(spec.GetRollback())},
 		{"EndpointSpec", endpointSpec(spec)},
 	}
+}
+
+func updatePolicy(p *api.UpdatePolicy) Object {
+	return Object{{"Parallelism", p.AtOnce()}, {"Delay", length(p.GetDelayNs())}, {"Monitor", p.Monitor().String()}, {"FailureAction", p.GetFailureAction().Word()},
+		{"MaxFailureRatio", p.GetMaxFailureRatio()}, {"Order", p.GetOrder().Word()}}
+}
+
+// placement shows where tasks run, beside their constraints.
+func placement(p *api.Placement) Object {
+	preferences := make([]Object, 0, len(p.GetSpreads()))
+	for _, key := range p.GetSpreads() {
+		preferences = append(preferences, Object{{"Spread", Object{{"SpreadDescriptor", key}}}})
+	}
+	return Object{{"Preferences", preferences}, {"MaxReplicas", p.GetReplicasMaxPerNode()}, {"Affinities", List(p.GetAffinities())},
+		{"AntiAffinities", List(p.GetAntiAffinities())}, {"Strategy", p.GetStrategy().Word()}}
+}
+
+func mode(spec *api.ServiceSpec) Object {
+	switch spec.GetMode() {
+	case api.ServiceMode_SERVICE_MODE_GLOBAL:
+		return Object{{"Global", Object{}}}
+	case api.ServiceMode_SERVICE_MODE_GLOBAL_JOB:
+		return Object{{"GlobalJob", Object{}}}
+	case api.ServiceMode_SERVICE_MODE_REPLICATED_JOB:
+		concurrent := spec.GetMaxConcurrent()
+		if concurrent == 0 {
+			concurrent = spec.GetReplicas()
+		}
+		return Object{{"ReplicatedJob", Object{{"MaxConcurrent", concurrent}, {"TotalCompletions", spec.GetReplicas()}}}}
+	}
+	return Object{{"Replicated", Object{{"Replicas", spec.GetReplicas()}}}}
+}
+
+// ModeText returns the mode of a service in the words of Docker's list.
+func ModeText(spec *api.ServiceSpec) string {
+	return strings.ReplaceAll(spec.GetMode().Word(), "-", " ")
+}
+
+// ReplicasText returns how many tasks run of those that are to, and for a job how many have done their work.
+func ReplicasText(s *api.Service, r *api.Rollout) string {
+	spec := s.GetSpec()
+	if !spec.GetMode().Job() {
+		return fmt.Sprintf("%d/%d", r.GetRunning(), r.GetTotal())
+	}
+	wanted := r.GetTotal() - min(r.GetDone(), r.GetTotal())
+	if most := spec.GetMaxConcurrent(); most > 0 {
+		wanted = min(wanted, most)
+	}
+	return fmt.Sprintf("%d/%d (%d/%d completed)", r.GetRunning(), wanted, r.GetDone(), r.GetTotal())
 }

@@ -1,11 +1,17 @@
 package dockerview
 
-import "warden/api"
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"warden/api"
+)
 
 // Task shows a task.
 func Task(t *api.Task) Object {
 	st := t.GetStatus()
-	return record(t.GetId(), t.GetMeta(),
+	view := record(t.GetId(), t.GetMeta(),
 		Member{"Name", t.Name()},
 		Member{"ServiceID", t.GetServiceId()},
 		Member{"ServiceName", t.GetServiceName()},
@@ -20,50 +26,156 @@ func Task(t *api.Task) Object {
 			{"ExitCode", st.GetExitCode()},
 			{"ReasonClass", st.GetReasonClass()},
 			{"Ready", st.GetReady()},
+			{"Refreshes", st.GetRefreshes()},
+			{"Health", st.GetHealth().Word()},
 		}},
+		Member{"States", states(t.GetStates())},
 		Member{"Spec", TaskSpec(t.GetSpec())},
 		Member{"SpecVersion", t.GetSpecVersion()},
 		Member{"StartAfter", Stamp(t.GetStartAfterNs())},
 		Member{"Restarts", t.GetRestarts()},
 		Member{"RunningSince", Stamp(t.GetRunningNs())},
 		Member{"Address", t.GetAddress()},
+		Member{"Refreshes", t.GetRefreshes()},
 		Member{"NetworksAttachments", attachments(t)},
 	)
+	if t.GetOnlyNode() != "" {
+		view = append(view, Member{"OnlyNode", t.GetOnlyNode()})
+	}
+	if t.GetAttempts() > 0 {
+		view = append(view, Member{"Attempts", t.GetAttempts()}, Member{"AttemptsSince", Stamp(t.GetAttemptsSinceNs())})
+	}
+	if l := t.GetLogin(); l != nil {
+		view = append(view, Member{"Login", Object{{"SecretID", l.GetSecretId()}, {"SecretName", l.GetSecretName()}, {"Version", l.GetVersion()}}})
+	}
+	return view
+}
+
+// states shows when a task came to each state that it has had.
+func states(all []*api.StateTime) []Object {
+	views := make([]Object, 0, len(all))
+	for _, s := range all {
+		views = append(views, Object{{"State", s.GetState().Word()}, {"Timestamp", Stamp(s.GetTimeNs())}})
+	}
+	return views
 }
 
 // TaskSpec shows what a task runs.
-func TaskSpec(t *api.TaskSpec) Object {
-	secrets := make([]Object, 0, len(t.GetSecrets()))
-	for _, r := range t.GetSecrets() {
-		secrets = append(secrets, Object{
-			{"SecretID", r.GetSecretId()},
-			{"SecretName", r.GetSecretName()},
-			{"Version", r.GetVersion()},
-			{"File", Object{{"Name", r.GetTarget()}, {"UID", r.GetUid()}, {"GID", r.GetGid()}, {"Mode", r.GetMode()}}},
-		})
-	}
+func TaskSpec(t *api.TaskSpec) Object { return taskSpec(t, nil) }
+
+// taskSpec adds to where the task runs what its service asks for.
+func taskSpec(t *api.TaskSpec, place Object) Object {
 	r := t.GetResources()
 	return Object{
-		{"ContainerSpec", Object{
+		{"ContainerSpec", append(Object{
 			{"Image", t.GetImage()},
 			{"Args", List(t.GetCommand())},
 			{"Env", List(t.GetEnv())},
 			{"Labels", labelsOf(t.GetLabels())},
 			{"StopGracePeriod", length(t.GetStopGraceNs())},
-			{"Secrets", secrets},
-		}},
+			{"Secrets", files("Secret", t.GetSecrets())},
+			{"Configs", files("Config", t.GetConfigs())},
+			{"Mounts", mounts(t.GetMounts())},
+			{"Healthcheck", healthcheck(t.GetHealth())},
+		}, container(t.GetContainer())...)},
 		{"Resources", Object{
-			{"Limits", Object{{"NanoCPUs", r.GetLimitNanoCpus()}, {"MemoryBytes", r.GetLimitMemoryBytes()}}},
-			{"Reservations", Object{{"NanoCPUs", r.GetReserveNanoCpus()}, {"MemoryBytes", r.GetReserveMemoryBytes()}}},
+			{"Limits", Object{{"NanoCPUs", r.GetLimitNanoCpus()}, {"MemoryBytes", r.GetLimitMemoryBytes()}, {"Pids", r.GetLimitPids()}}},
+			{"Reservations", Object{{"NanoCPUs", r.GetReserveNanoCpus()}, {"MemoryBytes", r.GetReserveMemoryBytes()}, {"GenericResources", generic(r.GetGeneric())}}},
 		}},
 		{"RestartPolicy", Object{
 			{"Condition", t.GetRestart().Word()},
 			{"Delay", length(t.GetRestartDelayNs())},
-			{"MaxAttempts", t.GetRestartAttemptsMax()},
+			{"MaxAttempts", t.GetRestartAttemptsMax()}, {"Window", length(t.GetRestartWindowNs())},
 		}},
-		{"Placement", Object{{"Zone", t.GetZone()}, {"Constraints", List(t.GetConstraints())}}},
+		{"Placement", append(Object{{"Zone", t.GetZone()}, {"Constraints", List(t.GetConstraints())}, {"Platforms", platforms(t.GetPlatforms())}}, place...)},
 		{"ForceUpdate", t.GetForce()},
 		{"NetworkMode", t.GetNetwork().GetMode().Word()},
 		{"Networks", networksOf(t)},
 	}
+}
+
+// healthcheck shows how tasks are checked; nil: as the image says.
+func healthcheck(h *api.HealthCheck) Object {
+	if h == nil {
+		return nil
+	}
+	return Object{
+		{"Test", List(h.GetTest())}, {"Interval", length(h.GetIntervalNs())}, {"Timeout", length(h.GetTimeoutNs())}, {"StartPeriod", length(h.GetStartPeriodNs())},
+		{"StartInterval", length(h.GetStartIntervalNs())}, {"Retries", h.GetRetries()},
+	}
+}
+
+// files shows what tasks get as files: each a Secret or a Config.
+func files(noun string, refs []*api.SecretReference) []Object {
+	all := make([]Object, 0, len(refs))
+	for _, r := range refs {
+		onChange := r.GetOnChange().Word()
+		if r.GetSignal() != "" {
+			onChange += ":" + r.GetSignal()
+		}
+		all = append(all, Object{
+			{noun + "ID", r.GetSecretId()},
+			{noun + "Name", r.GetSecretName()},
+			{"Version", r.GetVersion()},
+			{"File", Object{{"Name", r.GetTarget()}, {"UID", r.GetUid()}, {"GID", r.GetGid()}, {"Mode", r.GetMode()}}},
+			{"OnChange", onChange},
+		})
+	}
+	return all
+}
+
+// container shows what the program finds around it.
+func container(c *api.Container) Object {
+	hosts, ulimits := make([]string, 0, len(c.GetHosts())), make([]Object, 0, len(c.GetUlimits()))
+	for _, h := range c.GetHosts() {
+		hosts = append(hosts, h.GetAddress()+" "+h.GetName())
+	}
+	for _, u := range c.GetUlimits() {
+		ulimits = append(ulimits, Object{{"Name", u.GetName()}, {"Hard", u.GetHard()}, {"Soft", u.GetSoft()}})
+	}
+	capabilities := func(names []string) []string {
+		all := make([]string, 0, len(names))
+		for _, name := range names {
+			if name != "ALL" {
+				name = "CAP_" + name
+			}
+			all = append(all, name)
+		}
+		return all
+	}
+	return Object{
+		{"Confinement", c.GetConfinement().Word()},
+		{"Command", List(c.GetEntrypoint())},
+		{"Hostname", c.GetHostname()},
+		{"Dir", c.GetWorkdir()},
+		{"User", c.GetUser()},
+		{"Groups", List(c.GetGroups())},
+		{"TTY", c.GetTty()},
+		{"ReadOnly", c.GetReadOnly()},
+		{"StopSignal", c.GetStopSignal()},
+		{"Hosts", hosts},
+		{"DNSConfig", Object{{"Nameservers", List(c.GetDnsServers())}, {"Search", List(c.GetDnsSearches())}, {"Options", List(c.GetDnsOptions())}}},
+		{"Sysctls", labelsOf(c.GetSysctls())},
+		{"CapabilityAdd", capabilities(c.GetCapabilityAdd())},
+		{"CapabilityDrop", capabilities(c.GetCapabilityDrop())},
+		{"Ulimits", ulimits},
+	}
+}
+
+// platforms shows what the image is made for, as far as known.
+func platforms(p *api.ImagePlatforms) []Object {
+	all := make([]Object, 0, len(p.GetNames()))
+	for _, name := range p.GetNames() {
+		system, architecture, _ := strings.Cut(name, "/")
+		all = append(all, Object{{"Architecture", architecture}, {"OS", system}})
+	}
+	return all
+}
+
+func generic(all map[string]int64) []Object {
+	views := make([]Object, 0, len(all))
+	for _, kind := range slices.Sorted(maps.Keys(all)) {
+		views = append(views, Object{{"DiscreteResourceSpec", Object{{"Kind", kind}, {"Value", all[kind]}}}})
+	}
+	return views
 }

@@ -5,7 +5,7 @@
 // values and certificates are in no view.
 //
 // Names and nesting are Docker's where Docker has the field. An API that Docker's clients call needs these values in another form:
-// lengths of time as nanoseconds (StopGracePeriod, RestartPolicy.Delay, UpdateConfig.Delay and Monitor; here they are texts such as "10s"),
+// lengths of time as nanoseconds (StopGracePeriod, Healthcheck, RestartPolicy.Delay, UpdateConfig.Delay and Monitor; here they are texts such as "10s"),
 // uid and gid of a secret's file as strings, the exit code of a task in Status.ContainerStatus, and a state of the update without its counts.
 package dockerview
 
@@ -21,7 +21,10 @@ func Zone(z *api.Zone) Object {
 	for _, p := range z.GetHostPorts() {
 		ports = append(ports, p.Text())
 	}
-	return record(z.GetId(), z.GetMeta(), Member{"Name", z.GetName()}, Member{"HostNetwork", HostNetwork(z)}, Member{"HostPorts", ports})
+	policy := z.GetTaskPolicy().Values()
+	return record(z.GetId(), z.GetMeta(), Member{"Name", z.GetName()}, Member{"HostNetwork", HostNetwork(z)}, Member{"HostPorts", ports},
+		Member{"Confinement", policy.Confinement()}, Member{"Capabilities", List(policy.Capabilities())}, Member{"Images", policy.AllowedImages()}, Member{"BindMounts", List(policy.BindMounts)},
+		Member{"OfflineLimit", OfflineLimit(z)})
 }
 
 // HostNetwork says whether tasks of the zone may share their node's network.
@@ -31,6 +34,9 @@ func HostNetwork(z *api.Zone) string {
 	}
 	return "allow"
 }
+
+// OfflineLimit says how long the tasks of the zone go on without a manager; "" for ever.
+func OfflineLimit(z *api.Zone) string { return length(z.GetOfflineLimitNs()) }
 
 // record returns the members that every noun begins with.
 func record(id string, meta *api.Meta, rest ...Member) Object {

@@ -2,6 +2,7 @@ package dockerview_test
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -41,8 +42,15 @@ func TestInspectShowsNothingSecret(t *testing.T) {
 	} {
 		marks := map[string]string{}
 		fill(c.message.ProtoReflect(), "", marks)
-		delete(marks, "previous.spec.task.secrets.version") // the versions that tasks had are shown in their place
-		if name == "address block" {                        // its prefix alone is of use to anybody
+		delete(marks, "nodes")                                                     // the number of replicas tells it
+		delete(marks, "previous.spec.task.secrets.version")                        // the versions that tasks had are shown in their place
+		delete(marks, "task_policy.capability_drop")                               // the capabilities that are left are shown
+		delete(marks, "issued.revoked_ns")                                         // only issuing CAs have it
+		for _, field := range []string{"target", "uid", "gid", "mode", "signal"} { // no task has it as a file
+			delete(marks, "login."+field)
+		}
+		maps.DeleteFunc(marks, func(field, _ string) bool { return strings.HasSuffix(field, "platforms.image") }) // it is the image of the spec
+		if name == "address block" {                                                                              // its prefix alone is of use to anybody
 			marks = map[string]string{"prefix": marks["prefix"]}
 		}
 		out, err := dockerview.JSON(c.view(c.message))
@@ -86,6 +94,9 @@ func fill(m protoreflect.Message, path string, marks map[string]string) {
 		f := fields.Get(i)
 		at, n := path+string(f.Name()), 1000+len(marks)
 		switch {
+		case f.IsMap() && f.MapValue().Kind() == protoreflect.Int64Kind:
+			m.Mutable(f).Map().Set(protoreflect.ValueOf(fmt.Sprintf("key%d", n)).MapKey(), protoreflect.ValueOf(int64(1)))
+			marks[at] = fmt.Sprintf("key%d", n)
 		case f.IsMap():
 			m.Mutable(f).Map().Set(protoreflect.ValueOf(fmt.Sprintf("key%d", n)).MapKey(), protoreflect.ValueOf("v"))
 			marks[at] = fmt.Sprintf("key%d", n)
@@ -102,11 +113,14 @@ func fill(m protoreflect.Message, path string, marks map[string]string) {
 		case f.Kind() == protoreflect.StringKind:
 			m.Set(f, protoreflect.ValueOf(fmt.Sprintf("text%d", n)))
 			marks[at] = fmt.Sprintf("text%d", n)
+		case f.Kind() == protoreflect.EnumKind && f.Enum().Name() == "ServiceMode":
+			m.Set(f, protoreflect.ValueOfEnum(protoreflect.EnumNumber(api.ServiceMode_SERVICE_MODE_REPLICATED_JOB))) // which shows all numbers
 		case f.Kind() == protoreflect.EnumKind:
 			m.Set(f, protoreflect.ValueOfEnum(2)) // a manager; enums are shown as words, which the golden files check
 		case f.Kind() == protoreflect.BytesKind:
 			m.Set(f, protoreflect.ValueOf([]byte("CANARY"+at)))
-		case strings.HasSuffix(at, "_ns") && strings.Contains(at, "grace"), strings.HasSuffix(at, "_ns") && strings.Contains(at, "delay"):
+		case strings.HasSuffix(at, "_ns") && strings.Contains(at, "grace"), strings.HasSuffix(at, "_ns") && strings.Contains(at, "delay"),
+			strings.HasSuffix(at, "_ns") && strings.Contains(at, "health."), strings.HasSuffix(at, "monitor_ns"), strings.HasSuffix(at, "window_ns"), strings.HasSuffix(at, "limit_ns"):
 			m.Set(f, protoreflect.ValueOf(int64(n)*int64(time.Second)))
 			marks[at] = time.Duration(int64(n) * int64(time.Second)).String()
 		case strings.HasSuffix(at, "_ns"):

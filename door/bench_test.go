@@ -31,7 +31,7 @@ func BenchmarkHandshake(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				conn, err := door.Dial(b.Context(), w.addr(), name, cert, door.Expect{Root: w.root, NodeID: w.self, KeyHashes: [][32]byte{w.certID.KeyHash}})
+				conn, err := door.Dial(b.Context(), w.addr(), name, cert, door.Expect{Trust: ca.Trust{Root: w.root}, NodeID: w.self, KeyHashes: [][32]byte{w.certID.KeyHash}})
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -53,7 +53,7 @@ func BenchmarkHandshakes(b *testing.B) {
 	b.SetParallelism(16)
 	b.RunParallel(func(p *testing.PB) {
 		for p.Next() {
-			conn, err := door.Dial(b.Context(), w.addr(), warden.DoorNode, cert, door.Expect{Root: w.root, NodeID: w.self, KeyHashes: [][32]byte{w.certID.KeyHash}})
+			conn, err := door.Dial(b.Context(), w.addr(), warden.DoorNode, cert, door.Expect{Trust: ca.Trust{Root: w.root}, NodeID: w.self, KeyHashes: [][32]byte{w.certID.KeyHash}})
 			if err != nil {
 				b.Error(err)
 				return

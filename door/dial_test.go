@@ -53,19 +53,19 @@ func TestDial(t *testing.T) {
 		{"a worker answers", worker, door.Expect{NodeID: w.self, KeyHashes: pin(workerID), Loose: true}, warden.CodeWrongRole},
 		{"wrong key", renewed, door.Expect{NodeID: w.self, KeyHashes: pin(goodID)}, warden.CodeWrongKey},
 		{"no pins", renewed, door.Expect{NodeID: w.self}, warden.CodeWrongKey},
-		{"wrong key, loose", renewed, door.Expect{NodeID: w.self, KeyHashes: pin(goodID), Loose: true, Distrusted: distrusted}, ""},
+		{"wrong key, loose", renewed, door.Expect{NodeID: w.self, KeyHashes: pin(goodID), Loose: true, Trust: ca.Trust{Distrusted: distrusted}}, ""},
 		{"expired, pinned", expired, door.Expect{NodeID: w.self, KeyHashes: pin(expiredID)}, ""},
 		{"expired, loose", expired, door.Expect{NodeID: w.self, KeyHashes: pin(goodID), Loose: true}, warden.CodeExpired},
 		{"expired", expired, door.Expect{NodeID: w.self, KeyHashes: pin(goodID)}, warden.CodeWrongKey},
 		{"not yet valid, pinned", early, door.Expect{NodeID: w.self, KeyHashes: pin(earlyID)}, warden.CodeClock},
-		{"expired long ago, pinned", late, door.Expect{NodeID: w.self, KeyHashes: pin(lateID)}, warden.CodeExpired},
+		{"expired long ago, pinned", late, door.Expect{NodeID: w.self, KeyHashes: pin(lateID)}, ""},
 		{"not yet valid, pinned, at any time", early, door.Expect{NodeID: w.self, KeyHashes: pin(earlyID), Loose: true, AnyTime: true}, ""},
 		{"not yet valid, loose, at any time", early, door.Expect{NodeID: w.self, Loose: true, AnyTime: true}, warden.CodeClock},
 		{"expired long ago, pinned, at any time", late, door.Expect{NodeID: w.self, KeyHashes: pin(lateID), AnyTime: true}, ""},
 		{"expired long ago, loose, at any time", late, door.Expect{NodeID: w.self, Loose: true, AnyTime: true}, warden.CodeExpired},
 		{"other root, pinned, at any time", strange, door.Expect{NodeID: w.self, KeyHashes: pin(strangeID), AnyTime: true}, warden.CodeUnauthentic},
-		{"distrusted, pinned", good, door.Expect{NodeID: w.self, KeyHashes: pin(goodID), Distrusted: distrusted}, ""},
-		{"distrusted, loose", good, door.Expect{NodeID: w.self, Loose: true, Distrusted: distrusted}, warden.CodeRevoked},
+		{"distrusted, pinned", good, door.Expect{NodeID: w.self, KeyHashes: pin(goodID), Trust: ca.Trust{Distrusted: distrusted}}, ""},
+		{"distrusted, loose", good, door.Expect{NodeID: w.self, Loose: true, Trust: ca.Trust{Distrusted: distrusted}}, warden.CodeRevoked},
 		{"other root, pinned", strange, door.Expect{NodeID: w.self, KeyHashes: pin(strangeID), Loose: true}, warden.CodeUnauthentic},
 	} {
 		w.set(func() { w.cert = c.cert })
@@ -92,7 +92,7 @@ func TestRefusedClientSeesItAtTheFirstRead(t *testing.T) {
 	w := onLoopback(t, nil)
 	cert, id := w.leaf(t, ca.RoleWorker, warden.NewID(), warden.LeafTTLDefault, time.Now())
 	w.set(func() { w.shut[id.NodeID] = warden.Errorf(warden.CodeDenied, "", "no record") })
-	conn, err := door.Dial(t.Context(), w.addr(), warden.DoorNode, cert, door.Expect{Root: w.root, NodeID: w.self, KeyHashes: [][32]byte{w.certID.KeyHash}})
+	conn, err := door.Dial(t.Context(), w.addr(), warden.DoorNode, cert, door.Expect{Trust: ca.Trust{Root: w.root}, NodeID: w.self, KeyHashes: [][32]byte{w.certID.KeyHash}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,10 +17,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -35,6 +37,7 @@ const (
 	connsPerNode  = 64                       // of one node; an honest one has a handful
 	cutGrace      = 1500 * time.Millisecond  // a cut session may still say its one last message
 	renewOnlyTime = time.Minute              // how long a session with an expired leaf may last: long enough to renew
+	everExpired   = time.Duration(1 << 62)   // 146 years: the dispatcher decides who needs an approval
 
 	// handshakeBytesMax is what a client may send until its handshake is through: a hello and the longest chain. An honest one
 	// sends some 5 KiB; crypto/tls alone would wait for, and keep, 256 KiB of a certificate message.
@@ -50,9 +53,9 @@ type policy struct {
 
 var policies = map[string]policy{
 	warden.DoorJoin:    {},
-	warden.DoorNode:    {certificate: true, expired: warden.ExpiredKept, grace: cutGrace},
+	warden.DoorNode:    {certificate: true, expired: everExpired, grace: cutGrace},
 	warden.DoorPeer:    {certificate: true},
-	warden.DoorRaft:    {certificate: true, expired: warden.ExpiredKept},
+	warden.DoorRaft:    {certificate: true, expired: everExpired},
 	warden.DoorControl: {certificate: true},
 }
 
@@ -60,15 +63,15 @@ var policies = map[string]policy{
 type Config struct {
 	// Certificate returns this manager's present leaf with its whole chain, root included, and key.
 	Certificate func() *tls.Certificate
-	// Root returns the trust anchor.
-	Root func() *x509.Certificate
-	// Distrusted returns the SHA-256 sums of issuing certificates that must not be accepted any more.
-	Distrusted func() [][32]byte
+	// Handovers returns the handovers from this manager's earlier keys to the present one, the oldest first. nil: there are none.
+	Handovers func() [][]byte
+	// Trust returns the roots and the distrusted issuers of the moment.
+	Trust func() ca.Trust
 	// Judge decides by the current state whether the subject may pass the door. live: the connection exists already and the
 	// record has changed. It is called for each new connection, too: in the handshake, and again after its entry in the table.
 	Judge func(door string, id ca.Identity, live bool) error
 	// Pinned reports whether the record of the subject holds the key of its leaf. Only then a leaf may be past its end, or come
-	// from an issuing CA that is distrusted by now: the record vouches for the key, not the certificate.
+	// from an issuing CA or root that counts no more: the record vouches for the key, not the certificate.
 	Pinned func(id ca.Identity) bool
 	// Allow decides whether an address may try at a door at all, before the handshake goes on. nil: always.
 	Allow func(door string, remote netip.Addr) error
@@ -83,14 +86,16 @@ type Config struct {
 // Conn is one accepted connection: authenticated at every door but the join door.
 type Conn struct {
 	*tls.Conn
-	Door    string
-	ID      ca.Identity // zero at the join door
-	Expired bool        // the leaf was past its end at the handshake
-	Remote  netip.Addr
+	Door     string
+	ID       ca.Identity // zero at the join door
+	Expired  bool        // at the handshake the leaf was past its end, or its root had left
+	RootLeft bool
+	Remote   netip.Addr
 
 	raw    net.Conn
 	turn   *turn               // while its handshake is under way
 	chain  []*x509.Certificate // as presented
+	root   *x509.Certificate   // that it is under
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	once   sync.Once
@@ -305,9 +310,9 @@ func (s *Server) configFor(c *Conn, hello *tls.ClientHelloInfo) (*tls.Config, er
 			return nil, err
 		}
 	}
-	cert := s.cfg.Certificate()
-	if cert == nil {
-		return nil, warden.Errorf(warden.CodeUnavailable, op, "this manager has no certificate yet")
+	cert, err := s.present(name, hello.ServerName)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
 	}
 	cfg := &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -323,19 +328,40 @@ func (s *Server) configFor(c *Conn, hello *tls.ClientHelloInfo) (*tls.Config, er
 	return cfg, nil
 }
 
+// present returns this manager's certificate, with the handovers that a client needs which has named its root.
+func (s *Server) present(door, rootName string) (*tls.Certificate, error) {
+	cert := s.cfg.Certificate()
+	if cert == nil {
+		return nil, warden.Errorf(warden.CodeUnavailable, "", "this manager has no certificate yet")
+	}
+	if !ca.IsRootName(rootName) { // of a version that refuses more than a chain
+		return cert, nil
+	}
+	handovers, behind := s.cfg.Trust().Handovers(rootName, cert.Certificate)
+	if behind && door == warden.DoorJoin { // a joiner knows one root only, and tries again
+		return nil, warden.Errorf(warden.CodeUnavailable, "", "this manager has no certificate under the new root yet")
+	}
+	if s.cfg.Handovers != nil && door != warden.DoorJoin {
+		handovers = append(handovers, s.cfg.Handovers()...)
+	}
+	longer := *cert
+	longer.Certificate = slices.Concat(cert.Certificate, handovers)
+	return &longer, nil
+}
+
 // verify runs in the handshake, before the client has proven that it has the leaf's key: chain and record are judged, so
 // that most refusals reach the client as an alert, but nothing is done that a stranger who shows another's chain could spoil.
 // So a wrong key, which raises an alarm, waits for its proof.
 func (s *Server) verify(c *Conn, p policy, cs tls.ConnectionState) error {
-	if len(cs.PeerCertificates) > warden.ChainMax {
-		return warden.Errorf(warden.CodeTooLarge, "verifying client", "%d certificates in the chain", len(cs.PeerCertificates))
-	}
-	now := time.Now()
-	id, err := ca.Verify(cs.PeerCertificates, s.cfg.Root(), ca.VerifyOptions{Now: now, AllowExpiredFor: p.expired})
+	now, shown := time.Now(), s.cfg.Trust().Read(cs.PeerCertificates)
+	id, err := shown.Verify(now, p.expired)
 	if err != nil {
 		return err
 	}
-	c.ID, c.chain, c.Expired = id, cs.PeerCertificates, now.After(id.NotAfter)
+	if shown.Left && p.expired == 0 {
+		return ca.ErrRootLeft
+	}
+	c.ID, c.chain, c.root, c.RootLeft, c.Expired = id, cs.PeerCertificates, shown.Root, shown.Left, shown.Left || now.After(id.NotAfter)
 	c.turn.end() // Judge may wait
 	if err := s.judge(c); warden.CodeOf(err) != warden.CodeWrongKey {
 		return err
@@ -356,19 +382,22 @@ func (s *Server) enter(c *Conn) error {
 }
 
 func (s *Server) judge(c *Conn) error {
-	if err := s.trusted(c); err != nil {
+	if err := s.trusted(c, s.cfg.Trust()); err != nil {
 		return err
 	}
 	return s.cfg.Judge(c.Door, c.ID, false)
 }
 
-// trusted refuses a leaf that is past its end, or of an issuing CA that is distrusted by now, unless the record holds its key.
-func (s *Server) trusted(c *Conn) error {
+// trusted refuses a leaf that is past its end, or of an issuing CA or root that counts no more, unless the record holds its key. A connection ends with its
+// root in any case, as it does with its leaf.
+func (s *Server) trusted(c *Conn, t ca.Trust) error {
+	if !c.RootLeft && t.HasLeft(c.root) {
+		return ca.ErrRootLeft
+	}
 	if s.cfg.Pinned(c.ID) {
 		return nil
 	}
-	_, err := ca.Verify(c.chain, s.cfg.Root(), ca.VerifyOptions{Now: time.Now(), DistrustedIssuers: s.cfg.Distrusted()})
-	return err
+	return t.Read(c.chain).Current(time.Now())
 }
 
 func (s *Server) add(c *Conn) error {
@@ -405,14 +434,12 @@ func (s *Server) remove(c *Conn) {
 func (s *Server) of(nodeID string) []*Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if nodeID != "" {
+		return slices.Collect(maps.Keys(s.live[nodeID]))
+	}
 	var out []*Conn
-	for id, m := range s.live {
-		if nodeID != "" && id != nodeID {
-			continue
-		}
-		for c := range m {
-			out = append(out, c)
-		}
+	for _, m := range s.live {
+		out = slices.AppendSeq(out, maps.Keys(m))
 	}
 	return out
 }
@@ -420,10 +447,11 @@ func (s *Server) of(nodeID string) []*Conn {
 // Rejudge judges the live connections of a node again and cuts those that may not pass any more; "" means all nodes, as
 // after a restore or a change of the issuers that count. Call it after each change of the node's record is visible to Judge.
 func (s *Server) Rejudge(nodeID string) {
+	trust := s.cfg.Trust()
 	for _, c := range s.of(nodeID) {
 		err := s.cfg.Judge(c.Door, c.ID, true)
 		if err == nil {
-			err = s.trusted(c)
+			err = s.trusted(c, trust)
 		}
 		if err != nil && c.ctx.Err() == nil {
 			s.cfg.Logger.Warn("closed a connection whose node lost its access", "node_id", c.ID.NodeID, "door", c.Door, "reason", err, "code", warden.CodeOf(err))

@@ -167,13 +167,16 @@ func newWorld(t testing.TB, l net.Listener, began time.Time, handlers map[string
 	}
 	w.server = door.New(door.Config{
 		Certificate: func() *tls.Certificate { w.mu.Lock(); defer w.mu.Unlock(); return w.cert },
-		Root:        func() *x509.Certificate { return w.root },
-		Distrusted:  func() [][32]byte { w.mu.Lock(); defer w.mu.Unlock(); return slices.Clone(w.distrusted) },
-		Judge:       w.judged,
-		Pinned:      w.pinned,
-		Refused:     func(d string, id ca.Identity, _ netip.Addr, err error) { w.refused <- refusal{d, id, err} },
-		Handlers:    w.handlers,
-		Logger:      slog.New(slog.DiscardHandler),
+		Trust: func() ca.Trust {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			return ca.Trust{Root: w.root, Distrusted: slices.Clone(w.distrusted)}
+		},
+		Judge:    w.judged,
+		Pinned:   w.pinned,
+		Refused:  func(d string, id ca.Identity, _ netip.Addr, err error) { w.refused <- refusal{d, id, err} },
+		Handlers: w.handlers,
+		Logger:   slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { w.served <- w.server.Serve(ctx, l) }()

@@ -3,7 +3,6 @@ package door_test
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"io"
 	"net"
 	"runtime"
@@ -175,7 +174,7 @@ func TestHandshakesTakeTurns(t *testing.T) {
 				s := door.New(door.Config{
 					Certificate: func() *tls.Certificate { hold(c.certificate); return own },
 					Judge:       func(string, ca.Identity, bool) error { hold(c.judge); return nil },
-					Root:        func() *x509.Certificate { return p.root }, Pinned: func(ca.Identity) bool { return true },
+					Trust:       func() ca.Trust { return ca.Trust{Root: p.root} }, Pinned: func(ca.Identity) bool { return true },
 					Handlers: map[string]func(context.Context, *door.Conn){warden.DoorJoin: handler, warden.DoorNode: handler},
 				})
 				ctx, cancel := context.WithCancel(t.Context())

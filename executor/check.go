@@ -11,5 +11,16 @@ func (s Spec) Check() error {
 	if !warden.ValidID(s.TaskID) {
 		return warden.Errorf(warden.CodeInvalid, op, "its ID is malformed")
 	}
-	return warden.Wrap(op, taskspec.Check(taskspec.Spec{Program: s.Program}))
+	asked, total := taskspec.Spec{Program: s.Program}, 0
+	for _, f := range s.Configs {
+		if f.Data.Len() > warden.ConfigBytesMax {
+			return warden.Errorf(warden.CodeTooLarge, op, "the config for %.200q has more than %d bytes", f.Target, warden.ConfigBytesMax)
+		}
+		total += f.Data.Len()
+		asked.Configs = append(asked.Configs, taskspec.File{Secret: f.Target, Target: f.Target, UID: f.UID, GID: f.GID, Mode: f.Mode})
+	}
+	if total > warden.TaskConfigsMax {
+		return warden.Errorf(warden.CodeTooLarge, op, "its configs have more than %d bytes together", warden.TaskConfigsMax)
+	}
+	return warden.Wrap(op, taskspec.Check(asked))
 }

@@ -26,6 +26,7 @@ type Request struct {
 	Availability api.Availability
 	Version      string
 	Answers      bool // Answer runs at the advertised address
+	Approve      bool // Key is that of a node which waits for an approval: the token is to give it, and the grant has no chain
 	withdraw     bool
 }
 
@@ -38,7 +39,7 @@ type Request struct {
 // whatever the manager refuses with. CodeTimeout leaves open whether the node was made: to repeat with the same key is safe.
 func Join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
 	grant, err := join(ctx, addr, t, req, dial, warden.ApplyVersion)
-	if warden.CodeOf(err) == warden.CodeInvalid { // managers of the first release refuse a request with fields that are newer
+	if warden.CodeOf(err) == warden.CodeInvalid && !req.Approve { // managers of the first release refuse a request with fields that are newer
 		grant, err = join(ctx, addr, t, req, dial, 0)
 	}
 	return grant, err
@@ -79,12 +80,21 @@ func join(ctx context.Context, addr string, t tokens.Token, req Request, dial fu
 	}
 	defer conn.Close()
 	grant, err := exchange(conn, t, req, csr, applyVersion)
+	if warden.CodeOf(err) == warden.CodeUnknownToken && !(ca.Trust{Root: root}).Read(conn.ConnectionState().PeerCertificates).Root.Equal(root) { // the cluster has forgotten the token
+		err = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "", "the root CA that the token names was replaced"), "create a new token on a manager: wardenctl swarm join-token")
+	}
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	if req.withdraw {
 		if !grant.GetWithdrawn() {
 			return nil, warden.Errorf(warden.CodeUnsupported, op, "the manager runs a version that cannot take a join back")
+		}
+		return grant, nil
+	}
+	if req.Approve {
+		if !grant.GetApproved() {
+			return nil, warden.Errorf(warden.CodeUnsupported, op, "the manager runs a version that cannot approve a node by a token")
 		}
 		return grant, nil
 	}
@@ -102,6 +112,7 @@ func shake(ctx context.Context, raw net.Conn, pin [32]byte) (*tls.Conn, *x509.Ce
 	conn := tls.Client(raw, &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		NextProtos:             []string{warden.DoorJoin},
+		ServerName:             ca.RootName(pin),
 		SessionTicketsDisabled: true,
 		InsecureSkipVerify:     true, // no name and no system root is of use here: VerifyConnection judges
 		VerifyConnection: func(cs tls.ConnectionState) error {
@@ -125,13 +136,13 @@ func shake(ctx context.Context, raw net.Conn, pin [32]byte) (*tls.Conn, *x509.Ce
 	return conn, root, nil
 }
 
-// verifyManager finds the pinned root among the presented certificates and verifies the leaf under it (I2).
+// verifyManager finds the pinned root among the presented certificates and verifies the leaf under it, or under the root that has replaced it (I2).
 func verifyManager(chain []*x509.Certificate, pin [32]byte) (*x509.Certificate, error) {
 	root, err := ca.FindPinned(chain, pin)
 	if err != nil {
 		return nil, err
 	}
-	id, err := ca.Verify(chain, root, ca.VerifyOptions{Now: time.Now()})
+	id, err := ca.Trust{Root: root}.Read(chain).Verify(time.Now(), 0)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +165,7 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	err = writeFrame(conn, &api.JoinRequest{
 		TokenId: t.ID, Csr: csr, Proof: tokens.Prove(key, export, csr), Hostname: req.Hostname, Advertise: req.Advertise,
 		Availability: req.Availability, TimeNs: time.Now().UnixNano(), Version: req.Version, ApplyVersion: applyVersion,
-		Answers: newer && req.Answers, Withdraw: newer && req.withdraw,
+		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve,
 	}, warden.JoinFrameMax)
 	if err != nil {
 		return nil, err
@@ -202,12 +213,15 @@ func printable(s string) string {
 	}, s)
 }
 
-// checkGrant wants a leaf for our key, under the pinned root, that says what the grant says.
+// checkGrant wants a leaf for our key, under the pinned root or its successor, that says what the grant says.
 func checkGrant(g *api.JoinGrant, root *x509.Certificate, pub crypto.PublicKey) error {
 	const op = "checking the grant"
 	chain, err := ca.ParseChain(g.GetChain())
 	if err != nil {
 		return warden.Wrap(op, err)
+	}
+	if last := chain[len(chain)-1]; g.GetManagers().Leads(root.Raw, last.Raw) {
+		root = last
 	}
 	id, err := ca.Verify(chain, root, ca.VerifyOptions{Now: time.Now()})
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -44,6 +45,23 @@ func TestI1RoleAndZoneComeFromTheToken(t *testing.T) {
 		if a.KeyHash != hash || a.Hostname != "node-1" || a.IP.String() != "127.0.0.1" || a.Advertise != want || a.Version != "0.1.0" || a.Availability != req.Availability {
 			t.Errorf("Admit got %+v", a)
 		}
+	}
+}
+
+// A host that is about to become a manager answers at its port already. Who takes it for one is told to try again, not that it presents a wrong root.
+func TestJoinThroughAJoiner(t *testing.T) {
+	c := newCluster(t)
+	l := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	defer l.Close()
+	req := newRequest(t)
+	if err := join.Answer(l, req.Key); err != nil {
+		t.Fatal(err)
+	}
+	_, err := join.Join(t.Context(), l.Addr().String(), c.mint(t, tokens.Rule{}), newRequest(t), nil)
+	wantCode(t, "joining through a joiner", err, warden.CodeUnavailable)
+	hash, _ := ca.KeyHash(req.Key.Public())
+	if err := join.Reach(t.Context(), l.Addr().String(), hash); err != nil {
+		t.Error(err)
 	}
 }
 

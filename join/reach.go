@@ -33,6 +33,7 @@ func Answer(l net.Listener, key crypto.Signer) error {
 	cfg := &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true,
 		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+		NextProtos:   []string{"warden-joining/1"}, // so another joiner that takes this host for a manager learns that there is none yet, not that the root is a wrong one
 	}
 	go func() { // ends with l
 		room := make(chan struct{}, answersOnce)

@@ -32,6 +32,7 @@ type Admission struct {
 	ApplyVersion uint32 // see warden.ApplyVersion
 	Answers      bool   // Reach finds it
 	Withdraw     bool   // it takes its join back: Admit removes the node, and says so in the grant
+	Approve      bool   // it is a node that waits for an approval: Admit gives that, and says so in the grant
 }
 
 // Server answers at the join door. Its fields are set before the first Serve. Safe for concurrent use.
@@ -100,6 +101,10 @@ func (s *Server) answer(ctx context.Context, t *attempt) error {
 		s.Logger.Warn("failed to send the reply to a join", append(about, "error", err)...)
 		return err
 	}
+	if grant.GetApproved() {
+		s.Logger.Info("approved a node by its token", about...)
+		return nil
+	}
 	if grant.GetWithdrawn() {
 		s.Logger.Info("took a join back", about...)
 		return nil
@@ -133,7 +138,7 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 		return nil, err
 	}
 	t.a.TokenID, t.a.Hostname, t.a.Availability, t.a.Version = r.TokenId, r.Hostname, r.Availability, r.Version
-	t.a.ApplyVersion, t.a.Answers, t.a.Withdraw = max(1, r.ApplyVersion), r.Answers, r.Withdraw
+	t.a.ApplyVersion, t.a.Answers, t.a.Withdraw, t.a.Approve = max(1, r.ApplyVersion), r.Answers, r.Withdraw, r.Approve
 	rule, err := s.prove(t, r)
 	if err != nil {
 		return nil, err
@@ -146,8 +151,8 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 	}
 	now := s.now()
 	if theirs := time.Unix(0, r.TimeNs); theirs.Sub(now).Abs() > joinerSkewMax {
-		return nil, warden.Hint(warden.Errorf(warden.CodeClock, "comparing clocks", "the clocks differ by more than %s: the joining host's says %s, the manager's says %s",
-			joinerSkewMax, warden.FormatTime(theirs), warden.FormatTime(now)), "set the clocks of both hosts (NTP), then join again")
+		return nil, warden.Hint(warden.Errorf(warden.CodeClock, "comparing clocks", "the clock of the joining host is %s the manager's, and the limit is %s: the joining host's says %s, the manager's says %s",
+			warden.FormatSkew(theirs.Sub(now)), joinerSkewMax, warden.FormatTime(theirs), warden.FormatTime(now)), "set the clocks of both hosts (NTP), then join again")
 	}
 	used := rule.Admit(tokens.Attempt{Hostname: r.Hostname, IP: t.a.IP, Now: now})
 	if used != nil && warden.CodeOf(used) != warden.CodeUsedUp {
@@ -158,7 +163,7 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 		return nil, err
 	}
 	t.a.CSR, t.a.Parsed, t.a.KeyHash = r.Csr, csr, csr.KeyHash
-	if rule.Role == ca.RoleManager {
+	if rule.Role == ca.RoleManager && !r.Approve {
 		if t.a.Advertise, err = (advertise.Host{Seen: t.a.IP}).Address(r.Advertise); err != nil {
 			return nil, err
 		}

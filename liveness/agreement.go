@@ -73,7 +73,7 @@ func agreement(self string, voters []string, all map[string]heard, now Reading) 
 	said := ""
 	if other != "" {
 		stamp := func(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }
-		said = fmt.Sprintf(": this manager's clock says %s, that of manager %s says %s", stamp(now.Wall), other, stamp(now.Wall+int64(skews[other])))
+		said = fmt.Sprintf(": this manager's clock says %s, that of manager %s says %s, which is %s it", stamp(now.Wall), other, stamp(now.Wall+int64(skews[other])), warden.FormatSkew(skews[other]))
 	}
 	if most(len(voters) - differ) {
 		return successor, warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the clocks of %d of %d managers are known to agree with this manager's clock, and those of %d to differ%s", agree, len(voters), differ, said),

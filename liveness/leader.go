@@ -35,7 +35,9 @@ type Leader struct {
 
 // NewLeader returns the leader's side of a manager, which need not lead yet.
 func NewLeader(cfg LeaderConfig) *Leader {
-	return &Leader{Table: newTable(), cfg: cfg, described: allowance.Allowance{Burst: describeBurst, Period: warden.DescribePeriod}}
+	table := newTable()
+	table.self = cfg.NodeID
+	return &Leader{Table: table, cfg: cfg, described: allowance.Allowance{Burst: describeBurst, Period: warden.DescribePeriod}}
 }
 
 // Report takes a manager's report: claims into memory, descriptions and task states into the log. Errors: CodeNotLeader, or another of the store's,
@@ -161,9 +163,12 @@ func (l *Leader) reachable(id string) bool {
 func (l *Leader) Describe(s *api.NodeState) {
 	s.Liveness = l.Liveness(s.NodeId)
 	if c, ok := l.Claim(s.NodeId); ok {
-		s.SessionManager, s.SeenNs = c.Manager, c.Seen.UnixNano()
+		s.SessionManager, s.SeenNs, s.RenewError = c.Manager, c.Seen.UnixNano(), c.RenewError
 	}
 	s.Message = l.skewed(s.NodeId, s.Raft)
+	if s.WaitsAt = l.waitsAt(s.NodeId, time.Now()); s.WaitsAt != "" {
+		s.Message = fmt.Sprintf("waits for approval at %s: if you have started this node there, run `wardenctl node approve %s`", s.WaitsAt, s.NodeId)
+	}
 	if a := l.alarm(s.NodeId); a != "" {
 		s.Message = a
 	}
@@ -192,11 +197,7 @@ func (l *Leader) skewed(id, raft string) string {
 	if n := l.cfg.Store.View().Node(manager); n != nil {
 		manager = n.GetHostname()
 	}
-	way := "ahead of"
-	if skew < 0 {
-		way = "behind"
-	}
-	said := fmt.Sprintf("its clock is %s %s that of manager %s", skew.Abs().Round(time.Second), way, manager)
+	said := fmt.Sprintf("its clock is %s that of manager %s", warden.FormatSkew(skew), manager)
 	if raft == "nonvoter" && skew.Abs() > warden.SkewMax {
 		said += "; it gets no vote until they agree"
 	}

@@ -11,9 +11,10 @@ import (
 // Lease says how fresh this manager's replica is. LastContact of raft does not: heartbeats carry no commit index. Its zero value is that of
 // a manager that has heard nothing yet. Safe for concurrent use.
 type Lease struct {
-	mu    sync.Mutex // guards all below
-	ready bool       // whether the replica has caught up with a leader since its start
-	fresh time.Time  // when the leader last told a commit index that this replica has applied by now
+	mu    sync.Mutex    // guards all below
+	ready bool          // whether the replica has caught up with a leader since its start
+	begun chan struct{} // closed when ready is set; nil until somebody asks for it
+	fresh time.Time     // when the leader last told a commit index that this replica has applied by now
 }
 
 // Renew says that this replica has all that the leader had committed at t.
@@ -30,7 +31,23 @@ func (l *Lease) Begin() (first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	first, l.ready = !l.ready, true
+	if first && l.begun != nil {
+		close(l.begun)
+	}
 	return first
+}
+
+// Begun returns a channel that is closed when the manager is ready.
+func (l *Lease) Begun() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.begun == nil {
+		l.begun = make(chan struct{})
+		if l.ready {
+			close(l.begun)
+		}
+	}
+	return l.begun
 }
 
 // Ready reports whether the replica has caught up with a leader since its start.

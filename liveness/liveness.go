@@ -11,7 +11,6 @@
 package liveness
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"sync"
@@ -23,14 +22,16 @@ import (
 
 // Table is what the leader knows in memory: which manager holds which node's session, and which managers report. Safe for concurrent use.
 type Table struct {
-	mu       sync.Mutex // guards all below
-	since    time.Time  // when this manager began to lead; zero: never
-	claims   map[string]Claim
-	lost     map[string]time.Time // session IDs that lost their claim, and when; a node may make one with each report
-	managers map[string]Report
-	last     map[string]api.Liveness // as of told last
-	epoch    uint64
-	change   chan struct{}
+	mu        sync.Mutex           // guards all below
+	unclaimed patience             // for nodes without a claim
+	heard     map[string]time.Time // when each manager last reported its sessions
+	claims    map[string]Claim
+	lost      map[string]time.Time // session IDs that lost their claim, and when; a node may make one with each report
+	managers  map[string]Report
+	waiting   map[string]waiting      // by node ID
+	last      map[string]api.Liveness // as of told last
+	change    chan struct{}
+	self      string // the node ID of this manager
 }
 
 // lostKept is how long a session that lost its claim is known by that: a manager that still holds it is told so with its next report, or
@@ -43,9 +44,17 @@ type Claim struct {
 	Seen    time.Time     // when the node last answered; the leader's clock
 	Skew    time.Duration // how far the node's clock is ahead of that manager's
 
-	session       string
-	epoch         uint64
+	RenewError string // why the last renewal of the session failed
+
+	session string
+	patience
 	leaving, left bool // the node's own word
+}
+
+// waiting is a node whose renewal needs an approval.
+type waiting struct {
+	ip   string
+	seen time.Time // when a manager last reported it; the leader's clock
 }
 
 // Report is the last that a manager said of itself.
@@ -67,13 +76,17 @@ func newTable() *Table {
 	return t
 }
 
-// Begin forgets what an earlier term knew: every node is unknown until its session is claimed, or NodeDownAfter is over.
-func (t *Table) Begin(now time.Time) {
+// Begin forgets what an earlier term knew: every node is unknown until its session is claimed, or NodeDownAfter is over. managers are
+// those whose reports are awaited.
+func (t *Table) Begin(now time.Time, managers ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.since = now
+	t.unclaimed, t.heard = patience{due: now.Add(warden.NodeDownAfter)}, map[string]time.Time{}
+	for _, id := range managers {
+		t.heard[id] = now
+	}
 	t.claims, t.lost, t.last = map[string]Claim{}, map[string]time.Time{}, map[string]api.Liveness{}
-	t.managers = map[string]Report{}
+	t.managers, t.waiting = map[string]Report{}, map[string]waiting{}
 }
 
 // Take stores a manager's report and returns its sessions that lost their claim to a newer one.
@@ -88,9 +101,16 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		lock: &api.ManagerLock{NodeId: from, LockState: req.LockState, UnlockKeyId: req.UnlockKeyId, DekGeneration: req.DekGeneration}}
 	if len(req.Tasks) > 0 && req.LockState == "" { // a report of tasks only
 		r.lock, r.alarms = t.managers[from].lock, t.managers[from].alarms // nil where it has not reported yet
+	} else {
+		t.hear(from, now)
 	}
 	t.managers[from] = r
+	maps.DeleteFunc(t.waiting, func(_ string, w waiting) bool { return now.Sub(w.seen) > warden.NodeDownAfter })
+	for id, ip := range req.Waiting {
+		t.waiting[id] = waiting{ip, now}
+	}
 	for _, c := range req.Claims {
+		delete(t.waiting, c.NodeId)
 		old, held := t.claims[c.NodeId]
 		switch {
 		case held && old.session == c.SessionId:
@@ -101,84 +121,17 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 			if held {
 				t.lost[old.session] = now
 			}
-			t.epoch++
-			old = Claim{Manager: from, session: c.SessionId, epoch: t.epoch}
+			old = Claim{Manager: from, session: c.SessionId, patience: patience{due: t.unclaimed.due}}
 		}
 		age := time.Duration(max(0, req.TimeNs-c.SeenNs))
-		old.Seen, old.Skew = now.Add(-age), time.Duration(c.SkewNs)
+		old.Seen, old.Skew, old.RenewError = now.Add(-age), time.Duration(c.SkewNs), c.RenewError
 		old.leaving, old.left = c.Leaving, c.SeenNs == 0
+		old.due = later(old.due, old.Seen.Add(warden.NodeDownAfter))
 		t.claims[c.NodeId] = old
-		if s := t.state(old, now); t.last[c.NodeId] != s { // who falls silent is run's to notice
-			t.last[c.NodeId] = s
-			signal(t.change)
-		}
+		t.notice(c.NodeId, now)
 	}
 	maps.DeleteFunc(t.lost, func(_ string, at time.Time) bool { return now.Sub(at) > lostKept })
 	return closes
-}
-
-// of is at for a node with this record, which may have joined just now. t.mu is held.
-func (t *Table) of(nodeID string, n *api.Node, now time.Time) api.Liveness {
-	s := t.at(nodeID, now)
-	if s == api.Liveness_LIVENESS_DOWN && !t.claims[nodeID].left && now.Sub(time.Unix(0, n.GetMeta().GetCreatedNs())) < warden.NodeDownAfter {
-		return api.Liveness_LIVENESS_UNKNOWN
-	}
-	return s
-}
-
-func (t *Table) at(nodeID string, now time.Time) api.Liveness {
-	return t.state(t.claims[nodeID], now)
-}
-
-// state is that of a node with this claim; the zero claim: with none.
-func (t *Table) state(c Claim, now time.Time) api.Liveness {
-	switch {
-	case c.left:
-		return api.Liveness_LIVENESS_DOWN
-	case c.epoch != 0 && now.Sub(c.Seen) < warden.NodeDownAfter && c.leaving:
-		return api.Liveness_LIVENESS_UNKNOWN // gets nothing new, and its tasks are its own until it has ended them
-	case c.epoch != 0 && now.Sub(c.Seen) < warden.NodeDownAfter:
-		return api.Liveness_LIVENESS_READY
-	case now.Sub(t.since) < warden.NodeDownAfter:
-		return api.Liveness_LIVENESS_UNKNOWN
-	}
-	return api.Liveness_LIVENESS_DOWN
-}
-
-// notice signals where a node's liveness differs from what was told last. t.mu is held.
-func (t *Table) notice(now time.Time) {
-	changed := false
-	for id, c := range t.claims {
-		if s := t.state(c, now); t.last[id] != s {
-			t.last[id], changed = s, true
-		}
-	}
-	if changed {
-		signal(t.change)
-	}
-}
-
-// Changed returns a channel that receives when the liveness of some node has changed.
-func (t *Table) Changed() <-chan struct{} { return t.change }
-
-// Run looks for nodes that fell silent, until ctx ends.
-func (t *Table) Run(ctx context.Context) {
-	tick := time.NewTicker(warden.ReportPeriod)
-	defer tick.Stop()
-	grace := time.NewTimer(warden.NodeDownAfter)
-	defer grace.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-grace.C: // nodes that nobody ever claimed are down from here on
-			signal(t.change)
-		case now := <-tick.C:
-			t.mu.Lock()
-			t.notice(now)
-			t.mu.Unlock()
-		}
-	}
 }
 
 // Claim returns the valid session of a node.
@@ -187,6 +140,16 @@ func (t *Table) Claim(nodeID string) (Claim, bool) {
 	defer t.mu.Unlock()
 	c, ok := t.claims[nodeID]
 	return c, ok
+}
+
+// waitsAt returns the IP address that a node connects from which needs an approval; "" where it does not wait for one.
+func (t *Table) waitsAt(nodeID string, now time.Time) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w := t.waiting[nodeID]; now.Sub(w.seen) <= warden.NodeDownAfter { // which bridges the time between two of its sessions
+		return w.ip
+	}
+	return ""
 }
 
 // Forget drops what a manager reported before: what it says from here on is proof that it runs now.

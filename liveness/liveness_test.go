@@ -45,10 +45,9 @@ func TestNewestSessionWins(t *testing.T) {
 	if c, ok := l.Claim("n"); !ok || c.Manager != "b" || c.session != "s2" {
 		t.Errorf("claim = %+v", c)
 	}
-	first, _ := l.Claim("n")
 	take("a", "s3")
-	if c, _ := l.Claim("n"); c.Manager != "a" || c.epoch <= first.epoch {
-		t.Errorf("claim = %+v after %+v", c, first)
+	if c, _ := l.Claim("n"); c.Manager != "a" || c.session != "s3" {
+		t.Errorf("claim = %+v", c)
 	}
 	take("b", "s2", "s2")
 	l.Begin(now)
@@ -77,16 +76,22 @@ func TestSessionsThatLostAreForgotten(t *testing.T) {
 func TestNodeIsDownWithoutASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTable()
-		l.Begin(time.Now())
+		start := time.Now()
+		l.Begin(start)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go l.Run(ctx)
+		go func() {
+			for ; ctx.Err() == nil; warden.Sleep(ctx, warden.ReportPeriod) {
+				l.Take("a", &api.ReportRequest{}, time.Now())
+			}
+		}()
 		state := func(node string, want api.Liveness) {
 			t.Helper()
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			if got := l.at(node, time.Now()); got != want {
-				t.Errorf("after %s: %v, want %v", time.Since(l.since), got, want)
+				t.Errorf("after %s: %v, want %v", time.Since(start), got, want)
 			}
 		}
 		state("n", api.Liveness_LIVENESS_UNKNOWN)
@@ -261,4 +266,23 @@ func TestI4AlarmReachesTheLeader(t *testing.T) {
 			t.Errorf("%d alarms are kept, want %d", n, alarmsMax)
 		}
 	})
+}
+
+// TestWaitsForApproval: a node is known to wait between two of its short sessions, and until it has a session that counts, or is gone.
+func TestWaitsForApproval(t *testing.T) {
+	l, now := newTable(), time.Now()
+	l.Begin(now)
+	l.Take("a", &api.ReportRequest{Waiting: map[string]string{"n": "192.0.2.7", "gone": "192.0.2.8"}}, now)
+	now = now.Add(5 * time.Second)
+	l.Take("a", &api.ReportRequest{}, now)
+	if got := l.waitsAt("n", now); got != "192.0.2.7" || l.at("n", now) == api.Liveness_LIVENESS_READY {
+		t.Errorf("between two sessions: waits at %q, %s", got, l.at("n", now))
+	}
+	l.Take("b", says("s1", 0), now)
+	if got := l.waitsAt("n", now); got != "" {
+		t.Errorf("with a session: waits at %q", got)
+	}
+	if got := l.waitsAt("gone", now.Add(warden.NodeDownAfter)); got != "" {
+		t.Errorf("long after its last session: waits at %q", got)
+	}
 }

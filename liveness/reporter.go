@@ -13,6 +13,7 @@ import (
 // Sessions are those that nodes have with this manager.
 type Sessions interface {
 	Claims() []*api.SessionClaim
+	Waiting() map[string]string // IP addresses of nodes that need an approval, by node ID
 	Close(sessionID, reason string)
 }
 
@@ -85,7 +86,7 @@ func (r *Reporter) sync(ctx context.Context) error {
 	req := &api.ReportRequest{
 		AppliedIndex: r.cfg.Store.AppliedIndex(), Claims: r.cfg.Sessions.Claims(), TimeNs: start.UnixNano(), Alarms: r.cfg.Alarms.Recent(start),
 		LockState: lock.LockState, UnlockKeyId: lock.UnlockKeyId, DekGeneration: lock.DekGeneration,
-		ApplyVersion: warden.ApplyVersion, Origins: r.cfg.Origins(),
+		ApplyVersion: warden.ApplyVersion, Origins: r.cfg.Origins(), Waiting: r.cfg.Sessions.Waiting(),
 	}
 	reply, err := r.cfg.Send(ctx, req)
 	if err != nil {

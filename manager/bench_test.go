@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto"
+	"crypto/sha256"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -29,6 +30,7 @@ import (
 	"warden/join"
 	"warden/peers"
 	"warden/store"
+	"warden/store/storetest"
 	"warden/test/leaktest"
 	"warden/tokens"
 )
@@ -141,11 +143,11 @@ func benchClients(in io.Reader, out io.Writer) error {
 			r.Retries, err = fleet.sessions(o)
 		case "renewed":
 			err = fleet.renewed(o.Number)
-		case "reset":
-			fleet.told.reset()
-		case "told": // that the task in Token takes no connections
+		case "watch": // who knows that the task in Token takes no connections
+			fleet.word.Store(&word{task: o.Token})
+		case "told": // wait until so many know
 			var at time.Time
-			at, err = fleet.told.await(o.Token, o.Number)
+			at, err = fleet.word.Load().await(o.Number)
 			r.At = at.UnixNano()
 		default:
 			err = errors.New("unknown order " + o.Do)
@@ -168,7 +170,7 @@ type fleet struct {
 	described atomic.Int64 // sessions that the manager has asked what they are
 	installed atomic.Int64 // leaves
 	renewals  atomic.Int64 // sessions that were opened with a renewed leaf, and asked
-	told      told
+	word      atomic.Pointer[word]
 }
 
 func (f *fleet) stop() {
@@ -223,7 +225,6 @@ func (f *fleet) join(o order, then func(key crypto.Signer, grant *api.JoinGrant)
 // sessions joins the nodes and keeps an agent for each, and returns when the manager has asked each what it is.
 func (f *fleet) sessions(o order) (retries int64, err error) {
 	f.ctx, f.cancel = context.WithCancel(context.Background())
-	f.told.reset()
 	retries, err = f.join(o, func(key crypto.Signer, grant *api.JoinGrant) {
 		n := &benchNode{f: f, id: grant.NodeId, address: o.Address}
 		if err := n.set(key, grant.Chain, grant.Managers); err != nil {
@@ -288,7 +289,7 @@ func (n *benchNode) set(key crypto.Signer, chain [][]byte, managers *api.Manager
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cert, n.zone, n.asked = &tls.Certificate{Certificate: chain, PrivateKey: key, Leaf: certs[0]}, id.Zone, false
-	n.expect = peers.Expect(certs[len(certs)-1], managers.Managers[0], managers.DistrustedIssuers, false)
+	n.expect = peers.Expect(peers.Trust("", certs[len(certs)-1], managers), managers.Managers[0], false)
 	return nil
 }
 
@@ -349,9 +350,9 @@ func (n *benchNode) install(r *api.InstallRequest) error {
 // idle runs nothing.
 type idle struct{}
 
-func (idle) Name() string                  { return "idle" }
-func (idle) SecretMounts() string          { return "" }
-func (idle) Abilities() []executor.Ability { return nil }
+func (idle) Name() string                                   { return "idle" }
+func (idle) SecretMounts() string                           { return "" }
+func (idle) Ability(string) (a executor.Ability, able bool) { return a, false }
 func (idle) Start(context.Context, executor.Spec) (executor.Task, error) {
 	return nil, errors.New("this node runs nothing")
 }
@@ -402,6 +403,39 @@ const benchFill = 4000
 // On an AMD EPYC core S is 32 µs, V 71, E 45, ML-KEM-768 60 each: the manager's part is 360 µs and its share of an fsync, the
 // joiner's 550. What the manager uses beyond that, per join at 128 clients: GC 100, DER and parsing of CSR and leaf 90,
 // system calls 80, TLS records and key schedule 80, the apply 50, raft and bbolt 60, protobuf, MACs and look-ups 80.
+// BenchmarkJudge is what it costs to judge a node at a door after 100,000 nodes were removed.
+func BenchmarkJudge(b *testing.B) {
+	key := func(i, kind int) []byte {
+		sum := sha256.Sum256(fmt.Append(nil, i, kind))
+		return sum[:]
+	}
+	var objects []*api.Object
+	for i := range 100_000 {
+		objects = append(objects, store.Wrap(&api.Tombstone{Id: warden.NewID(), Meta: &api.Meta{Version: 1}, Role: api.Role_ROLE_WORKER, KeyHashes: [][]byte{key(i, 0), key(i, 1)}, RemovedNs: 1}))
+	}
+	var ids []ca.Identity
+	for i := range 1_000 {
+		n := &api.Node{Id: warden.NewID(), Meta: &api.Meta{Version: 1}, Hostname: fmt.Sprint("n", i), Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, Zone: warden.DefaultZone, KeyHash: key(i, 2)}
+		objects = append(objects, store.Wrap(n))
+		ids = append(ids, ca.Identity{NodeID: n.Id, Role: ca.RoleWorker, KeyHash: [32]byte(n.KeyHash)})
+	}
+	v := storetest.New(b, objects...).View()
+	b.Run("removed", func(b *testing.B) {
+		for i := 0; b.Loop(); i++ {
+			if v.Tombstone(ids[i%len(ids)].NodeID) != nil {
+				b.Fatal("a node counts as removed")
+			}
+		}
+	})
+	b.Run("whole", func(b *testing.B) {
+		for i := 0; b.Loop(); i++ {
+			if err := judge(v, warden.DoorNode, ids[i%len(ids)], false, true); err != nil {
+				b.Fatal(err)
+			}
+		}
+	})
+}
+
 func BenchmarkJoin(b *testing.B) {
 	for _, n := range []int{1, 16, 128} {
 		b.Run(fmt.Sprintf("%dclients", n), func(b *testing.B) {

@@ -273,7 +273,7 @@ func TestRenewalIsTiedToTheKeyItReplaces(t *testing.T) {
 	if _, err := m.admission.Renew(t.Context(), w.id, w.identity.KeyHash, csr, "test"); warden.CodeOf(err) != warden.CodeWrongKey {
 		t.Errorf("a renewal by the replaced key: %v", err)
 	}
-	if _, err := door.Dial(t.Context(), c.first.address, warden.DoorNode, cert, door.Expect{Root: c.root, NodeID: c.first.id, KeyHashes: [][32]byte{c.first.identity.KeyHash}}); err != nil {
+	if _, err := door.Dial(t.Context(), c.first.address, warden.DoorNode, cert, door.Expect{Trust: ca.Trust{Root: c.root}, NodeID: c.first.id, KeyHashes: [][32]byte{c.first.identity.KeyHash}}); err != nil {
 		t.Error(err)
 	}
 }

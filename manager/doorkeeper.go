@@ -55,22 +55,24 @@ func (k *doorkeeper) judge(name string, id ca.Identity, live bool) error {
 	return judge(k.store.View(), name, id, live, k.lease.MayPush())
 }
 
-// pinned reports whether the record of the subject holds the key of its leaf. Where the replica is still empty after a
-// restart, the node's own list of managers says: or a cluster that was off for longer than a leaf lives never met again.
+// pinned reports whether the record of the subject holds the key of its leaf. A replica that was restarted is empty or as old as its snapshot until
+// there is a leader. Until then its log and the node's own list of managers count, too: or a cluster that was off for longer than a leaf lives never
+// met again.
 func (k *doorkeeper) pinned(id ca.Identity) bool {
 	v := k.store.View()
 	if t := v.Tombstone(id.NodeID); t != nil {
 		return slices.ContainsFunc(t.KeyHashes, func(h []byte) bool { return bytes.Equal(h, id.KeyHash[:]) })
 	}
-	if n := v.Node(id.NodeID); n != nil || k.lease.Ready() {
-		return hasKey(n, id.KeyHash)
+	n := v.Node(id.NodeID)
+	if n.HasKey(id.KeyHash) || k.lease.Ready() {
+		return n.HasKey(id.KeyHash)
 	}
 	for _, i := range k.known().GetManagers() {
-		if i.NodeId == id.NodeID {
-			return slices.ContainsFunc(i.KeyHashes, func(h []byte) bool { return bytes.Equal(h, id.KeyHash[:]) })
+		if n == nil && i.NodeId == id.NodeID && slices.ContainsFunc(i.KeyHashes, func(h []byte) bool { return bytes.Equal(h, id.KeyHash[:]) }) {
+			return true
 		}
 	}
-	return false
+	return k.store.LoggedNode(id.NodeID).HasKey(id.KeyHash)
 }
 
 func (k *doorkeeper) serveJoin(ctx context.Context, s *join.Server, c *door.Conn) {
@@ -146,7 +148,7 @@ var breaches = map[warden.Code]bool{warden.CodeInvalid: true, warden.CodeTooLarg
 func (k *doorkeeper) serveNode(ctx context.Context, c *door.Conn) {
 	p := dispatcher.Peer{
 		NodeID: c.ID.NodeID, Zone: c.ID.Zone, KeyHash: c.ID.KeyHash, NotBefore: c.ID.NotBefore, NotAfter: c.ID.NotAfter,
-		IP: c.Remote.String(), RenewOnly: c.Expired,
+		IP: c.Remote.String(), RenewOnly: c.Expired, RootLeft: c.RootLeft,
 	}
 	p.Tombstone = k.store.View().Tombstone(p.NodeID)
 	up := make(chan struct{})

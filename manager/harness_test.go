@@ -116,7 +116,7 @@ func newCluster(t testing.TB, change ...func(*api.Cluster)) *cluster {
 func (c *cluster) config(h *host, known *api.ManagerList) Config {
 	own := liveness.OwnClock()
 	return Config{
-		ClusterID: c.id, NodeID: h.id, Dir: c.t.TempDir(), Listen: h.address, Root: c.root, Sealer: must[*autolock.Keyring](c.t)(autolock.NewKeyring()),
+		ClusterID: c.id, NodeID: h.id, Dir: c.t.TempDir(), Listen: h.address, Root: func() *x509.Certificate { return c.root }, Sealer: must[*autolock.Keyring](c.t)(autolock.NewKeyring()),
 		Certificate: func() *tls.Certificate { return h.cert }, Known: func() *api.ManagerList { return known },
 		Lock: func() *api.ManagerLock { return &api.ManagerLock{LockState: clusterkeys.LockUnlocked} }, Logger: slog.New(slog.DiscardHandler),
 		clock: func() liveness.Reading {
@@ -299,7 +299,7 @@ func (c *cluster) refused(to *host, cert *tls.Certificate, name string) bool {
 // knock is dial that listens for as long as it is told.
 func (c *cluster) knock(to *host, cert *tls.Certificate, name string, patience time.Duration) (*tls.Conn, error) {
 	c.t.Helper()
-	conn, err := door.Dial(c.t.Context(), to.address, name, cert, door.Expect{Root: c.root, NodeID: to.id, Loose: true})
+	conn, err := door.Dial(c.t.Context(), to.address, name, cert, door.Expect{Trust: ca.Trust{Root: c.root}, NodeID: to.id, Loose: true})
 	if err != nil {
 		return nil, err
 	}

@@ -1,17 +1,11 @@
 package manager
 
 import (
-	"bytes"
-
 	"warden"
 	"warden/api"
 	"warden/ca"
 	"warden/store"
 )
-
-func hasKey(n *api.Node, h [32]byte) bool {
-	return n != nil && (bytes.Equal(n.KeyHash, h[:]) || bytes.Equal(n.NextKeyHash, h[:]))
-}
 
 // judge decides whether a subject with a valid chain may pass a door, or stay. Pure over the view.
 //
@@ -59,7 +53,7 @@ func judge(v *store.View, name string, id ca.Identity, live, fresh bool) error {
 	default:
 		return warden.Errorf(warden.CodeDenied, op, "no rule for this door")
 	}
-	if !hasKey(n, id.KeyHash) {
+	if !n.HasKey(id.KeyHash) {
 		return warden.Errorf(warden.CodeWrongKey, op, "node %s presents a key that is not the recorded one", id.NodeID)
 	}
 	return nil

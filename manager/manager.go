@@ -31,6 +31,7 @@ import (
 	"warden/control"
 	"warden/dispatcher"
 	"warden/door"
+	"warden/image"
 	"warden/join"
 	"warden/liveness"
 	"warden/membership"
@@ -44,11 +45,12 @@ import (
 // Config is what a manager needs of its node.
 type Config struct {
 	ClusterID, NodeID string
-	Dir               string // of the replicated state
-	Listen            string // host:port
-	Root              *x509.Certificate
+	Dir               string                   // of the replicated state
+	Listen            string                   // host:port
+	Root              func() *x509.Certificate // of the node's chain
 	Sealer            sealedlog.Sealer
 	Certificate       func() *tls.Certificate
+	Handovers         func() [][]byte // see door.Config
 	// Known returns the managers that the node knows of from before, for as long as the replica is empty.
 	Known func() *api.ManagerList
 	// Address returns where others reach this manager from now on, whom they are told to dial at inForce; nil: there always.
@@ -61,7 +63,7 @@ type Config struct {
 }
 
 func (cfg Config) self() peers.Self {
-	return peers.Self{NodeID: cfg.NodeID, Root: cfg.Root, Certificate: cfg.Certificate, Known: cfg.Known}
+	return peers.Self{ClusterID: cfg.ClusterID, NodeID: cfg.NodeID, Root: cfg.Root, Certificate: cfg.Certificate, Known: cfg.Known}
 }
 
 // AskLock asks the managers that the node knows of how its key file must be sealed, before its own manager starts. See peers.AskLock.
@@ -90,6 +92,7 @@ type Manager struct {
 	counts     counts
 	serving    atomic.Pointer[door.Server] // doors, for Facts; nil before they are made
 	members    *membership.Members
+	images     *peers.Images
 
 	cancel context.CancelCauseFunc
 	lost   chan struct{} // closed by Demoted
@@ -105,6 +108,8 @@ type controlled struct {
 	*clusterkeys.Keys
 	*peers.Logs
 	*peers.Checks
+	*peers.Volumes
+	*peers.Images
 }
 
 // Bootstrap makes the state of a new cluster, with first as its first command, and stops again.
@@ -161,7 +166,7 @@ func Start(cfg Config) (*Manager, error) {
 		CatchUp: func(ctx context.Context) error { return m.reporter.CatchUp(ctx) },
 	})
 	m.dispatcher = dispatcher.New(dispatcher.Config{
-		NodeID: cfg.NodeID, Store: m.store, Open: m.keys.OpenSecret, Issue: m.admission.Renew, MayPush: m.lease.MayPush,
+		NodeID: cfg.NodeID, Store: m.store, Open: m.keys.OpenSecret, Issue: m.admission.Renew, Move: m.admission.Move, MayPush: m.lease.MayPush,
 		Report:   func(ctx context.Context, tasks []*api.NodeTaskReport) error { return m.reporter.Tasks(ctx, tasks) },
 		Parting:  func(ctx context.Context) error { return m.reporter.CatchUp(ctx) },
 		Managers: m.Managers, Refused: func(_ string, err error) { m.counts.refusal(warden.DoorNode, err) }, Logger: cfg.Logger.With("part", "dispatcher"),
@@ -181,8 +186,11 @@ func Start(cfg Config) (*Manager, error) {
 	claim := func(nodeID string) string { c, _ := m.leader.Claim(nodeID); return c.Manager }
 	logs := &peers.Logs{Peers: m.peers, Own: m.dispatcher.Logs, Claim: claim}
 	checks := &peers.Checks{Peers: m.peers, Own: m.dispatcher.CheckNetwork, Claim: claim}
+	volumes := &peers.Volumes{Peers: m.peers, Own: m.dispatcher.DeleteVolume, Claim: claim}
+	m.images = &peers.Images{Peers: m.peers, Own: m.dispatcher.Images, Claim: claim}
 	m.control = control.New(control.Config{
-		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, logs, checks}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
+		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
+		Resolve: image.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain,
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
 	m.cancel = cancel
@@ -195,7 +203,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	defer close(m.done)
 	peerListener := door.NewListener()
 	peerServer := peers.NewServer(peers.ServerConfig{
-		Store: m.store, Run: m.control.Run, Report: m.leader.Report, Logs: m.dispatcher.Logs, Check: m.dispatcher.CheckNetwork,
+		Store: m.store, Run: m.control.Run, Report: m.leader.Report, Logs: m.dispatcher.Logs, Check: m.dispatcher.CheckNetwork, Images: m.dispatcher.Images, Delete: m.dispatcher.DeleteVolume,
 		Judge:   func(id ca.Identity) error { return judge(m.store.View(), warden.DoorPeer, id, true, true) },
 		Refused: func(err error) { m.counts.refusal(warden.DoorPeer, err) },
 		Lock:    func() *api.LockState { return clusterkeys.LockStateOf(m.store.View().Cluster()) },
@@ -208,8 +216,8 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	joins := &join.Server{Admit: m.admission.Admit, Token: m.admission.Token, Limiter: limiter, Logger: m.logger.With("part", "join")}
 	m.doors = door.New(door.Config{
 		Certificate: m.cfg.Certificate,
-		Root:        func() *x509.Certificate { return m.cfg.Root },
-		Distrusted:  m.peers.Distrusted,
+		Handovers:   m.cfg.Handovers,
+		Trust:       m.peers.Trust,
 		Pinned:      keeper.pinned,
 		Judge:       keeper.judge,
 		Allow:       keeper.allow,
@@ -302,12 +310,24 @@ func (m *Manager) Err() error {
 // Control returns the service of the operator's API, for the local socket.
 func (m *Manager) Control() *control.Server { return m.control }
 
+// Keys returns the keys of the cluster.
+func (m *Manager) Keys() *clusterkeys.Keys { return m.keys }
+
 // Store returns the replicated state.
 func (m *Manager) Store() *store.Store { return m.store }
 
 // Ready reports whether the replica has applied the leader's commit index since its start: before, all doors but the raft
 // door are shut.
 func (m *Manager) Ready() bool { return m.lease.Ready() }
+
+// AwaitReady returns when the manager is ready or has ended, at the latest when ctx ends.
+func (m *Manager) AwaitReady(ctx context.Context) {
+	select {
+	case <-m.lease.Begun():
+	case <-m.done:
+	case <-ctx.Done():
+	}
+}
 
 // LockChanged has the leader told at once how this node's keys are sealed.
 func (m *Manager) LockChanged() { m.reporter.Ask() }
@@ -370,7 +390,12 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 		return
 	}
 	m.logger.Info("became leader", "term", term)
-	m.leader.Begin(time.Now())
+	members, _ := m.store.Configuration() // raft answers from memory, without an error
+	var managers []string
+	for _, member := range members {
+		managers = append(managers, member.ID)
+	}
+	m.leader.Begin(time.Now(), managers...)
 	m.lease.Renew(start)
 	m.lease.Begin()
 	m.reporter.Ask()
@@ -382,7 +407,9 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 	g.Go(func() error { return o.Run(ctx) })
 	g.Go(func() error { m.members.Run(ctx); return nil })
 	g.Go(func() error { return m.housekeeping(ctx) })
+	g.Go(func() error { m.tidyImages(ctx); return nil })
 	g.Go(func() error { m.leader.Run(ctx); return nil })
+	g.Go(func() error { m.endRotations(ctx); return nil })
 	g.Go(func() error { m.rotateDue(ctx); return nil })
 	g.Go(func() error { m.clocks.Yield(ctx, m.store); return nil })
 	for m.store.IsLeader() && m.store.Term() == term && ctx.Err() == nil {

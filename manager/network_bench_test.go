@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -18,30 +19,45 @@ import (
 	"warden/store"
 )
 
-// told counts, over all nodes of a fleet, who was told that a task takes no connections, since the last reset.
-type told struct {
+// word counts the nodes of a fleet that know that a task takes no connections.
+type word struct {
+	task string
+
 	mu    sync.Mutex // guards the fields below
-	nodes map[string]int
-	last  map[string]time.Time
-	since time.Time
+	nodes int
+	last  time.Time // when the newest of them learned it
 }
 
-func (t *told) reset() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.nodes, t.last, t.since = map[string]int{}, map[string]time.Time{}, time.Now()
+func (w *word) add(n int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.nodes, w.last = w.nodes+n, time.Now()
 }
 
-func (t *told) await(task string, nodes int) (time.Time, error) {
-	for stop := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-		t.mu.Lock()
-		n, last := t.nodes[task], t.last[task]
-		t.mu.Unlock()
-		if n >= nodes {
-			return last, nil
+// await returns when the last of the nodes has learned it.
+func (w *word) await(nodes int) (time.Time, error) {
+	var last time.Time
+	err := grows(nodes, func() int {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		last = w.last
+		return w.nodes
+	})
+	return last, err
+}
+
+// grows waits until count returns want. It fails where that has not changed for a minute: on a busy machine all takes its time.
+func grows(want int, count func() int) error {
+	for was, since := -1, time.Now(); ; time.Sleep(5 * time.Millisecond) {
+		n := count()
+		if n == want {
+			return nil
 		}
-		if time.Now().After(stop) {
-			return last, fmt.Errorf("%d of %d nodes know after a minute", n, nodes)
+		if n != was {
+			was, since = n, time.Now()
+		}
+		if time.Since(since) > time.Minute {
+			return fmt.Errorf("%d of %d, and no change for a minute", n, want)
 		}
 	}
 }
@@ -51,8 +67,8 @@ type benchNetwork struct {
 	f     *fleet
 	key   []byte
 	ready chan string
-	knows map[string]bool // tasks that take no connections, as told since the reset
-	since time.Time
+	word  *word // that the node was asked for last; used by the one Feed that runs
+	knows bool  // … and whether it knows
 }
 
 func newBenchNetwork(f *fleet) *benchNetwork {
@@ -61,12 +77,31 @@ func newBenchNetwork(f *fleet) *benchNetwork {
 	return n
 }
 
-// learn notes that the node knows of a task that it takes no connections. Called with told.mu held.
-func (n *benchNetwork) learn(task string) {
-	if !n.knows[task] {
-		n.knows[task] = true
-		n.f.told.nodes[task]++
-		n.f.told.last[task] = time.Now()
+// learn notes whether the node still takes the task for one that takes connections. After a break the node gets the whole network anew, which does not
+// name a task that has ended meanwhile.
+func (n *benchNetwork) learn(set *api.NetworkSet) {
+	w := n.f.word.Load()
+	if w == nil {
+		return
+	}
+	if n.word != w {
+		n.word, n.knows = w, false
+	}
+	knows := n.knows
+	for _, s := range set.Scopes {
+		if !warden.ValidID(s.Id) {
+			continue
+		}
+		knows = knows || s.Whole || slices.Contains(s.RemoveTasks, w.task)
+		for _, t := range s.PutTasks {
+			if t.TaskId == w.task {
+				knows = !t.Ready
+			}
+		}
+	}
+	if knows != n.knows {
+		n.knows = knows
+		w.add(map[bool]int{true: 1, false: -1}[knows])
 	}
 }
 
@@ -82,24 +117,7 @@ func (n *benchNetwork) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api
 		if err != nil {
 			return err
 		}
-		n.f.told.mu.Lock()
-		if n.since != n.f.told.since {
-			n.since, n.knows = n.f.told.since, map[string]bool{}
-		}
-		for _, s := range set.Scopes {
-			if !warden.ValidID(s.Id) {
-				continue
-			}
-			for _, t := range s.PutTasks {
-				if !t.Ready {
-					n.learn(t.TaskId)
-				}
-			}
-			for _, id := range s.RemoveTasks {
-				n.learn(id)
-			}
-		}
-		n.f.told.mu.Unlock()
+		n.learn(set)
 		if err := manager.Send(&api.NetworkAck{Index: set.Index}); err != nil {
 			return err
 		}
@@ -135,8 +153,8 @@ func (n *benchNetwork) Check(context.Context, *api.CheckNetworkRequest) (*api.Ch
 // calm runs everything, and does nothing.
 type calm struct{ idle }
 
-func (calm) Abilities() []executor.Ability {
-	return []executor.Ability{{Kind: warden.KindHost, Executor: "calm"}}
+func (calm) Ability(kind string) (executor.Ability, bool) {
+	return executor.Ability{Kind: kind, Executor: "calm"}, kind == warden.KindHost
 }
 
 func (calm) Start(ctx context.Context, s executor.Spec) (executor.Task, error) {
@@ -156,6 +174,10 @@ type calmTask struct {
 
 func (t *calmTask) ID() string    { return t.id }
 func (t *calmTask) Netns() string { return "/none" }
+func (t *calmTask) Refresh(context.Context, []executor.SecretFile, []executor.SecretFile) error {
+	return nil
+}
+func (t *calmTask) Health(context.Context, func(executor.Health)) error { return nil }
 func (t *calmTask) Wait(ctx context.Context) (executor.Exit, error) {
 	return executor.Exit{}, executor.Await(ctx, t.ended)
 }
@@ -170,35 +192,52 @@ func (t *calmTask) Logs(context.Context, executor.LogOptions, func(executor.Line
 
 // BenchmarkNetwork has 1,000 nodes with a task each in one network, and measures from the proposal that a task is to stop until the last of them
 // has been told: First after a quiet time, Following where two changes went out just before, so that this one waits for its batch.
+//
+// Each node has a service of its own, so that it keeps a task: a node without one is told nothing of the network.
+//
+// The simulated nodes share the cores with the manager, and take some 40 % of the processor time of a change (nodes-cpu-ms/change).
 func BenchmarkNetwork(b *testing.B) {
 	const nodes = 1000
 	c, fleet := newCluster(b, func(c *api.Cluster) { c.ApplyVersion = warden.ApplyVersion }), newClients(b)
 	defer c.first.stop()
 	defer fleet.end()
 	fleet.do(order{Do: "sessions", Address: c.first.address, Token: c.benchToken(), Clients: 100, Number: nodes, Networks: true})
-	await(b, "all nodes have a place in the network", func() bool {
-		n := 0
+	var ids []string
+	await := func(what string, count func() int) {
+		b.Helper()
+		if err := grows(nodes, count); err != nil {
+			b.Fatalf("%s: %v", what, err)
+		}
+	}
+	await("nodes with a place in the network", func() int {
+		ids = nil
 		for _, node := range c.first.m.store.View().Nodes() {
 			if node.Connects() {
-				n++
+				ids = append(ids, node.Id)
 			}
 		}
-		return n == nodes
+		return len(ids)
 	})
 	network := &api.Network{Id: warden.NewID(), Name: "web", Zones: []string{warden.DefaultZone}}
 	c.propose(store.Put(network, 0))
-	service := &api.Service{Id: warden.NewID(), Spec: &api.ServiceSpec{Name: "web", Replicas: nodes, Task: &api.TaskSpec{Image: warden.KindHost, Command: []string{"true"}, Zone: warden.DefaultZone,
-		Resources: &api.Resources{}, Restart: api.RestartCondition_RESTART_ANY, Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN, Networks: []*api.NetworkAttachment{{NetworkId: network.Id, NetworkName: "web"}}}}}}
-	c.propose(store.Put(service, 0))
+	var ops []*api.Operation
+	for i, id := range ids {
+		ops = append(ops, store.Put(&api.Service{Id: warden.NewID(), Spec: &api.ServiceSpec{Name: fmt.Sprint("web", i), Replicas: 1, Task: &api.TaskSpec{
+			Image: warden.KindHost, Command: []string{"true"}, Zone: warden.DefaultZone, Constraints: []string{"node.id==" + id}, Resources: &api.Resources{}, Restart: api.RestartCondition_RESTART_ANY,
+			Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN, Networks: []*api.NetworkAttachment{{NetworkId: network.Id, NetworkName: "web"}}},
+		}}}, 0))
+	}
+	for batch := range slices.Chunk(ops, 200) {
+		c.propose(batch...)
+	}
 	ready := func() (all []*api.Task) {
-		for _, t := range c.first.m.store.View().TasksByService(service.Id) {
+		for _, t := range c.first.m.store.View().Tasks() {
 			if t.GetStatus().GetReady() && t.DesiredState == api.TaskState_TASK_RUNNING {
 				all = append(all, t)
 			}
 		}
 		return all
 	}
-	await(b, "all tasks are ready", func() bool { return len(ready()) == nodes })
 	stop := func(t *api.Task) {
 		next := api.Clone(t)
 		next.DesiredState = api.TaskState_TASK_SHUTDOWN
@@ -210,26 +249,28 @@ func BenchmarkNetwork(b *testing.B) {
 	}{{"First", 0}, {"Following", 2}} {
 		b.Run(way.name, func(b *testing.B) {
 			var sum, longest time.Duration
-			var used float64
+			var used, theirs float64
 			for b.Loop() {
 				b.StopTimer()
-				await(b, "all tasks are ready again", func() bool { return len(ready()) == nodes })
+				var all []*api.Task
+				await("tasks that are ready", func() int { all = ready(); return len(all) })
 				time.Sleep(2 * batchQuiet)
-				fleet.do(order{Do: "reset"})
-				for _, t := range ready()[:way.before] {
+				last := all[way.before]
+				fleet.do(order{Do: "watch", Token: last.Id})
+				for _, t := range all[:way.before] {
 					stop(t)
 				}
-				last := ready()[0]
 				b.StartTimer()
 				before, start := cpu(), time.Now()
 				stop(last)
-				r := fleet.do(order{Do: "told", Token: last.Id, Number: nodes})
+				r := fleet.do(order{Do: "told", Number: nodes})
 				took := time.Unix(0, r.At).Sub(start)
-				sum, longest, used = sum+took, max(longest, took), used+cpu()-before
+				sum, longest, used, theirs = sum+took, max(longest, took), used+cpu()-before, theirs+r.CPU
 			}
 			b.ReportMetric(float64(sum.Milliseconds())/float64(b.N), "ms-until-all-know")
 			b.ReportMetric(float64(longest.Milliseconds()), "ms-at-most")
 			b.ReportMetric(used*1e3/float64(b.N), "manager-cpu-ms/change")
+			b.ReportMetric(theirs*1e3/float64(b.N), "nodes-cpu-ms/change")
 		})
 	}
 }

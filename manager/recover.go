@@ -63,7 +63,7 @@ func answering(ctx context.Context, cfg Config, v *store.View, managers []*api.N
 	var asking sync.WaitGroup
 	for i, n := range managers {
 		asking.Go(func() { // ends within warden.HandshakeTimeout
-			conn, err := door.Dial(ctx, n.Address, warden.DoorRaft, cfg.Certificate(), peers.Expect(cfg.Root, peers.Info(n), v.Cluster().GetDistrustedIssuers(), true))
+			conn, err := door.Dial(ctx, n.Address, warden.DoorRaft, cfg.Certificate(), peers.Expect(cfg.self().Trust(v.Cluster()), peers.Info(n), true))
 			if answers[i] = err == nil; err == nil {
 				conn.Close()
 			}

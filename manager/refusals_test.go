@@ -13,6 +13,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/ca"
 	"warden/door"
 )
 
@@ -34,7 +35,7 @@ func TestWhatComesThroughADoorIsCounted(t *testing.T) {
 	}
 	say := func(h *host, name, what string) {
 		t.Helper()
-		conn, err := door.Dial(t.Context(), c.first.address, name, h.cert, door.Expect{Root: c.root, NodeID: c.first.id, Loose: true})
+		conn, err := door.Dial(t.Context(), c.first.address, name, h.cert, door.Expect{Trust: ca.Trust{Root: c.root}, NodeID: c.first.id, Loose: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +53,7 @@ func TestWhatComesThroughADoorIsCounted(t *testing.T) {
 
 	cc, err := grpc.NewClient("passthrough:///first", grpc.WithTransportCredentials(door.Credentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return door.Dial(ctx, c.first.address, warden.DoorPeer, peer.cert, door.Expect{Root: c.root, NodeID: c.first.id, Loose: true})
+			return door.Dial(ctx, c.first.address, warden.DoorPeer, peer.cert, door.Expect{Trust: ca.Trust{Root: c.root}, NodeID: c.first.id, Loose: true})
 		}))
 	if err != nil {
 		t.Fatal(err)

@@ -263,7 +263,7 @@ func (m *Members) AwaitManagers(ctx context.Context, index uint64) (silent []str
 // NodeStates returns what this manager knows in memory of nodes: all of it only on the leader.
 func (m *Members) NodeStates(ids []string) []*api.NodeState {
 	members, _ := m.cfg.Store.Configuration()
-	leader, leads := m.cfg.Store.Leader(), m.cfg.Store.IsLeader()
+	v, leader, leads := m.cfg.Store.View(), m.cfg.Store.Leader(), m.cfg.Store.IsLeader()
 	out := make([]*api.NodeState, len(ids))
 	for i, id := range ids {
 		s := &api.NodeState{NodeId: id, Leader: id == leader}
@@ -273,6 +273,14 @@ func (m *Members) NodeStates(ids []string) []*api.NodeState {
 			if members[k].Voter {
 				s.Raft = "voter"
 			}
+		}
+		if n := v.Node(id); n.GetNextZone() != "" {
+			for _, t := range v.TasksByNode(id) {
+				if t.Holds() {
+					s.ZoneTasks++
+				}
+			}
+			s.ZoneStep = n.ZoneStep(int(s.ZoneTasks))
 		}
 		if leads {
 			m.cfg.Reports.Describe(s)

@@ -71,7 +71,7 @@ func BenchmarkPass(b *testing.B) {
 // crowd stands in for agents: what is placed runs, and what is to stop has stopped, as soon as it is committed. It counts the tasks of
 // one service that run.
 type crowd struct {
-	b *testing.B
+	b testing.TB
 	s *store.Store
 	w *store.Watcher
 }
@@ -146,11 +146,24 @@ func BenchmarkCreateToPlaced(b *testing.B) {
 	}
 }
 
-func createToPlaced(b *testing.B, tasks, nodes int) {
-	token, secret := storetest.Token(api.Role_ROLE_WORKER), storetest.Secret("db")
+// orchestrated returns a store in memory that has so many workers, and that an orchestrator works on until the benchmark ends.
+func orchestrated(b *testing.B, nodes int, counts *orchestrator.Counts) *store.Store {
 	s := storetest.New(b)
+	populate(b, s, nodes)
+	o := orchestrator.New(orchestrator.Config{Store: s, NodeID: warden.NewID(), LivenessChanged: func() <-chan struct{} { return nil },
+		Liveness: func(string) api.Liveness { return api.Liveness_LIVENESS_READY }, Counts: counts})
+	ctx, cancel := context.WithCancel(b.Context())
+	done := make(chan error, 1)
+	go func() { done <- o.Run(ctx) }()
+	b.Cleanup(func() { cancel(); <-done })
+	return s
+}
+
+// populate gives an empty store a cluster with so many workers.
+func populate(b testing.TB, s *store.Store, nodes int) {
+	token := storetest.Token(api.Role_ROLE_WORKER)
 	storetest.Propose(b, s, storetest.Genesis(warden.NewID(), warden.NewID())...)
-	storetest.Propose(b, s, store.Put(token, 0), store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
+	storetest.Propose(b, s, store.Put(token, 0))
 	for i := 0; i < nodes; {
 		var ops []*api.Operation
 		for ; i < nodes && len(ops) < 1000; i++ {
@@ -158,12 +171,11 @@ func createToPlaced(b *testing.B, tasks, nodes int) {
 		}
 		storetest.Propose(b, s, ops...)
 	}
-	o := orchestrator.New(orchestrator.Config{Store: s, NodeID: warden.NewID(), LivenessChanged: func() <-chan struct{} { return nil },
-		Liveness: func(string) api.Liveness { return api.Liveness_LIVENESS_READY }})
-	ctx, cancel := context.WithCancel(b.Context())
-	done := make(chan error, 1)
-	go func() { done <- o.Run(ctx) }()
-	defer func() { cancel(); <-done }()
+}
+
+func createToPlaced(b *testing.B, tasks, nodes int) {
+	s, secret := orchestrated(b, nodes, nil), storetest.Secret("db")
+	storetest.Propose(b, s, store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
 	c := &crowd{b, s, s.Watch(api.Kind_KIND_TASK)}
 	defer c.w.Close()
 	follow := storetest.Reference(secret)
@@ -207,4 +219,33 @@ func createToPlaced(b *testing.B, tasks, nodes int) {
 	for _, phase := range phases {
 		b.ReportMetric(total[phase]/float64(b.N), "ms-"+phase)
 	}
+}
+
+// 10,000 tasks on 1,000 nodes are replaced 100 at a time, by a running orchestrator and a store in memory, as in BenchmarkCreateToPlaced. The first new tasks are watched
+// for no time, so that nothing waits for a clock. passes/op and entries/op are what the speed depends on: the passes of the loop, and the commands.
+func BenchmarkRoll(b *testing.B) {
+	const tasks, nodes = 10_000, 1_000
+	counts := new(orchestrator.Counts)
+	s := orchestrated(b, nodes, counts)
+	c := &crowd{b, s, s.Watch(api.Kind_KIND_TASK)}
+	defer c.w.Close()
+	service := storetest.Service("s", "default")
+	service.Spec.Replicas, service.Spec.Update = tasks, &api.UpdatePolicy{Parallelism: 100, MonitorNs: 1}
+	storetest.Propose(b, s, store.Put(service, 0))
+	c.until(service.Id, tasks, func(*api.Task) bool { return true })
+	passes := func() uint64 {
+		var f api.ManagerFacts
+		counts.Facts(&f)
+		return f.GetRounds().GetCount()
+	}
+	firstPass, firstEntry := passes(), s.Facts().GetLastIndex()
+	for b.Loop() {
+		next := api.Clone(s.View().Service(service.Id))
+		next.Spec.Task.Force++
+		storetest.Propose(b, s, store.Put(next, next.Meta.Version))
+		version := s.View().Service(service.Id).GetSpecVersion()
+		c.until(service.Id, tasks, func(t *api.Task) bool { return t.GetSpecVersion() == version })
+	}
+	b.ReportMetric(float64(passes()-firstPass)/float64(b.N), "passes/op")
+	b.ReportMetric(float64(s.Facts().GetLastIndex()-firstEntry)/float64(b.N), "entries/op")
 }

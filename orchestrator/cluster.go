@@ -1,8 +1,10 @@
 package orchestrator
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 
 	"warden"
 	"warden/api"
@@ -12,22 +14,43 @@ import (
 // cluster is what is known of nodes and secrets, for both halves of the orchestrator. Hosts are made when they are asked for.
 type cluster struct {
 	record func(nodeID string) *api.Node // nil: there is none, or it was evicted
+	ids    func() []string               // of all nodes, sorted
 	live   func(nodeID string) api.Liveness
 	secret func(id string) *api.Secret
 	exists func(secretID string, version uint64) bool // nil: all do
 	zone   func(name string) *api.Zone
 	// service returns the service with the ID, or nil; opens reports whether tasks of the zone may be in the network.
-	service func(id string) *api.Service
-	opens   func(networkID, zone string) bool // nil: all do
-	hosts   map[string]*host
-	groups  map[groupKey]*group
-	ports   map[string][]scheduler.Port // by service ID: see portsOf
+	service  func(id string) *api.Service
+	services func() []*api.Service
+	strategy api.PlacementStrategy             // of services that choose none
+	named    func(service string) bool         // whether there is a service with the name
+	opens    func(networkID, zone string) bool // nil: all do
+	// tasks returns those on the node; nil: none share one. addresses returns how many tasks of the node can have an address; nil: all can.
+	tasks     func(nodeID string) []*api.Task
+	slot      func(serviceID string, slot uint64) []*api.Task // nil: whoever asks has all tasks
+	volumes   func(name string) []*api.Volume                 // of all nodes; nil: there are none
+	addresses func(nodeID string) int
+	hosts     map[string]*host
+	zones     map[string]*api.Zone // see zoneOf
+	groups    map[groupKey]*group
+	ports     map[string][]scheduler.Port // by service ID: see portsOf
+	company   *company                    // nil: not asked for yet
+	failures  failures                    // nil: none are known
+	slots     []slot                      // memory of slotsOf, without content between its calls
 }
 
 type host struct {
 	scheduler.Node
+	of            *api.Node // and what else it was made from
+	zone          *api.Zone
+	alive         api.Liveness
 	down, drained bool
+	leaves        bool // it is to move to another zone
+	unplaced      bool // it could connect tasks, and has no address itself
 }
+
+// refreshes reports whether the node replaces secrets and configs in place. An older one gets new tasks instead.
+func (h *host) refreshes() bool { return h.Can&scheduler.Contain != 0 }
 
 type groupKey struct {
 	service string
@@ -37,7 +60,8 @@ type groupKey struct {
 // group is what the tasks of one specification ask of a node.
 type group struct {
 	scheduler.Group
-	broken string // why no node fits, whatever happens to nodes
+	broken  string        // why no node fits, whatever happens to nodes
+	refused warden.Reason // why no new ones are placed; those that run stay
 }
 
 func newCluster(in Input) *cluster {
@@ -55,8 +79,22 @@ func newCluster(in Input) *cluster {
 	for _, s := range in.Services {
 		services[s.GetId()] = s
 	}
-	return &cluster{zone: func(name string) *api.Zone { return zones[name] }, service: func(id string) *api.Service { return services[id] }, opens: in.Opens,
-		live: in.Liveness, record: func(id string) *api.Node { return nodes[id] }, secret: func(id string) *api.Secret { return secrets[id] },
+	byNode := make(map[string][]*api.Task)
+	for _, t := range in.Tasks {
+		byNode[t.GetNodeId()] = append(byNode[t.GetNodeId()], t)
+	}
+	names := make(map[string]bool, len(in.Services))
+	for _, s := range in.Services {
+		names[s.GetSpec().GetName()] = true
+	}
+	volumes := make(map[string][]*api.Volume)
+	for _, v := range in.Volumes {
+		volumes[v.GetName()] = append(volumes[v.GetName()], v)
+	}
+	ids := func() []string { return slices.Sorted(maps.Keys(nodes)) }
+	return &cluster{ids: ids, volumes: func(name string) []*api.Volume { return volumes[name] }, tasks: func(id string) []*api.Task { return byNode[id] }, addresses: in.Addresses, zone: func(name string) *api.Zone { return zones[name] }, strategy: in.Strategy, services: func() []*api.Service { return in.Services }, service: func(id string) *api.Service { return services[id] }, opens: in.Opens,
+		named: func(name string) bool { return names[name] },
+		live:  in.Liveness, record: func(id string) *api.Node { return nodes[id] }, secret: func(id string) *api.Secret { return secrets[id] },
 		exists: in.Versions}
 }
 
@@ -71,17 +109,23 @@ func (c *cluster) host(id string) *host {
 	}
 	d, alive := n.GetDescription(), c.live(id)
 	h := &host{
+		of: n, alive: alive,
 		Node: scheduler.Node{
 			ID: n.GetId(), Hostname: n.GetHostname(), Role: n.EffectiveRole().Word(), Zone: n.GetZone(), IP: n.GetIp(),
 			OS: d.GetOs(), Arch: d.GetArch(), Labels: n.GetLabels(), EngineLabels: d.GetEngineLabels(),
-			NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes(),
-			Active: n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE, Ready: alive == api.Liveness_LIVENESS_READY,
+			NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes(), Generic: d.GetGenericResources(),
+			Active: n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE, Moving: n.GetNextZone() != "", Ready: alive == api.Liveness_LIVENESS_READY,
 			Can: abilities(d) | connects(n), Trouble: trouble(d), NetworkTrouble: d.GetNetwork().GetTrouble(),
 		},
-		down: alive == api.Liveness_LIVENESS_DOWN, drained: n.GetAvailability() == api.Availability_AVAILABILITY_DRAIN,
+		down: alive == api.Liveness_LIVENESS_DOWN, drained: n.GetAvailability() == api.Availability_AVAILABILITY_DRAIN, leaves: n.Leaves(),
+		unplaced: len(d.GetNetwork().GetKeys()) > 0 && n.GetNetwork() == nil,
 	}
-	if !c.zone(n.GetZone()).GetHostNetworkForbidden() {
+	h.zone = c.zoneOf(h)
+	if !h.zone.GetHostNetworkForbidden() {
 		h.Can |= scheduler.ShareHost
+	}
+	if d.GetApplyVersion() >= warden.ContainersVersion {
+		h.Can |= scheduler.Contain
 	}
 	if c.hosts == nil {
 		c.hosts = make(map[string]*host)
@@ -90,17 +134,41 @@ func (c *cluster) host(id string) *host {
 	return h
 }
 
+// zoneOf returns the zone of a node. It asks once for each.
+func (c *cluster) zoneOf(h *host) *api.Zone {
+	zone, known := c.zones[h.Zone]
+	if !known {
+		if c.zones == nil {
+			c.zones = make(map[string]*api.Zone)
+		}
+		zone = c.zone(h.Zone)
+		c.zones[h.Zone] = zone
+	}
+	return zone
+}
+
+// take takes over the hosts of an earlier pass that are as they were then.
+func (c *cluster) take(hosts map[string]*host) {
+	for id, h := range hosts {
+		if c.record(id) != h.of || c.live(id) != h.alive || c.zoneOf(h) != h.zone {
+			delete(hosts, id)
+		}
+	}
+	c.hosts = hosts
+}
+
 // sameNode reports whether all that host and Reconcile see of a node is the same in both; nil is a node that is not there.
 func sameNode(a, b *api.Node) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
 	d, e := a.GetDescription(), b.GetDescription()
-	return a.GetHostname() == b.GetHostname() && a.EffectiveRole() == b.EffectiveRole() && a.GetZone() == b.GetZone() && a.GetIp() == b.GetIp() &&
+	return a.GetHostname() == b.GetHostname() && a.EffectiveRole() == b.EffectiveRole() && a.GetZone() == b.GetZone() && a.GetNextZone() == b.GetNextZone() && a.GetIp() == b.GetIp() &&
 		a.GetAvailability() == b.GetAvailability() && maps.Equal(a.GetLabels(), b.GetLabels()) &&
 		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
-		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() &&
-		abilities(d) == abilities(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble()
+		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() && maps.Equal(d.GetGenericResources(), e.GetGenericResources()) &&
+		abilities(d) == abilities(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble() &&
+		(d.GetApplyVersion() >= warden.ContainersVersion) == (e.GetApplyVersion() >= warden.ContainersVersion)
 }
 
 // connects returns the ability to connect tasks where the node has it.
@@ -124,7 +192,7 @@ func trouble(d *api.NodeDescription) string {
 // abilities returns what a node can do for its tasks. One that reports no list runs what its executor does, as far as that is known; one
 // that has not described itself yet runs nothing.
 func abilities(d *api.NodeDescription) (can scheduler.Needs) {
-	const host, image = scheduler.RunHost | scheduler.LimitHostCPU | scheduler.LimitHostMemory, scheduler.RunImage | scheduler.LimitImageCPU | scheduler.LimitImageMemory
+	const host, image = scheduler.RunHost | scheduler.LimitHostCPU | scheduler.LimitHostMemory, scheduler.RunImage | scheduler.LimitImageCPU | scheduler.LimitImageMemory | scheduler.Grant
 	switch {
 	case d == nil:
 		return 0
@@ -139,6 +207,9 @@ func abilities(d *api.NodeDescription) (can scheduler.Needs) {
 	for _, a := range d.GetAbilities() {
 		if a.GetTrouble() == "" {
 			can |= needs(a.GetKind(), a.GetLimitsCpu(), a.GetLimitsMemory())
+			if a.GetGrantsAny() {
+				can |= scheduler.Grant
+			}
 		}
 	}
 	return can
@@ -173,13 +244,23 @@ func (c *cluster) group(t *api.Task) *group {
 	g := &group{Group: scheduler.Group{ServiceID: t.GetServiceId(), Zone: spec.GetZone(),
 		Needs:    needs(warden.KindOf(spec.GetImage()), spec.GetResources().GetLimitNanoCpus() > 0, spec.GetResources().GetLimitMemoryBytes() > 0),
 		NanoCPUs: spec.GetResources().GetReserveNanoCpus(), MemoryBytes: spec.GetResources().GetReserveMemoryBytes()}}
-	g.Ports = c.portsOf(t.GetServiceId())
+	g.Ports, g.Remedy = c.portsOf(t.GetServiceId()), c.remedy(t)
 	switch {
 	case spec.OwnNetwork():
 		g.Needs |= scheduler.Connect
 	case spec.SharesHostNetwork():
 		g.Needs |= scheduler.ShareHost
 	}
+	if spec.GetContainer() != nil || spec.GetHealth() != nil || spec.GetResources().GetLimitPids() != 0 || len(spec.GetConfigs())+len(spec.GetMounts()) > 0 {
+		g.Needs |= scheduler.Contain
+	}
+	if spec.Values(0).Container.NodeCapability() != "" {
+		g.Needs |= scheduler.Grant
+	}
+	if why := offPolicy(c.zone(spec.GetZone()), spec); why != "" {
+		g.refused = scheduler.Unfit(scheduler.ClassZone, why)
+	}
+	c.choose(g, t)
 	if n := c.closed(spec); n != nil {
 		g.broken = fmt.Sprintf("network %q does not exist, or is not open to zone %q", n.GetNetworkName(), spec.GetZone())
 	}
@@ -190,10 +271,10 @@ func (c *cluster) group(t *api.Task) *group {
 		}
 		g.Constraints = append(g.Constraints, parsed)
 	}
-	for _, ref := range spec.GetSecrets() {
+	for _, ref := range spec.Files() {
 		s := c.secret(ref.GetSecretId())
 		if s == nil {
-			g.broken = fmt.Sprintf("secret %q does not exist", ref.GetSecretName())
+			g.broken = fmt.Sprintf("secret or config %q does not exist", ref.GetSecretName())
 		}
 		g.SecretZones = append(g.SecretZones, s.GetZones())
 	}
@@ -202,6 +283,11 @@ func (c *cluster) group(t *api.Task) *group {
 	}
 	c.groups[key] = g
 	return g
+}
+
+// wanted returns what new tasks of the service ask of a node.
+func (c *cluster) wanted(w *want) *group {
+	return c.group(&api.Task{ServiceId: w.service.GetId(), ServiceName: w.service.GetSpec().GetName(), Spec: w.spec, SpecVersion: w.version})
 }
 
 // closed returns a network of the spec that its tasks cannot be in; nil where there is none such.
@@ -231,31 +317,78 @@ func (c *cluster) portsOf(serviceID string) []scheduler.Port {
 	return ports
 }
 
+// remedy says what to type where a task is bound to nodes that cannot connect it as its service asks for; "" where it is not bound.
+func (c *cluster) remedy(t *api.Task) string {
+	spec, name := t.GetSpec(), t.GetServiceName()
+	switch {
+	case len(spec.GetConstraints()) == 0:
+		return ""
+	case spec.OwnNetwork() && len(spec.GetNetwork().GetNetworks()) == 0 && len(c.service(t.GetServiceId()).GetPorts()) == 0:
+		return fmt.Sprintf("so let the tasks share the network of their node with `wardenctl service update --network-add host %s`, or remove the constraint", name)
+	}
+	return fmt.Sprintf("so choose other nodes with `wardenctl service update --constraint-rm '%s' %s`", spec.GetConstraints()[0], name)
+}
+
+// crowded says why a task has to leave its node for another one there: both take the same port of it. Of two tasks, the one stays whose service
+// was changed earlier, and within a service the one in the lower slot.
+func (c *cluster) crowded(t *api.Task) string {
+	ports := c.portsOf(t.GetServiceId())
+	if len(ports) == 0 || !t.Holds() {
+		return ""
+	}
+	for _, o := range c.tasks(t.GetNodeId()) {
+		if o.GetId() == t.GetId() || !o.Holds() || o.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN || c.keepsPorts(t, o) {
+			continue
+		}
+		for _, p := range c.portsOf(o.GetServiceId()) {
+			if slices.Contains(ports, p) {
+				return fmt.Sprintf("another task on its node has port %d/%s", p.Number, p.Protocol)
+			}
+		}
+	}
+	return ""
+}
+
+// keepsPorts reports whether of two tasks on a node t comes before o.
+func (c *cluster) keepsPorts(t, o *api.Task) bool {
+	return cmp.Or(cmp.Compare(c.service(t.GetServiceId()).GetMeta().GetIndex(), c.service(o.GetServiceId()).GetMeta().GetIndex()),
+		cmp.Compare(t.GetServiceId(), o.GetServiceId()), cmp.Compare(t.GetSlot(), o.GetSlot()), cmp.Compare(t.GetId(), o.GetId())) < 0
+}
+
 // lost says why nobody is left to stop the task; empty where its node may be.
 func (c *cluster) lost(t *api.Task) string {
-	switch n := c.host(t.GetNodeId()); {
-	case t.GetNodeId() == "":
+	if t.GetNodeId() == "" {
 		return ""
-	case n == nil:
+	}
+	return c.host(t.GetNodeId()).gone()
+}
+
+// gone says why nobody is left to stop what runs on the node; empty where it may be. nil is a node that is not there.
+func (h *host) gone() string {
+	switch {
+	case h == nil:
 		return "its node was removed"
-	case n.down:
+	case h.down:
 		return "its node is down"
 	}
 	return ""
 }
 
-// moves says why a placed task that has not ended can't stay where it is; empty where it can. A node that does not meet the task's own
+// moves says why a placed task that has not ended can't stay on its node n; empty where it can. A node that does not meet the task's own
 // constraints will do where it meets those that the service has now.
-func (c *cluster) moves(w *want, t *api.Task) string {
+func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 	if !t.Holds() {
 		return ""
 	}
-	if lost := c.lost(t); lost != "" {
+	if lost := n.gone(); lost != "" {
 		return lost
 	}
-	n, g := c.host(t.GetNodeId()), c.group(t)
+	g := c.group(t)
 	if n.drained {
 		return "its node is drained"
+	}
+	if n.leaves {
+		return "its node moves to another zone"
 	}
 	if g.broken != "" {
 		return g.broken

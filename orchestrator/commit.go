@@ -28,6 +28,9 @@ func (o *Orchestrator) commit(ctx context.Context, steps []Step) (done, lost boo
 	var wg sync.WaitGroup
 	room := make(chan struct{}, inFlight)
 	for _, batch := range batches(steps) {
+		if o.follows(batch[len(batch)-1]) { // such steps come last, and must not overtake others: see companyFirst
+			wg.Wait()
+		}
 		room <- struct{}{}
 		if failed.Load() { // no use to go on now
 			break
@@ -45,6 +48,14 @@ func (o *Orchestrator) commit(ctx context.Context, steps []Step) (done, lost boo
 	}
 	wg.Wait()
 	return !failed.Load() && !missed.Load(), failed.Load()
+}
+
+// task returns the task that the step's last operation writes, or nil. A step that places a task does so there.
+func (s Step) task() *api.Task { return s[len(s)-1].GetPut().GetObject().GetTask() }
+
+// follows reports whether the step writes a task of a service with affinities.
+func (o *Orchestrator) follows(s Step) bool {
+	return len(o.cfg.Store.View().Service(s.task().GetServiceId()).GetSpec().GetPlacement().GetAffinities()) > 0
 }
 
 // propose commits the steps as one command, and where that is refused, as two halves. It returns whether each was applied, and
@@ -104,6 +115,10 @@ func (o *Orchestrator) current(steps []Step) []Step {
 // refused logs a step that the apply refuses. Where it refuses the placement of a new task, the task is made without; where it goes on
 // refusing, the task says so.
 func (o *Orchestrator) refused(ctx context.Context, step Step, err error) {
+	if b := step[len(step)-1].GetRollBack(); b != nil {
+		o.pauseInstead(ctx, b, err)
+		return
+	}
 	o.cfg.Counts.rejected(step)
 	last := step[len(step)-1].GetPut()
 	t := last.GetObject().GetTask()
@@ -169,4 +184,16 @@ func refusalLevel(refusals int) slog.Level {
 		return slog.LevelDebug
 	}
 	return slog.LevelWarn
+}
+
+// pauseInstead pauses the update of a service that cannot be rolled back, for example because another service has its port by now.
+func (o *Orchestrator) pauseInstead(ctx context.Context, b *api.RollBack, err error) {
+	if warden.CodeOf(err) == warden.CodeConflict { // somebody has changed the service since
+		return
+	}
+	pause := &api.AdvanceUpdate{ServiceId: b.GetServiceId(), Index: o.cfg.Store.View().Service(b.GetServiceId()).GetUpdateStatus().GetIndex(), State: api.UpdateState_UPDATE_PAUSED,
+		Message: b.GetMessage() + "; it was not rolled back: " + err.Error()}
+	if _, err := o.cfg.Store.Propose(ctx, o.command(Step{{Of: &api.Operation_AdvanceUpdate{AdvanceUpdate: pause}}})); err != nil {
+		o.cfg.Logger.Debug("could not pause an update that cannot be rolled back", "service_id", b.GetServiceId(), "error", err)
+	}
 }

@@ -32,6 +32,10 @@ func fill(m protoreflect.Message, depth int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		switch f := fields.Get(i); {
+		case f.IsList() && f.Kind() == protoreflect.MessageKind:
+			if depth > 0 {
+				fill(m.Mutable(f).List().AppendMutable().Message(), depth-1)
+			}
 		case f.IsList(), f.IsMap():
 		case f.Kind() == protoreflect.MessageKind:
 			if depth > 0 {

@@ -15,7 +15,7 @@ import (
 
 // Whatever happens to a cluster, in whatever order, the commands that come of it pass the rules, there is soon nothing more to
 // do, and every service has what it wants: replicas tasks, fewer only by those that ended for good, each in its own slot and
-// on a node that it may be on.
+// on a node that it may be on. While an update starts new tasks first, a slot may have an old one as well.
 func TestReconcileLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := newBed(t)
@@ -34,6 +34,9 @@ func TestReconcileLaws(t *testing.T) {
 				b.service(fmt.Sprintf("s%d", services), rapid.Uint64Range(0, 4).Draw(t, "replicas"), func(s *api.Service) {
 					s.Spec.Task.Restart = rapid.SampledFrom([]api.RestartCondition{1, 2, 3}).Draw(t, "condition")
 					s.Spec.Task.RestartAttemptsMax = rapid.Uint32Range(0, 2).Draw(t, "attempts")
+					s.Spec.Task.RestartWindowNs = rapid.Int64Range(0, 2).Draw(t, "window") * int64(time.Minute)
+					s.Spec.Update = &api.UpdatePolicy{Parallelism: rapid.Uint32Range(0, 2).Draw(t, "parallelism"), Order: api.UpdateOrder(rapid.Int32Range(0, 2).Draw(t, "order")),
+						FailureAction: api.FailureAction(rapid.Int32Range(0, 3).Draw(t, "action")), MaxFailureRatio: rapid.SampledFrom([]float64{0, 0.3, 1}).Draw(t, "ratio")}
 					s.Spec.Task.Resources.ReserveNanoCpus = rapid.Int64Range(0, 3).Draw(t, "cpus") * 1e9
 					if rapid.Bool().Draw(t, "pci") {
 						s.Spec.Task.Zone, s.Spec.Task.Secrets = "pci", []*api.SecretReference{storetest.Reference(secret)}
@@ -62,7 +65,11 @@ func TestReconcileLaws(t *testing.T) {
 				if n := pick(t, workers(view)); n != nil {
 					b.changeNode(n.Id, func(n *api.Node) {
 						n.Availability = rapid.SampledFrom([]api.Availability{1, 1, 2, 3}).Draw(t, "availability")
-						n.Zone = rapid.SampledFrom([]string{"default", "pci"}).Draw(t, "zone")
+						if tasks := view.TasksByNode(n.Id); n.Leaves() && !slices.ContainsFunc(tasks, (*api.Task).Holds) { // it is wiped, and may have its certificate
+							n.Zone, n.LeafZone = n.NextZone, rapid.SampledFrom([]string{n.LeafZone, n.NextZone}).Draw(t, "certificate")
+						} else {
+							n.NextZone = rapid.SampledFrom([]string{"default", "pci"}).Draw(t, "zone")
+						}
 						n.Labels = map[string]string{"a": rapid.SampledFrom([]string{"b", "c"}).Draw(t, "label")}
 					})
 				}
@@ -100,15 +107,14 @@ func workers(v *store.View) []*api.Node {
 func check(t *rapid.T, b *bed) {
 	view := b.s.View()
 	for _, s := range view.Services() {
-		slots, done := map[uint64]bool{}, 0
+		slots, done := map[uint64]int{}, 0
 		for _, x := range view.TasksByService(s.Id) {
 			if x.DesiredState != api.TaskState_TASK_RUNNING {
 				continue
 			}
-			if slots[x.Slot] {
-				t.Fatalf("service %s: two tasks in slot %d", s.Spec.Name, x.Slot)
+			if slots[x.Slot]++; slots[x.Slot] > 2 || slots[x.Slot] == 2 && s.Policy().GetOrder() != api.UpdateOrder_UPDATE_ORDER_START_FIRST {
+				t.Fatalf("service %s: %d tasks in slot %d", s.Spec.Name, slots[x.Slot], x.Slot)
 			}
-			slots[x.Slot] = true
 			if x.Status.State.Ended() {
 				done++
 			}

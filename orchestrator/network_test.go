@@ -1,6 +1,7 @@
 package orchestrator_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -59,6 +60,69 @@ func TestForbiddenHostNetwork(t *testing.T) {
 	}
 }
 
+// A service that its zone forbids keeps its running task, and its next one says which command lets it run.
+func TestForbiddenTasks(t *testing.T) {
+	b := newBed(t)
+	b.node("w1", b.token)
+	id := b.service("web", 1)
+	b.reconcile()
+	b.schedule()
+	b.runAll(id)
+	zone := api.Clone(b.s.View().Zone("default"))
+	zone.TaskPolicy = &api.TaskPolicy{Images: []string{"docker.io/library/nginx"}}
+	scaled := api.Clone(b.s.View().Service(id))
+	scaled.Spec.Replicas = 2
+	b.apply(store.Put(scaled, scaled.Meta.Version))
+	b.apply(store.Put(zone, 1))
+	b.reconcile()
+	b.schedule()
+	for _, task := range b.s.View().TasksByService(id) {
+		switch {
+		case task.Slot == 1 && (task.NodeId == "" || task.DesiredState != api.TaskState_TASK_RUNNING):
+			t.Errorf("the running task was told to stop: %v", task)
+		case task.Slot == 2 && (task.NodeId != "" || task.Status.ReasonClass != scheduler.ClassZone || !strings.Contains(task.Status.Message+task.Status.Error, "--image-add host default")):
+			t.Errorf("the new task is on %q: %v", task.NodeId, task.Status)
+		}
+	}
+}
+
+// A new version of a secret replaces no task of a service that its zone forbids by now: the next one could not start. The update pauses, and goes on
+// once the zone allows it.
+func TestForbiddenUpdatePauses(t *testing.T) {
+	for what, narrow := range map[string]func(*api.Zone){
+		"--image-add host": func(z *api.Zone) { z.TaskPolicy = &api.TaskPolicy{Images: []string{"docker.io/library/nginx"}} },
+		"the host network": func(z *api.Zone) { z.HostNetworkForbidden = true },
+	} {
+		b := newBed(t)
+		db := storetest.Secret("db")
+		b.apply(store.Put(db, 0), store.Put(storetest.SecretVersion(db, 1), 0))
+		web := three(b, func(s *api.Service) {
+			ref := storetest.Reference(db)
+			ref.Version = 0
+			s.Spec.Task.Secrets = []*api.SecretReference{ref}
+		})
+		zone := func(change func(*api.Zone)) {
+			z := api.Clone(b.s.View().Zone("default"))
+			change(z)
+			b.apply(store.Put(z, z.Meta.Version))
+		}
+		zone(narrow)
+		next := api.Clone(b.s.View().Secret(db.Id))
+		next.CurrentVersion++
+		b.apply(store.Put(next, next.Meta.Version), store.Put(storetest.SecretVersion(db, next.CurrentVersion), 0))
+		b.settle()
+		b.steady()
+		b.wantRolled(web, "running running running")
+		if s := b.status(web); s.State != api.UpdateState_UPDATE_PAUSED || !strings.Contains(s.Message, what) {
+			t.Errorf("the update is %v, want it paused because of %s", s, what)
+		}
+		zone(func(z *api.Zone) { z.TaskPolicy, z.HostNetworkForbidden = nil, false })
+		b.changeService(web, func(s *api.Service) { s.UpdateStatus = nil })
+		b.settle()
+		b.wantRolled(web, "stopping>pending* running running")
+	}
+}
+
 // Tasks that take the same port of their node are kept apart, of one service and of two.
 func TestHostPortsApart(t *testing.T) {
 	b := newBed(t)
@@ -87,6 +151,86 @@ func TestHostPortsApart(t *testing.T) {
 	}
 	if len(nodes) != 3 || waits != 1 {
 		t.Errorf("%d nodes have a task and %d tasks wait, want 3 and 1", len(nodes), waits)
+	}
+}
+
+// Tasks that shared a node before their service got a port of it are moved apart, and so are those of two services: the one that had the port keeps it.
+func TestHostPortComesLater(t *testing.T) {
+	b := newBed(t)
+	publish := func(s *api.Service) {
+		p := storetest.Port(80, 80)
+		p.Mode = api.PublishMode_PUBLISH_HOST
+		s.Spec.Ports = []*api.PortConfig{p}
+	}
+	// where returns the nodes of the tasks that are to run, and why others wait, by service and slot.
+	where := func(services ...string) (all []string) {
+		for _, id := range services {
+			for _, task := range b.s.View().TasksByService(id) {
+				switch {
+				case task.DesiredState != api.TaskState_TASK_RUNNING:
+				case task.NodeId == "":
+					all = append(all, task.Name()+" "+task.Status.ReasonClass)
+				default:
+					all = append(all, task.Name()+"@"+b.s.View().Node(task.NodeId).Hostname)
+				}
+			}
+		}
+		slices.Sort(all)
+		return all
+	}
+	step := func(services ...string) {
+		b.reconcile()
+		b.schedule()
+		for _, id := range services {
+			for _, task := range b.s.View().TasksByService(id) {
+				if task.Status.State == api.TaskState_TASK_ASSIGNED {
+					b.apply(storetest.Report(task, api.TaskState_TASK_RUNNING))
+				}
+			}
+			b.stopAll(id)
+		}
+		b.reconcile()
+		b.schedule()
+	}
+	b.apply(storetest.Connect(b.node("w1", b.token), storetest.Hash()))
+	one, two := b.service("one", 2, own), b.service("two", 1, own)
+	step(one, two)
+	b.changeService(one, publish)
+	step(one, two)
+	if got, want := where(one, two), []string{"one.1@w1", "one.2 port", "two.1@w1"}; !slices.Equal(got, want) {
+		t.Fatalf("with port 80 of the node, the tasks are %q, want %q", got, want)
+	}
+	b.changeService(two, publish)
+	step(one, two)
+	if got, want := where(one, two), []string{"one.1@w1", "one.2 port", "two.1 port"}; !slices.Equal(got, want) {
+		t.Fatalf("once another service wants it too, the tasks are %q, want %q", got, want)
+	}
+	for _, name := range []string{"w2", "w3"} {
+		b.apply(storetest.Connect(b.node(name, b.token), storetest.Hash()))
+	}
+	step(one, two)
+	if got := where(one, two); len(got) != 3 || got[0] != "one.1@w1" || strings.Contains(strings.Join(got, " "), "port") {
+		t.Errorf("with two more nodes, the tasks are %q", got)
+	}
+}
+
+// A task that is bound to a node which cannot connect it says what to type.
+func TestBoundToUnconnectedNode(t *testing.T) {
+	b := newBed(t)
+	b.node("w1", b.token)
+	b.apply(storetest.Connect(b.node("w2", b.token), storetest.Hash()))
+	bound := func(s *api.Service) {
+		own(s)
+		s.Spec.Task.Constraints = []string{"node.hostname==w1"}
+	}
+	bare := b.service("bare", 1, bound)
+	web := b.service("web", 1, bound, func(s *api.Service) { s.Spec.Ports = []*api.PortConfig{storetest.Port(80, 80)} })
+	b.reconcile()
+	b.schedule()
+	for id, want := range map[string]string{bare: "wardenctl service update --network-add host bare`", web: "wardenctl service update --constraint-rm 'node.hostname==w1' web`"} {
+		if s := b.s.View().TasksByService(id)[0].Status; s.ReasonClass != scheduler.ClassNetwork || !strings.Contains(s.Message, want) {
+			t.Errorf("the task waits because of %q, want a word of `%s", s.Message, want)
+		}
 	}
 }
 
@@ -179,7 +323,7 @@ func TestRunSaysHowToGetAddresses(t *testing.T) {
 			t.Errorf("no task says how the cluster gets addresses: %v", r.store.View().TasksByService(web))
 		}
 		pool("192.168.7.0/29", "192.168.9.0/24")
-		time.Sleep(time.Minute)
+		synctest.Wait() // no time passes
 		r.want(web, "assigned@a:8")
 	})
 }

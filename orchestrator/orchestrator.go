@@ -18,6 +18,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"warden"
@@ -52,10 +53,13 @@ type Orchestrator struct {
 	looked   time.Time               // when all of live was asked for last
 	waiting  map[string]uint64       // IDs of the tasks that wait for a node, and the versions that were seen
 	rolling  map[string]bool         // IDs of services whose older tasks are being replaced
+	global   map[string]bool         // IDs of services that have a task on each node
 	wakes    map[string]int64        // by service ID: when to look at it again, in command time
 	starts   int64                   // when the next back-off is over, in command time; 0: none waits for that
 	refusals int                     // passes in a row of which something was refused
 	unsure   bool                    // a command of this loop may yet be applied: raft lost its answer
+	hosts    map[string]*host        // of the last pass
+	slots    []slot                  // memory for the next pass, without content
 }
 
 // New returns an orchestrator that does nothing until Run.
@@ -67,7 +71,7 @@ func New(cfg Config) *Orchestrator {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	return &Orchestrator{cfg: cfg, failures: make(failures), nodes: make(map[string]*api.Node), live: make(map[string]api.Liveness),
-		waiting: make(map[string]uint64), rolling: make(map[string]bool), wakes: make(map[string]int64)}
+		waiting: make(map[string]uint64), rolling: make(map[string]bool), global: make(map[string]bool), wakes: make(map[string]int64)}
 }
 
 // Run works until ctx ends, which is how the caller says that this manager leads no more; then it returns nil. Each change of a
@@ -76,18 +80,17 @@ func New(cfg Config) *Orchestrator {
 func (o *Orchestrator) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := o.cfg.Store.Watch(api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_SECRET, api.Kind_KIND_CLUSTER, api.Kind_KIND_ZONE)
+	w := o.cfg.Store.Watch(api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_CLUSTER, api.Kind_KIND_ZONE, api.Kind_KIND_NETWORK, api.Kind_KIND_VOLUME)
 	defer w.Close()
-	changes, ended := make(chan store.Changes), make(chan error, 1)
+	changed, ended := make(chan struct{}), make(chan error, 1)
 	go func() { // ends with ctx or the watcher
 		for {
-			c, err := w.Next(ctx)
-			if err != nil {
+			if err := w.Wait(ctx); err != nil {
 				ended <- err
 				return
 			}
 			select {
-			case changes <- c:
+			case changed <- struct{}{}:
 			case <-ctx.Done():
 				ended <- ctx.Err()
 				return
@@ -104,7 +107,8 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		}
 		for todo = (work{all: !done}); !todo.now; {
 			select {
-			case c := <-changes:
+			case <-changed:
+				c, _ := w.Take() // only now, so that all that changed during a pass costs one more pass
 				o.note(c, &todo)
 			case <-liveness:
 				o.look(&todo)
@@ -124,15 +128,49 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 type work struct {
 	now      bool // there is something to do; else it can wait for more
 	all      bool
-	services map[string]bool // IDs
+	services map[string]map[uint64]bool // by ID: the slots whose past tasks matter; nil: those of all slots do
 }
 
 // service has the service looked at.
 func (w *work) service(id string) {
 	if w.services == nil {
-		w.services = make(map[string]bool)
+		w.services = make(map[string]map[uint64]bool)
 	}
-	w.now, w.services[id] = true, true
+	w.now, w.services[id] = true, nil
+}
+
+// slot has the service looked at because of a task in the slot.
+func (w *work) slot(id string, slot uint64) {
+	slots, known := w.services[id]
+	if !known {
+		w.service(id)
+		slots = make(map[uint64]bool)
+		w.services[id] = slots
+	}
+	if slots != nil {
+		slots[slot] = true
+	}
+}
+
+// tasks returns the tasks of a service that a look at it needs, by slot. During a roll-out most of them are past, and few of those matter.
+// present returns the others.
+func (w *work) tasks(v *store.View, id string, present func(serviceID string) []*api.Task) []*api.Task {
+	slots, s := w.services[id], v.Service(id)
+	if slots == nil || s == nil || looksBack(s.Policy()) {
+		return v.TasksByService(id)
+	}
+	tasks := present(id)
+	out := make([]*api.Task, 0, len(tasks)+len(slots)*(1+warden.TaskHistoryPerSlot))
+	for _, slot := range slices.Sorted(maps.Keys(slots)) {
+		for len(tasks) > 0 && tasks[0].GetSlot() <= slot {
+			if tasks[0].GetSlot() < slot {
+				out = append(out, tasks[0])
+			}
+			tasks = tasks[1:]
+		}
+		out = append(out, v.TasksBySlot(id, slot)...)
+	}
+	return append(out, tasks...)
 }
 
 // note takes the changes in, and adds what they may have left to do.
@@ -154,8 +192,10 @@ func (o *Orchestrator) note(c store.Changes, todo *work) {
 			if v.Object(k.Kind, k.ID).GetZone().GetMeta().GetVersion() != 1 {
 				todo.now, todo.all = true, true
 			}
-		default: // a new secret, or one that is gone, has no users
-			if v.Secret(k.ID).GetMeta().GetVersion() > 1 {
+		case api.Kind_KIND_CLUSTER, api.Kind_KIND_NETWORK, api.Kind_KIND_VOLUME: // there may be more addresses, or a volume that a task waited for has gone
+			todo.now = todo.now || len(o.waiting) > 0
+		default: // a new secret or config, or one that is gone, has no users
+			if v.File(k.ID).GetMeta().GetVersion() > 1 {
 				todo.now, todo.all = true, true
 			}
 		}
@@ -177,9 +217,11 @@ func (o *Orchestrator) noteTask(id string, t *api.Task, todo *work) {
 		}
 	case state.Ended():
 		o.failures.note(t, max(o.cfg.Now().UnixNano(), t.GetMeta().GetUpdatedNs()))
+		todo.slot(t.GetServiceId(), t.GetSlot())
+	case o.unsure:
 		todo.service(t.GetServiceId())
-	case state == api.TaskState_TASK_RUNNING && o.rolling[t.GetServiceId()], o.unsure:
-		todo.service(t.GetServiceId())
+	case state == api.TaskState_TASK_RUNNING && o.rolling[t.GetServiceId()]:
+		todo.slot(t.GetServiceId(), t.GetSlot())
 	}
 }
 
@@ -207,9 +249,12 @@ func (o *Orchestrator) noteNode(v *store.View, id string, todo *work) {
 	o.concern(v, id, todo)
 }
 
-// concern has the services looked at that have tasks on the node, and the tasks that may find room there.
+// concern has the services looked at that have tasks on the node or are to have one, and the tasks that may find room there.
 func (o *Orchestrator) concern(v *store.View, nodeID string, todo *work) {
 	todo.now = todo.now || len(o.waiting) > 0
+	for id := range o.global {
+		todo.service(id)
+	}
 	for _, t := range v.TasksByNode(nodeID) {
 		todo.service(t.GetServiceId())
 	}
@@ -293,6 +338,7 @@ func (o *Orchestrator) reread(v *store.View) {
 	}
 	o.looked = o.cfg.Now()
 	clear(o.rolling)
+	clear(o.global)
 	clear(o.wakes)
 	clear(o.waiting)
 	for _, t := range v.Tasks() {
@@ -314,9 +360,14 @@ func (o *Orchestrator) record(v *store.View, id string) *api.Node {
 // decide returns the steps for the services in todo and for the tasks that wait, new ones among them: a task is made with its
 // placement.
 func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
-	c := &cluster{record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) api.Liveness { return o.live[id] },
-		secret: v.Secret, exists: versions(v), zone: v.Zone, service: v.Service, opens: opens(v)}
+	c := &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) }, record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) api.Liveness { return o.live[id] },
+		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
+		named: func(name string) bool { return v.ServiceByName(name) != nil }}
+	c.slots = o.slots
+	c.take(o.hosts)
+	defer func() { o.hosts, o.slots = c.hosts, c.slots }()
 	in := Input{Now: now, NewID: warden.NewID}
+	var tasks []*api.Task // all that are not past, once they are needed
 	if todo.all {
 		in.Services, in.Tasks = v.Services(), v.Tasks()
 	} else {
@@ -325,27 +376,36 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 				todo.service(id)
 			}
 		}
+		present := v.PresentByService
+		if len(o.waiting) > 0 { // then all are needed anyway
+			tasks = v.PresentTasks()
+			present = func(id string) []*api.Task { return ofService(tasks, id) }
+		}
 		for _, id := range slices.Sorted(maps.Keys(todo.services)) {
 			if s := v.Service(id); s != nil {
 				in.Services = append(in.Services, s)
 			}
-			in.Tasks = append(in.Tasks, v.TasksByService(id)...)
+			in.Tasks = append(in.Tasks, todo.tasks(v, id, present)...)
 			delete(o.wakes, id)
 			delete(o.rolling, id)
+			delete(o.global, id)
 		}
 	}
 	r := reconcile(in, c)
 	maps.Copy(o.wakes, r.wakes)
 	maps.Copy(o.rolling, r.rolling)
+	maps.Copy(o.global, r.global)
 	steps := r.steps()
 	o.starts = 0
 	if len(o.waiting) == 0 && len(r.starts) == 0 && len(r.ends) == 0 {
 		return steps
 	}
-	tasks := in.Tasks
-	if !todo.all {
-		tasks = v.Tasks()
+	if todo.all {
+		tasks = in.Tasks
+	} else if tasks == nil {
+		tasks = v.PresentTasks()
 	}
+	c.addresses = addresses(v)
 	tasks, made := after(tasks, steps)
 	placed, next := schedule(c, tasks, maps.Keys(o.nodes), now, o.failures)
 	o.starts = next
@@ -356,11 +416,23 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 		}
 		steps = append(steps, Step{put(t)})
 	}
+	c.companyFirst(steps, placed)
 	return steps
+}
+
+// ofService returns those of the tasks that are of the service. They are in the order of their services.
+func ofService(tasks []*api.Task, id string) []*api.Task {
+	compare := func(t *api.Task, id string) int { return strings.Compare(t.GetServiceId(), id) }
+	from, _ := slices.BinarySearchFunc(tasks, id, compare)
+	to, _ := slices.BinarySearchFunc(tasks, id+"\x00", compare)
+	return tasks[from:to]
 }
 
 // after returns the tasks as they are once the steps are applied, and the operations that make new ones.
 func after(tasks []*api.Task, steps []Step) ([]*api.Task, map[string]*api.Operation) {
+	if len(steps) == 0 {
+		return tasks, nil
+	}
 	changed, made := make(map[string]*api.Task), make(map[string]*api.Operation)
 	out := make([]*api.Task, 0, len(tasks)+len(steps))
 	for _, step := range steps {

@@ -236,7 +236,7 @@ func TestRunFollowsServicesAndNodes(t *testing.T) {
 		r.report(web, assigned, running)
 		r.changeNode(b, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_ACTIVE })
 		r.want(web, "orphaned@a:1 running@a:2 shutdown@b:2") // nothing moves back by itself
-		r.changeNode(a, func(n *api.Node) { n.Zone = "pci" })
+		r.changeNode(a, func(n *api.Node) { n.NextZone = "pci" })
 		r.want(web, "assigned@b:2 orphaned@a:1 running!@a:2 shutdown@b:2")
 
 		quiet := r.store.proposals()
@@ -379,6 +379,22 @@ func TestRunLooksAtWhatNodesCanRun(t *testing.T) {
 		r.want(r.service("images", 2, image), "assigned@old-docker:2")
 		r.changeNode(auto, executor("docker", &api.Ability{Kind: warden.KindHost, Executor: "process"}, &api.Ability{Kind: warden.KindImage, Executor: "docker", LimitsMemory: true}))
 		r.want(r.service("later", 4, image, limited), "assigned@auto:2 assigned@old-docker:2")
+
+		zone := api.Clone(r.store.View().Zone("default"))
+		zone.TaskPolicy = &api.TaskPolicy{CapabilityAdd: []string{"NET_ADMIN"}}
+		r.propose(store.Put(zone, zone.Meta.Version))
+		newest := func(can *api.Ability) func(*api.Node) {
+			return func(n *api.Node) {
+				n.Description = &api.NodeDescription{Executor: can.Executor, Abilities: []*api.Ability{can}, ApplyVersion: warden.ApplyVersion}
+			}
+		}
+		r.node("engineless", newest(&api.Ability{Kind: warden.KindImage, Executor: "process"}))
+		r.node("engine", newest(&api.Ability{Kind: warden.KindImage, Executor: "docker", GrantsAny: true}))
+		capability := func(name string) func(*api.Service) {
+			return func(s *api.Service) { s.Spec.Task.Container = &api.Container{CapabilityAdd: []string{name}} }
+		}
+		r.want(r.service("router", 2, image, capability("NET_ADMIN")), "assigned@engine:2")
+		r.want(r.service("owner", 2, image, capability("CHOWN")), "assigned@engine:1 assigned@engineless:1")
 	})
 }
 

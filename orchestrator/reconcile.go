@@ -14,24 +14,28 @@ import (
 
 // Input is one view of the cluster. Messages are not changed.
 type Input struct {
-	Services []*api.Service // sorted by ID
-	Tasks    []*api.Task    // sorted by ID; those of a service that is not in Services are a removed service's
-	Nodes    []*api.Node    // without evicted ones
-	Secrets  []*api.Secret
-	Zones    []*api.Zone
-	Opens    func(networkID, zone string) bool          // whether tasks of the zone may be in the network; nil: in all
-	Versions func(secretID string, version uint64) bool // whether the secret has it; nil: it has all
-	Liveness func(nodeID string) api.Liveness
-	Now      int64         // command time, Unix nanoseconds
-	NewID    func() string // for new tasks
+	Services  []*api.Service // sorted by ID
+	Tasks     []*api.Task    // sorted by ID; those of a service that is not in Services are a removed service's
+	Nodes     []*api.Node    // without evicted ones
+	Secrets   []*api.Secret  // and configs
+	Zones     []*api.Zone
+	Volumes   []*api.Volume
+	Opens     func(networkID, zone string) bool          // whether tasks of the zone may be in the network; nil: in all
+	Versions  func(secretID string, version uint64) bool // whether the secret has it; nil: it has all
+	Addresses func(nodeID string) int                    // how many tasks of the node can have an address; nil: all can
+	Liveness  func(nodeID string) api.Liveness
+	Strategy  api.PlacementStrategy // of services that choose none
+	Now       int64                 // command time, Unix nanoseconds
+	NewID     func() string         // for new tasks
 }
 
 // Read takes an input from a view, at the given time or that of the last command, whichever is later.
 func Read(v *store.View, liveness func(nodeID string) api.Liveness, now time.Time) Input {
 	in := Input{
-		Services: v.Services(), Tasks: v.Tasks(), Secrets: v.Secrets(), Versions: versions(v), Zones: v.Zones(), Opens: opens(v), Liveness: liveness,
+		Services: v.Services(), Tasks: v.Tasks(), Secrets: append(v.Secrets(), v.Configs()...), Versions: versions(v), Zones: v.Zones(), Volumes: v.Volumes(), Opens: opens(v), Liveness: liveness,
 		Now: max(now.UnixNano(), v.Time()), NewID: warden.NewID,
 	}
+	in.Addresses, in.Strategy = addresses(v), v.Cluster().GetPlacementStrategy()
 	for _, n := range v.Nodes() {
 		if v.Tombstone(n.GetId()) == nil {
 			in.Nodes = append(in.Nodes, n)
@@ -41,7 +45,15 @@ func Read(v *store.View, liveness func(nodeID string) api.Liveness, now time.Tim
 }
 
 func versions(v *store.View) func(secretID string, version uint64) bool {
-	return func(id string, n uint64) bool { return v.SecretVersion(id, n) != nil }
+	return func(id string, n uint64) bool { return v.FileVersion(id, n) != nil }
+}
+
+// addresses returns what says how many tasks of a node can have an address; nil while the pools have more.
+func addresses(v *store.View) func(nodeID string) int {
+	if v.PoolsUsedUp() {
+		return v.AddressesOf
+	}
+	return nil
 }
 
 func opens(v *store.View) func(networkID, zone string) bool {
@@ -58,12 +70,14 @@ type Step []*api.Operation
 //     the service, then those on the nodes with most tasks of the service.
 //   - A task that ended by itself is replaced as the service's restart condition of now says: after the service's delay
 //     (RestartDelayMin where it has none) where it did its work (worked), else after a back-off that doubles from that with each
-//     end in a row, to RestartDelayMax; a task that lasted longer than that starts the row anew. After restart_attempts_max in a row
-//     the slot stays as it is.
-//   - A task whose node is removed or down is orphaned; one whose node is drained, in another zone, without a constraint
-//     or in a zone that one of its secrets may not enter is told to stop. Either is replaced at once, whatever the condition.
+//     end in a row, to RestartDelayMax; a task that ran for longer than that starts the row anew. After restart_attempts_max in a row
+//     the slot stays as it is. One that its node stopped at the offline limit is always replaced.
+//   - A task whose node is removed or down is orphaned; one whose node is drained, in another zone or on its way there, without a constraint,
+//     in a zone that one of its secrets may not enter, or has another task with a port that both take is told to stop. Either is replaced at once, whatever the condition.
 //   - A task that is not what the service wants (changed) is replaced: at once where it does not run, else slot after slot, see roll.
-//     A new one that fails too soon pauses that, see judge: from then on the service wants what worked before, and what runs stays.
+//     New ones that fail pause that or have the service rolled back, see judge. While it is paused, the service wants what worked before, and what runs stays.
+//     With the order start-first, the old task of a slot stays until the new one takes connections, see pair.
+//   - Of secrets and configs that a node replaces in place, each task gets the current version, also one that waits to be replaced.
 //   - Of ended tasks the newest TaskHistoryPerSlot stay, none of a slot or service that is gone.
 //
 // Steps that take something from a node come first. What it returns, applied, leaves nothing more to do now but to delete what was
@@ -81,11 +95,8 @@ func Reconcile(in Input) (steps []Step, next int64) {
 
 // reconcile is Reconcile for the services of the input; of nodes and secrets it asks the cluster.
 func reconcile(in Input, c *cluster) *reconciler {
-	r := &reconciler{in: in, cluster: c, wakes: make(map[string]int64), rolling: make(map[string]bool)}
-	tasks := make(map[string][]*api.Task, len(in.Services))
-	for _, t := range in.Tasks {
-		tasks[t.GetServiceId()] = append(tasks[t.GetServiceId()], t)
-	}
+	r := &reconciler{in: in, cluster: c, wakes: make(map[string]int64), rolling: make(map[string]bool), global: make(map[string]bool)}
+	tasks := byService(in.Tasks)
 	for _, s := range in.Services {
 		r.service(s, tasks[s.GetId()])
 		delete(tasks, s.GetId())
@@ -100,6 +111,24 @@ func reconcile(in Input, c *cluster) *reconciler {
 	return r
 }
 
+// byService returns the tasks of each service. Where those of one follow each other, nothing is copied.
+func byService(tasks []*api.Task) map[string][]*api.Task {
+	out := make(map[string][]*api.Task)
+	for from := 0; from < len(tasks); {
+		id, to := tasks[from].GetServiceId(), from+1
+		for to < len(tasks) && tasks[to].GetServiceId() == id {
+			to++
+		}
+		if known := out[id]; known == nil {
+			out[id] = tasks[from:to:to]
+		} else {
+			out[id] = append(known, tasks[from:to]...)
+		}
+		from = to
+	}
+	return out
+}
+
 type reconciler struct {
 	in      Input
 	cluster *cluster
@@ -108,6 +137,7 @@ type reconciler struct {
 	deletes []Step
 	wakes   map[string]int64 // by service ID: when there is more to do
 	rolling map[string]bool  // service IDs: older tasks run still, so that each new one that comes to run matters
+	global  map[string]bool  // service IDs: each node matters
 }
 
 func (r *reconciler) steps() []Step { return slices.Concat(r.ends, r.starts, r.deletes) }
@@ -122,21 +152,30 @@ func (r *reconciler) wake(s *api.Service, at int64) {
 // want is what a service wants of its tasks now.
 type want struct {
 	service     *api.Service
+	policy      *api.UpdatePolicy
 	paused      bool          // its update is: spec is the previous one, where that can be had
 	spec        *api.TaskSpec // references to secrets resolved
 	version     uint64        // of the spec
 	constraints []scheduler.Constraint
 	broken      bool // a constraint does not parse: no node will do
 
+	free int // how many tasks may begin still; -1: any number
+
 	last    *api.TaskSpec // the spec that was compared last: tasks share them
 	changes bool          // and what came of it
+	behind  bool          // it has another version of a secret or config
+
+	stale, fresh *api.TaskSpec // the spec that was refreshed last, and what came of it
 }
 
 func (r *reconciler) want(s *api.Service) *want {
-	w := &want{service: s}
-	if s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_PAUSED {
+	w := &want{service: s, policy: s.Policy()}
+	if s.GetSpec().GetMode().Job() { // it begins anew
+		w.policy = &api.UpdatePolicy{}
+	}
+	if state := s.GetUpdateStatus().GetState(); state.Paused() {
 		w.paused = true
-		if spec := r.cluster.previous(s); spec != nil {
+		if spec := r.cluster.previous(s); spec != nil && state == api.UpdateState_UPDATE_PAUSED && !s.GetUpdateStatus().GetRebalances() {
 			w.ask(spec, s.GetPrevious().GetSpecVersion())
 			return w
 		}
@@ -156,13 +195,14 @@ func (w *want) ask(spec *api.TaskSpec, version uint64) {
 }
 
 // changed reports whether the task must be replaced to become what the service wants: its spec says something else (api.Changed),
-// or its node does not meet the service's constraints. A task without a node takes any other constraints; one that has ended none.
+// or its node does not meet the service's constraints. Where secrets cannot be replaced in place, since the node does not know how or there is none yet, their
+// versions count, too. A task without a node takes any other constraints; one that has ended none.
 func (w *want) changed(t *api.Task, n *host) bool {
 	if w.last != t.GetSpec() || w.last == nil {
-		w.last, w.changes = t.GetSpec(), api.Changed(w.spec, t.GetSpec())
+		w.last, w.changes, w.behind = t.GetSpec(), api.Changed(w.spec, t.GetSpec()), api.Behind(w.spec, t.GetSpec())
 	}
 	switch {
-	case w.changes:
+	case w.changes, w.behind && (t.GetNodeId() == "" || n != nil && !n.refreshes()):
 		return true
 	case t.GetStatus().GetState().Ended() || slices.Equal(w.spec.GetConstraints(), t.GetSpec().GetConstraints()):
 		return false
@@ -179,7 +219,11 @@ func (w *want) meets(n *host) bool {
 type slot struct {
 	number  uint64
 	current *api.Task   // the one that is wanted, ended or not; nil: the slot is not in use
+	others  []*api.Task // that are to run as well, until pair has decided
+	older   *api.Task   // it runs until current takes its place
+	fails   *api.Task   // one that the update has made and that failed
 	moves   string      // why current can't stay where it is; empty: it can
+	to      string      // the ID of the node that should have current in place of its own; empty: it is where it should be
 	changed bool        // current is not what the service wants
 	up      bool        // current is, and runs or has done its work
 	copies  int         // tasks of the service on current's node in lower slots
@@ -188,20 +232,40 @@ type slot struct {
 
 func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	w, replicas := r.want(s), int(s.Wanted())
-	slots := r.slots(w, tasks)
+	var nodes []string // that have yet to get a task for them
+	slots := r.cluster.slotsOf(tasks)
+	defer clear(slots) // the next service gets their memory
 	r.judge(w, slots)
-	used := r.scaleDown(w, slots, replicas)
+	for i := range slots {
+		r.pair(w, &slots[i])
+	}
+	used := r.inUse(w, slots)
+	if s.GetSpec().GetMode().Global() {
+		used, nodes = r.perNode(w, used)
+		replicas = len(used) + len(nodes)
+	} else {
+		used = r.scaleDown(w, used, replicas)
+	}
+	w.limit(used)
 	for _, x := range used {
 		r.keep(w, x)
 	}
+	r.rebalance(w, used)
 	r.roll(w, used, replicas)
+	for _, x := range used {
+		r.refresh(w, x.current)
+		r.refresh(w, x.older)
+	}
 	free, number := slots, uint64(1) // the free slots with the lowest numbers
-	for n := len(used); n < replicas; n++ {
+	for n := len(used); n < replicas && w.begins(); n++ {
 		for len(free) > 0 && (free[0].number < number || free[0].number == number && free[0].current != nil) {
 			number = free[0].number + 1
 			free = free[1:]
 		}
 		t := r.task(w, number)
+		if len(nodes) > 0 {
+			t.OnlyNode, nodes = nodes[0], nodes[1:]
+		}
 		r.starts = append(r.starts, Step{put(t)})
 		if len(free) > 0 && free[0].number == number {
 			free[0].current = t
@@ -213,16 +277,22 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	}
 }
 
-// slots sorts the tasks of a service into their slots, by number.
-func (r *reconciler) slots(w *want, tasks []*api.Task) []slot {
-	tasks = slices.Clone(tasks)
-	slices.SortFunc(tasks, func(a, b *api.Task) int {
+// slotsOf sorts the tasks of a service into their slots, by number. They are good until the next call.
+func (c *cluster) slotsOf(tasks []*api.Task) []slot {
+	bySlot := func(a, b *api.Task) int {
 		if a.GetSlot() != b.GetSlot() {
 			return cmp.Compare(a.GetSlot(), b.GetSlot())
 		}
 		return cmp.Compare(a.GetId(), b.GetId())
-	})
-	slots := make([]slot, 0, len(tasks)) // never grows: pointers into it stay good
+	}
+	if !slices.IsSortedFunc(tasks, bySlot) {
+		tasks = slices.Clone(tasks)
+		slices.SortFunc(tasks, bySlot)
+	}
+	if cap(c.slots) < len(tasks) {
+		c.slots = make([]slot, 0, len(tasks)+len(tasks)/8)
+	}
+	slots := c.slots[:0] // never grows: pointers into it stay good
 	for _, t := range tasks {
 		if len(slots) == 0 || slots[len(slots)-1].number != t.GetSlot() {
 			slots = append(slots, slot{number: t.GetSlot()})
@@ -233,20 +303,15 @@ func (r *reconciler) slots(w *want, tasks []*api.Task) []slot {
 			x.past = append(x.past, t)
 		case x.current == nil:
 			x.current = t
-		default: // no command of ours leaves two; one of them goes
-			keep, other := x.current, t
-			if keep.GetStatus().GetState().Ended() && !other.GetStatus().GetState().Ended() {
-				keep, other = other, keep
-			}
-			x.current = keep
-			r.drop(w, other, "the slot has another task")
+		default:
+			x.others = append(x.others, t)
 		}
 	}
 	return slots
 }
 
-// scaleDown empties the slots that are too many and returns the others that are in use, by number.
-func (r *reconciler) scaleDown(w *want, slots []slot, replicas int) []*slot {
+// inUse returns the slots that have a task, by number.
+func (r *reconciler) inUse(w *want, slots []slot) []*slot {
 	used := make([]*slot, 0, len(slots))
 	for i := range slots {
 		x := &slots[i]
@@ -254,9 +319,15 @@ func (r *reconciler) scaleDown(w *want, slots []slot, replicas int) []*slot {
 			continue
 		}
 		used = append(used, x)
-		x.moves = r.cluster.moves(w, x.current)
-		x.changed = w.changed(x.current, r.cluster.host(x.current.GetNodeId()))
+		n := r.cluster.host(x.current.GetNodeId())
+		x.moves = cmp.Or(r.cluster.moves(w, x.current, n), r.cluster.crowded(x.current))
+		x.changed = w.changed(x.current, n)
 	}
+	return used
+}
+
+// scaleDown empties the slots that are too many and returns the others, by number.
+func (r *reconciler) scaleDown(w *want, used []*slot, replicas int) []*slot {
 	if len(used) <= replicas {
 		return used
 	}
@@ -271,12 +342,21 @@ func (r *reconciler) scaleDown(w *want, slots []slot, replicas int) []*slot {
 		return cmp.Or(cmp.Compare(a.class(), b.class()), cmp.Compare(a.copies, b.copies))
 	})
 	for _, x := range used[replicas:] {
-		r.drop(w, x.current, "the service was scaled down")
-		x.current = nil
+		r.empty(w, x, "the service was scaled down")
 	}
 	used = used[:replicas]
 	slices.SortFunc(used, byNumber)
 	return used
+}
+
+// empty ends the tasks of a slot, which gets no other.
+func (r *reconciler) empty(w *want, x *slot, why string) {
+	for _, t := range []*api.Task{x.current, x.older} {
+		if t != nil {
+			r.drop(w, t, why)
+		}
+	}
+	x.current, x.older = nil, nil
 }
 
 // class is 0 for a slot that runs what the service wants, 1 for one that runs something older, 2 for one that is on its way or takes no
@@ -298,23 +378,26 @@ func (r *reconciler) keep(w *want, x *slot) {
 	old := x.current
 	switch state := old.GetStatus().GetState(); {
 	case state.Ended() && (!x.changed || w.paused && api.Finished(w.spec, old)):
-		after, restarts, ok := restart(w.spec, old)
+		again, ok := restart(w.spec, old)
 		if !ok {
 			x.up = api.Finished(w.spec, old)
 			return
 		}
 		fresh := r.replace(w, x, "")
-		fresh.StartAfterNs, fresh.Restarts = after, restarts
+		fresh.StartAfterNs, fresh.Restarts, fresh.Attempts, fresh.AttemptsSinceNs = again.after, again.row, again.attempts, again.since
 		next := "the next run"
-		if restarts > 0 {
-			next = fmt.Sprintf("restart %d", restarts)
+		if again.row > 0 {
+			next = fmt.Sprintf("restart %d", again.row)
 		}
-		fresh.Status.Message = fmt.Sprintf("waiting %v before %s", time.Duration(after-old.GetMeta().GetUpdatedNs()), next)
+		fresh.Status.Message = fmt.Sprintf("waiting %v before %s", time.Duration(again.after-old.GetMeta().GetUpdatedNs()), next)
 	case state.Ended(): // what comes now has not ended yet
-		r.replace(w, x, "")
+		if w.begins() {
+			r.replace(w, x, "")
+		}
 	case x.moves != "":
-		r.replace(w, x, x.moves).Restarts = old.GetRestarts()
-	case x.changed && state != api.TaskState_TASK_RUNNING:
+		fresh := r.replace(w, x, x.moves)
+		fresh.Restarts, fresh.Attempts, fresh.AttemptsSinceNs = old.GetRestarts(), old.GetAttempts(), old.GetAttemptsSinceNs()
+	case x.changed && (state != api.TaskState_TASK_RUNNING || w.paused && r.late(w, old)):
 		why := updated
 		if w.paused {
 			why = paused
@@ -332,9 +415,45 @@ const (
 	waitForStop = "waiting for the previous task to stop"
 )
 
+// refresh has a task get the current versions of what its node replaces in place.
+func (r *reconciler) refresh(w *want, t *api.Task) {
+	if len(t.GetSpec().GetSecrets())+len(t.GetSpec().GetConfigs()) == 0 || t.GetMeta() == nil || t.GetNodeId() == "" || t.GetStatus().GetState().Ended() {
+		return
+	}
+	if n := r.cluster.host(t.GetNodeId()); n != nil && !n.refreshes() {
+		return
+	}
+	if w.stale != t.GetSpec() || w.stale == nil {
+		w.stale, w.fresh = t.GetSpec(), api.Refreshed(r.wanted(w, t.GetSpec()), t.GetSpec())
+	}
+	if w.fresh != t.GetSpec() {
+		t = edit(t)
+		t.Spec = w.fresh
+		r.starts = append(r.starts, Step{put(t)})
+	}
+}
+
+// wanted returns what a task with the spec is to have: what the service wants, and until it is replaced, what it has, with the current versions.
+func (r *reconciler) wanted(w *want, has *api.TaskSpec) *api.TaskSpec {
+	if !api.Changed(w.spec, has) {
+		return w.spec
+	}
+	if !slices.ContainsFunc(has.Files(), (*api.SecretReference).InPlace) {
+		return has
+	}
+	has = api.Clone(has)
+	for _, ref := range has.Files() {
+		if s := r.cluster.secret(ref.GetSecretId()); ref.InPlace() && s != nil {
+			ref.Version = s.GetCurrentVersion()
+		}
+	}
+	return has
+}
+
 // replace ends the slot's task and puts a new one in its place, which it returns.
 func (r *reconciler) replace(w *want, x *slot, why string) *api.Task {
 	old, fresh := x.current, r.task(w, x.number)
+	fresh.OnlyNode = old.GetOnlyNode()
 	if old.Holds() && r.cluster.lost(old) == "" && waitsFor(fresh, old) {
 		fresh.Status.Message = waitForStop
 	}
@@ -349,7 +468,7 @@ func (r *reconciler) replace(w *want, x *slot, why string) *api.Task {
 // waitsFor reports whether the new task of a slot starts only once the old one has stopped: where they are not the same. One that only
 // moves starts at once.
 func waitsFor(fresh, old *api.Task) bool {
-	return api.Changed(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
+	return api.Changed(fresh.GetSpec(), old.GetSpec()) || api.Behind(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
 }
 
 // tidy sees to the tasks of a slot that were told to stop.
@@ -429,8 +548,9 @@ func edit(t *api.Task) *api.Task {
 	out := &api.Task{
 		Id: t.GetId(), Meta: t.GetMeta(), ServiceId: t.GetServiceId(), ServiceName: t.GetServiceName(), Slot: t.GetSlot(), NodeId: t.GetNodeId(),
 		DesiredState: t.GetDesiredState(), Spec: t.GetSpec(), SpecVersion: t.GetSpecVersion(), StartAfterNs: t.GetStartAfterNs(), Restarts: t.GetRestarts(), RunningNs: t.GetRunningNs(),
-		Address: t.GetAddress(),
-		Status:  &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady()},
+		OnlyNode: t.GetOnlyNode(), Attempts: t.GetAttempts(), AttemptsSinceNs: t.GetAttemptsSinceNs(),
+		Address: t.GetAddress(), Refreshes: t.GetRefreshes(), Login: t.GetLogin(), States: t.GetStates(),
+		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(), Health: s.GetHealth()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	out.Status.ProtoReflect().SetUnknown(s.ProtoReflect().GetUnknown())

@@ -290,8 +290,8 @@ func TestTasksLeaveNodes(t *testing.T) {
 		{"paused", func(b *bed, n *api.Node) {
 			b.changeNode(n.Id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_PAUSE })
 		}, "1:running@a", ""},
-		{"other zone", func(b *bed, n *api.Node) { b.changeNode(n.Id, func(n *api.Node) { n.Zone = "pci" }) },
-			"1:assigned@b 1:running!@a", `its node is in zone "pci", not "default"`},
+		{"other zone", func(b *bed, n *api.Node) { b.changeNode(n.Id, func(n *api.Node) { n.NextZone = "pci" }) },
+			"1:assigned@b 1:running!@a", "its node moves to another zone"},
 		{"label gone", func(b *bed, n *api.Node) {
 			b.changeNode(n.Id, func(n *api.Node) { n.Labels = map[string]string{"disk": "slow"} })
 		},
@@ -360,6 +360,31 @@ func TestStoppingTaskOfLostNode(t *testing.T) {
 	b.want(web, "")
 }
 
+// A task that its node stopped at the offline limit is replaced whatever the restart policy says, as it is when a manager sees the node go down.
+func TestReplacedAfterOfflineLimit(t *testing.T) {
+	for name, policy := range map[string]func(*api.Service){
+		"no restarts": func(s *api.Service) { s.Spec.Task.Restart = api.RestartCondition_RESTART_NONE },
+		"one attempt": func(s *api.Service) { s.Spec.Task.RestartAttemptsMax = 1 },
+	} {
+		b := newBed(t)
+		b.node("a", b.token)
+		web := b.service("web", 1, policy)
+		b.settle()
+		for cut := range 3 {
+			b.runAll(web)
+			report := storetest.Report(b.wanted(web)[0], api.TaskState_TASK_SHUTDOWN)
+			report.GetReportTask().Status.Error = "the node had no contact with a manager"
+			b.apply(report)
+			b.settle()
+			b.now = b.now.Add(warden.UpdateMonitor)
+			b.settle()
+			if got := b.wanted(web); len(got) != 1 || got[0].NodeId == "" || got[0].Restarts != 0 {
+				t.Fatalf("%s: tasks after cut %d = %s, want a new one that counts no restart", name, cut+1, b.picture(web))
+			}
+		}
+	}
+}
+
 func TestRestartConditions(t *testing.T) {
 	const (
 		complete, failed, rejected, shutdown = api.TaskState_TASK_COMPLETE, api.TaskState_TASK_FAILED, api.TaskState_TASK_REJECTED, api.TaskState_TASK_SHUTDOWN
@@ -419,10 +444,16 @@ func TestBackOffDoublesAndResets(t *testing.T) {
 			t.Fatalf("delay %d = %v, want %v", i+1, got, want*time.Second)
 		}
 	}
+	b.now = b.now.Add(time.Hour)
+	if got := fail(); got != warden.RestartDelayMax {
+		t.Fatalf("delay after an hour of starting = %v, want the longest", got)
+	}
+	b.runAll(web)
 	b.now = b.now.Add(warden.RestartDelayMax) // not longer
 	if got := fail(); got != warden.RestartDelayMax {
 		t.Fatalf("delay = %v, want the longest", got)
 	}
+	b.runAll(web)
 	b.now = b.now.Add(warden.RestartDelayMax + 1)
 	if got := fail(); got != warden.RestartDelayMin {
 		t.Fatalf("delay after a long run = %v, want the first", got)

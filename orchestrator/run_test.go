@@ -39,12 +39,20 @@ func TestRunMissesNothing(t *testing.T) {
 	}
 }
 
+// content returns a version of a config.
+func content(c *api.Secret, version uint64) *api.SecretVersion {
+	return &api.SecretVersion{Id: store.SecretVersionID(c.Id, version), SecretId: c.Id, Version: version, Data: []byte("x"), SizeBytes: 1, Config: true}
+}
+
 func missNothing(t *testing.T, random *rand.Rand) {
 	r := newRig(t)
 	secret := storetest.Secret("db")
 	r.propose(store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
-	follow := storetest.Reference(secret)
-	follow.Version = 0
+	config := storetest.Secret("app")
+	config.Config = true
+	r.propose(store.Put(config, 0), store.Put(content(config, 1), 0))
+	follow, followConfig := storetest.Reference(secret), storetest.Reference(config)
+	follow.Version, followConfig.Version, followConfig.Target = 0, 0, "/app"
 	var nodes, services []string
 	for i := range 4 {
 		nodes = append(nodes, r.node(fmt.Sprint("n", i), func(n *api.Node) { n.Description.NanoCpus = 3e9 }))
@@ -56,6 +64,7 @@ func missNothing(t *testing.T, random *rand.Rand) {
 		switch n := random.IntN(13); {
 		case n == 0 || len(services) == 0:
 			services = append(services, r.service(fmt.Sprint("s", step), random.Uint64N(4), func(s *api.Service) {
+				s.Spec.Task.Configs = []*api.SecretReference{followConfig}
 				s.Spec.Task.Secrets, s.Spec.Task.Resources.ReserveNanoCpus = []*api.SecretReference{follow}, random.Int64N(3)*1e9
 				s.Spec.Update = &api.UpdatePolicy{Parallelism: random.Uint32N(3), DelayNs: random.Int64N(2) * int64(20*time.Second)}
 			}))
@@ -71,7 +80,13 @@ func missNothing(t *testing.T, random *rand.Rand) {
 			version++
 			next := api.Clone(v.Secret(secret.Id))
 			next.CurrentVersion = version
-			r.propose(store.Put(storetest.SecretVersion(secret, version), 0), store.Put(next, next.Meta.Version))
+			put := store.Put(storetest.SecretVersion(secret, version), 0)
+			if version%2 == 0 {
+				next = api.Clone(v.Config(config.Id))
+				next.CurrentVersion = version
+				put = store.Put(content(config, version), 0)
+			}
+			r.propose(put, store.Put(next, next.Meta.Version))
 		case n == 5:
 			r.changeNode(one(nodes), func(n *api.Node) {
 				n.Availability = []api.Availability{1, 1, 2, 3}[random.IntN(4)]

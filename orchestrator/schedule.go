@@ -36,7 +36,7 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 	var waits []*api.Task
 	stopping := make(map[place][]*api.Task)
 	for _, t := range tasks {
-		if t.Holds() && t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN {
+		if t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN && t.Holds() {
 			at := place{t.GetServiceId(), t.GetSlot()}
 			stopping[at] = append(stopping[at], t)
 		}
@@ -64,6 +64,7 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
 	})
 	var groups []*group
+	volumes := c.findVolumes(tasks)
 	takesPorts := false
 	byID := make(map[string]*api.Task, len(waits))
 	specs := make(map[string]*api.TaskSpec)
@@ -73,6 +74,18 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 			changed = c.appendWaits(changed, t, scheduler.Unfit(scheduler.ClassOther, g.broken))
 			continue
 		}
+		if g.refused.Text != "" {
+			changed = c.appendWaits(changed, t, g.refused)
+			continue
+		}
+		if t.GetOnlyNode() != "" {
+			g = g.bound(t.GetOnlyNode())
+		}
+		if needs := volumes.needs[t.GetId()]; needs != nil { // each such task has nodes of its own
+			alone := *g
+			alone.Volumes = needs
+			g = &alone
+		}
 		if len(g.TaskIDs) == 0 {
 			groups = append(groups, g)
 			takesPorts = takesPorts || len(g.Ports) > 0
@@ -81,7 +94,7 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 		g.TaskIDs = append(g.TaskIDs, t.GetId())
 		byID[t.GetId()] = t
 	}
-	placed, unplaced := scheduler.Place(c.list(nodes, tasks, failures.count(now, specs, tasks), takesPorts), flat(groups))
+	placed, unplaced := scheduler.Place(c.list(nodes, tasks, failures.count(now, specs, tasks), takesPorts, volumes), flat(groups))
 	for _, p := range placed {
 		t := edit(byID[p.TaskID])
 		t.NodeId = p.NodeID
@@ -120,13 +133,20 @@ func (c *cluster) appendWaits(changed []*api.Task, t *api.Task, why warden.Reaso
 
 // list returns the nodes as the scheduler wants them, with what they hold, in any order: it sorts them. The ports that tasks have taken are
 // left out unless asked for.
-func (c *cluster) list(ids iter.Seq[string], tasks []*api.Task, against map[string]standing, ports bool) []scheduler.Node {
-	var nodes []scheduler.Node
-	at := make(map[string]int)
+func (c *cluster) list(ids iter.Seq[string], tasks []*api.Task, against map[string]standing, ports bool, volumes volumes) []scheduler.Node {
+	nodes, at := make([]scheduler.Node, 0, len(c.hosts)), make(map[string]int, len(c.hosts))
 	for id := range ids {
 		if h := c.host(id); h != nil {
 			n := h.Node
+			n.Volumes = volumes.on[id]
 			n.RecentFailures, n.Unfit, n.ServiceTasks = against[id].failures, against[id].unfit, make(map[string]int)
+			if c.addresses != nil {
+				n.Addresses = c.addresses(id)
+				if h.unplaced { // as if tasks had all of its addresses
+					n.Can |= scheduler.Connect
+					n.Addresses, n.UsedAddresses = 1, 1
+				}
+			}
 			at[id] = len(nodes)
 			nodes = append(nodes, n)
 		}
@@ -137,6 +157,9 @@ func (c *cluster) list(ids iter.Seq[string], tasks []*api.Task, against map[stri
 			continue
 		}
 		n, r := &nodes[i], t.GetSpec().GetResources()
+		if t.GetAddress() != "" {
+			n.UsedAddresses++
+		}
 		if ports {
 			for _, p := range c.portsOf(t.GetServiceId()) {
 				if n.Ports == nil {
@@ -147,8 +170,15 @@ func (c *cluster) list(ids iter.Seq[string], tasks []*api.Task, against map[stri
 		}
 		n.UsedNanoCPUs += r.GetReserveNanoCpus()
 		n.UsedMemoryBytes += r.GetReserveMemoryBytes()
+		for kind, count := range r.GetGeneric() {
+			if n.UsedGeneric == nil {
+				n.UsedGeneric = make(map[string]int64)
+			}
+			n.UsedGeneric[kind] += count
+		}
 		n.Tasks++
 		n.ServiceTasks[t.GetServiceId()]++
+		c.keepCompany(n, t)
 	}
 	return nodes
 }

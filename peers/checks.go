@@ -17,20 +17,29 @@ type Checks struct {
 // CheckNetwork returns the problems that the node finds. Errors: CodeUnavailable if no reachable manager has its session; CodeUnsupported if the node or
 // its manager has a version without networks; or an error of the node.
 func (c *Checks) CheckNetwork(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (reply *api.CheckNetworkReply, err error) {
-	var unsupported error // of the node, or of an older manager that may not even have its session
-	for _, holder := range holders(c.Peers, c.Claim(nodeID)) {
+	err = askHolders(ctx, c.Peers, c.Claim(nodeID), func(holder string) error {
 		reply, err = c.from(ctx, holder, nodeID, req)
+		return err
+	})
+	return reply, err
+}
+
+// askHolders asks one manager after the other that may have a node's session, until one has it. Errors: CodeUnavailable if none has; else as ask.
+func askHolders(ctx context.Context, p *Peers, claimed string, ask func(holder string) error) (err error) {
+	var unsupported error // of the node, or of an older manager that may not even have its session
+	for _, holder := range holders(p, claimed) {
+		err = ask(holder)
 		switch code := warden.CodeOf(err); {
 		case code == warden.CodeUnsupported:
 			unsupported = err
 		case code != warden.CodeUnavailable || ctx.Err() != nil:
-			return reply, err
+			return err
 		}
 	}
 	if unsupported != nil {
 		err = unsupported
 	}
-	return nil, err
+	return err
 }
 
 func (c *Checks) from(ctx context.Context, holder, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {

@@ -29,9 +29,7 @@ func (p *Peers) find(id string) (*api.ManagerInfo, error) {
 				return i, nil
 			}
 		}
-		if n, err := p.store.LoggedNode(id); err != nil {
-			return nil, warden.Wrap("looking up manager "+id, err)
-		} else if n.GetAddress() != "" {
+		if n := p.store.LoggedNode(id); n.GetAddress() != "" {
 			return Info(n), nil
 		}
 	}
@@ -54,8 +52,9 @@ func (p *Peers) dial(ctx context.Context, id string, anyTime bool) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	want := Expect(p.self.Root, i, p.store.View().Cluster().GetDistrustedIssuers(), true)
+	want := Expect(p.Trust(), i, true)
 	want.AnyTime = anyTime
+	want.Logged = func(key [32]byte) bool { return p.store.Leader() == "" && p.store.LoggedNode(id).HasKey(key) }
 	return p.reach(ctx, i, warden.DoorRaft, want)
 }
 

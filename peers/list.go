@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 
 	"warden/api"
+	"warden/ca"
 	"warden/door"
 	"warden/store"
 )
@@ -13,16 +14,17 @@ import (
 // Self is what a manager needs of its own to reach others.
 type Self struct {
 	NodeID      string
-	Root        *x509.Certificate
+	ClusterID   string
+	Root        func() *x509.Certificate // of its own chain
 	Certificate func() *tls.Certificate
 	Known       func() *api.ManagerList // the managers that the node knows of from before, for as long as the replica is empty
 }
 
 // List returns the managers of a state as nodes and joiners get them, with the key hashes that are good for each.
 func List(v *store.View) *api.ManagerList {
-	l := &api.ManagerList{Index: v.Index()}
-	if c := v.Cluster(); c != nil {
-		l.DistrustedIssuers = c.DistrustedIssuers
+	l := authorities(v.Cluster())
+	if l.Index = v.Index(); len(l.OldRoots) == 0 {
+		l.RootCert = nil // each node has it
 	}
 	for _, n := range v.Managers() {
 		if n.EffectiveRole() == api.Role_ROLE_MANAGER && n.WasManager {
@@ -44,8 +46,8 @@ func Info(n *api.Node) *api.ManagerInfo {
 }
 
 // Expect returns whom to expect behind an entry of a manager list.
-func Expect(root *x509.Certificate, i *api.ManagerInfo, distrusted []byte, loose bool) door.Expect {
-	e := door.Expect{Root: root, NodeID: i.NodeId, Loose: loose, Distrusted: sums(distrusted)}
+func Expect(t ca.Trust, i *api.ManagerInfo, loose bool) door.Expect {
+	e := door.Expect{Trust: t, NodeID: i.NodeId, Loose: loose}
 	for _, h := range i.KeyHashes {
 		if len(h) == sha256.Size {
 			e.KeyHashes = append(e.KeyHashes, [32]byte(h))
@@ -53,15 +55,3 @@ func Expect(root *x509.Certificate, i *api.ManagerInfo, distrusted []byte, loose
 	}
 	return e
 }
-
-// sums cuts concatenated SHA-256 sums.
-func sums(b []byte) [][32]byte {
-	var out [][32]byte
-	for ; len(b) >= sha256.Size; b = b[sha256.Size:] {
-		out = append(out, [32]byte(b[:sha256.Size]))
-	}
-	return out
-}
-
-// Distrusted returns the SHA-256 sums of the issuing CAs that count no more.
-func (p *Peers) Distrusted() [][32]byte { return sums(p.store.View().Cluster().GetDistrustedIssuers()) }

@@ -34,7 +34,7 @@ func AskLock(ctx context.Context, self Self, stale bool, logger *slog.Logger) *a
 			continue
 		}
 		asking.Go(func() { // ends with ctx
-			state, err := askLock(ctx, self, i, known.DistrustedIssuers, stale)
+			state, err := askLock(ctx, self, i, Expect(Trust(self.ClusterID, self.Root(), known), i, stale))
 			if err != nil {
 				logger.Debug("a manager did not say how to seal the key file", "node_id", i.NodeId, "error", err)
 				return
@@ -65,10 +65,10 @@ func AskLock(ctx context.Context, self Self, stale bool, logger *slog.Logger) *a
 	}
 }
 
-func askLock(ctx context.Context, self Self, i *api.ManagerInfo, distrusted []byte, stale bool) (*api.LockState, error) {
+func askLock(ctx context.Context, self Self, i *api.ManagerInfo, want door.Expect) (*api.LockState, error) {
 	cc, err := grpc.NewClient("passthrough:///"+i.NodeId, grpc.WithTransportCredentials(door.Credentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return door.Dial(ctx, i.Address, warden.DoorPeer, self.Certificate(), Expect(self.Root, i, distrusted, stale))
+			return door.Dial(ctx, i.Address, warden.DoorPeer, self.Certificate(), want)
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(4<<10)))
 	if err != nil {

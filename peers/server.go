@@ -25,6 +25,8 @@ type ServerConfig struct {
 	Lock    func() *api.LockState // how a manager's keys are to be sealed, as far as this one knows
 	Logs    func(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error
 	Check   func(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
+	Images  func(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error)
+	Delete  func(ctx context.Context, nodeID, name string) error // a volume of a node that has its session here
 }
 
 // Server is what a manager does for other managers: the service of the peer door.
@@ -130,6 +132,27 @@ func (s *Server) RelayCheck(ctx context.Context, req *api.RelayCheckRequest) (*a
 	}
 	reply, err := s.cfg.Check(ctx, req.GetNodeId(), req.GetRequest())
 	return reply, api.Error(err)
+}
+
+// RelayImages has a node list or remove its images.
+func (s *Server) RelayImages(ctx context.Context, req *api.RelayImagesRequest) (*api.ImagesReply, error) {
+	if _, err := s.caller(ctx); err != nil {
+		return nil, api.Error(err)
+	}
+	reply, err := s.cfg.Images(ctx, req.GetNodeId(), req.GetRequest())
+	return reply, api.Error(err)
+}
+
+// RelayDelete has a node delete a volume, once this replica knows that it is being removed.
+func (s *Server) RelayDelete(ctx context.Context, req *api.RelayDeleteRequest) (*api.DeleteVolumeReply, error) {
+	if _, err := s.caller(ctx); err != nil {
+		return nil, api.Error(err)
+	}
+	err := s.cfg.Store.WaitApplied(ctx, req.GetIndex())
+	if err == nil {
+		err = s.cfg.Delete(ctx, req.GetNodeId(), req.GetName())
+	}
+	return &api.DeleteVolumeReply{}, api.Error(err)
 }
 
 func (s *Server) Relay(req *api.LogsRequest, stream grpc.ServerStreamingServer[api.LogChunk]) error {

@@ -61,6 +61,7 @@ var table = map[string][]string{
 	control + "CreateToken":      {KindUID},
 	control + "RevokeToken":      {KindUID},
 	control + "UpdateNode":       {KindUID},
+	control + "ApproveNode":      {KindUID},
 	control + "RemoveNode":       {KindUID},
 	control + "CreateZone":       {KindUID},
 	control + "UpdateZone":       {KindUID},
@@ -72,16 +73,30 @@ var table = map[string][]string{
 	control + "UpdateService":    {KindUID},
 	control + "ScaleService":     {KindUID},
 	control + "RemoveService":    {KindUID},
+	control + "RollBackService":  {KindUID},
+	control + "RebalanceService": {KindUID},
+	control + "ResolveImage":     {KindUID},
+	control + "ExplainPlacement": {KindUID},
+	control + "Images":           {KindUID},
 	control + "CreateSecret":     {KindUID},
 	control + "RotateSecret":     {KindUID},
 	control + "RemoveSecret":     {KindUID},
+	control + "LogIn":            {KindUID},
+	control + "CreateConfig":     {KindUID},
+	control + "RotateConfig":     {KindUID},
+	control + "RemoveConfig":     {KindUID},
+	control + "CreateVolume":     {KindUID},
+	control + "RemoveVolume":     {KindUID},
 	control + "RotateUnlockKey":  {KindUID},
 	control + "RotateDEK":        {KindUID},
+	control + "RequestIssuing":   {KindUID},
+	control + "RotateCA":         {KindUID},
 	control + "RotateIssuing":    {KindUID},
 	control + "RotateTunnelKeys": {KindUID},
 	control + "Status":           {KindUID},
 	control + "Logs":             {KindUID},
 	control + "Events":           {KindUID},
+	control + "RevocationList":   {KindUID},
 	local + "Init":               {KindUID},
 	local + "Join":               {KindUID},
 	local + "Leave":              {KindUID},
@@ -144,13 +159,13 @@ func SecretMayEnter(secretZones []string, nodeZone string, known func(zone strin
 	}
 	switch {
 	case len(secretZones) == 0:
-		return allow("the secret may enter any zone")
+		return allow("it may enter any zone")
 	case slices.Contains(secretZones, nodeZone):
-		return allow("the secret may enter zone %q", nodeZone)
+		return allow("it may enter zone %q", nodeZone)
 	case len(secretZones) == 1:
-		return deny("the secret may enter zone %q only, not %q", secretZones[0], nodeZone)
+		return deny("it may enter zone %q only, not %q", secretZones[0], nodeZone)
 	}
-	return deny("zone %q is not among the %d zones that the secret may enter", nodeZone, len(secretZones))
+	return deny("zone %q is not among the %d zones that it may enter", nodeZone, len(secretZones))
 }
 
 // TaskMayRun says whether a task of taskZone may run on a node of nodeZone: they have to be equal and declared.

@@ -14,6 +14,7 @@ func cluster(n int) []scheduler.Node {
 		nodes[i] = node(fmt.Sprintf("n%05d", i), func(n *scheduler.Node) {
 			n.Labels, n.IP = map[string]string{"disk": "ssd", "rack": fmt.Sprint(i % 20)}, fmt.Sprintf("10.0.%d.%d", i/250, i%250)
 			n.ServiceTasks, n.Tasks = map[string]int{"other": 3}, 3
+			n.Generic = map[string]int64{"gpu": 1000}
 		})
 	}
 	return nodes
@@ -54,6 +55,13 @@ func BenchmarkPlace(b *testing.B) {
 			{"by-rack", size.tasks, func(i int, g *scheduler.Group) {
 				g.Constraints = constraints(fmt.Sprintf("node.labels.rack==%d", i%20))
 			}},
+			{"by-preference", size.tasks, func(_ int, g *scheduler.Group) { g.Spreads = []string{"node.labels.rack"} }},
+			{"all-new-rules", size.tasks, func(_ int, g *scheduler.Group) {
+				g.Spreads, g.MaxPerNode, g.Platforms = []string{"node.labels.rack"}, 1000, []string{"linux/amd64", "linux/arm64"}
+				g.Generic, g.Without = []scheduler.Generic{{Kind: "gpu", Count: 1}}, []scheduler.Affinity{db}
+			}},
+			{"binpack", size.tasks, func(_ int, g *scheduler.Group) { g.Strategy = scheduler.Binpack }},
+			{"random", size.tasks, func(_ int, g *scheduler.Group) { g.Strategy = scheduler.Random }},
 			{"half-full", size.tasks / 2, func(_ int, g *scheduler.Group) { g.NanoCPUs = 4e9 / 5 }},
 		} {
 			for _, n := range []int{1, 100, 10_000} {

@@ -39,6 +39,8 @@ func TestClass(t *testing.T) {
 		{scheduler.ClassConstraint, []scheduler.Node{away, node("b")}, scheduler.Group{Constraints: []scheduler.Constraint{must(t, "node.labels.cpu==down")}}},
 		{scheduler.ClassConstraint, lacking, scheduler.Group{Constraints: long}},
 		{scheduler.ClassMemory, append(lacking, node("b")), scheduler.Group{Constraints: long, MemoryBytes: 99 * gib}},
+		{scheduler.ClassVolume, []scheduler.Node{away, node("b"), node("c")}, scheduler.Group{Volumes: []scheduler.Volume{{Name: "data", Home: "b"}, {Name: "wal", Home: "c"}}}},
+		{scheduler.ClassVolume, []scheduler.Node{away, node("b", func(n *scheduler.Node) { n.Volumes = map[string]scheduler.VolumeUse{"data": scheduler.VolumeClosed} })}, scheduler.Group{Volumes: []scheduler.Volume{{Name: "data"}}}},
 		{scheduler.ClassFull, []scheduler.Node{away, node("b", func(n *scheduler.Node) { n.Tasks = warden.AssignTasksMax })}, scheduler.Group{}},
 		{scheduler.ClassCPU, []scheduler.Node{away, node("b")}, scheduler.Group{NanoCPUs: 99e9}},
 		{scheduler.ClassCPU, []scheduler.Node{node("b", func(n *scheduler.Node) { n.NanoCPUs = 0 })}, scheduler.Group{NanoCPUs: 1}},

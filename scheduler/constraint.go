@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"warden"
 )
@@ -59,7 +57,7 @@ func parseConstraint(s string) (c Constraint, err error) {
 		return c, refuse(constraintHint, "%q has no value", s)
 	case c.value[0] == '=':
 		return c, refuse(constraintHint, "the operator in %q is neither == nor !=", s)
-	case !printable(c.value):
+	case !warden.Printable(c.value):
 		return c, refuse(constraintHint, "%q has unprintable characters in its value", s)
 	}
 	return c, c.check(s)
@@ -91,7 +89,7 @@ func (c *Constraint) check(s string) error {
 		if !ok {
 			return refuse(constraintHint, "%q has an unknown key", s)
 		}
-		if name == "" || len(name) > warden.LabelKeyMax || strings.Contains(name, " ") || !printable(name) {
+		if name == "" || len(name) > warden.LabelKeyMax || strings.Contains(name, " ") || !warden.Printable(name) {
 			return refuse(constraintHint, "%q has no valid label name", s)
 		}
 	}
@@ -188,8 +186,9 @@ func arch(s string) string {
 	return s
 }
 
-func printable(s string) bool {
-	return utf8.ValidString(s) && strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) < 0
+// Platform returns the one spelling of an operating system and an architecture: "linux/amd64". Pure.
+func Platform(system, architecture string) string {
+	return strings.ToLower(system) + "/" + arch(architecture)
 }
 
 func refuse(hint, format string, args ...any) error {

@@ -15,11 +15,11 @@ import (
 type refused struct {
 	by    filter
 	at    int    // which constraint, or of needs
-	say   string // of one of them; unable
+	say   string // of one of them; unable. Where the volume is; elsewhere
 	zone  string // of the nodes; otherZone and secretZone
 	zones int    // over 1: so many zones were merged into this one
 	nodes int
-	free  int64 // the most that one of them has; noCPU and noMemory
+	free  int64 // the most that one of them has; noCPU, noMemory and noGeneric
 	total int64 // the largest of them; 0: none of them has reported
 }
 
@@ -37,26 +37,41 @@ func (p *placer) explain(g *Group) warden.Reason {
 	case !secretsMayEnter(g):
 		all = append(all, refused{by: secretZone, zone: g.Zone, nodes: p.zones[g.Zone].size()})
 	default:
-		all = p.refusals(g, all)
+		copy(p.fit, p.zones[g.Zone])
+		all = p.refusals(g, p.fit, all)
 	}
 	if len(all) == 0 {
 		return Unfit(ClassNoNodes, "the cluster has no nodes")
 	}
 	last := all[len(all)-1]
-	class := classes[last.by]
-	if last.by == unable {
-		class = needs[last.at].class
-	}
 	all = mergeZones(all)
 	parts := make([]string, len(all))
 	for i, r := range all {
 		parts[i] = r.text(g)
 	}
-	return Unfit(class, strings.Join(parts, "; "))
+	reason := Unfit(last.class(), strings.Join(parts, "; "))
+	remedy := p.volumeRemedy(g, last.by, ReasonMax-len(reason.Text))
+	if remedy == "" && last.by == inactive { // so all nodes of the zone are
+		remedy = ": let one take tasks with `wardenctl node update --availability active " + p.nodes[p.zones[g.Zone].first()].Hostname + "`"
+	}
+	if len(reason.Text)+len(remedy) <= ReasonMax {
+		reason.Text += remedy
+	}
+	return reason
 }
 
-var classes = [...]string{otherZone: ClassZone, secretZone: ClassSecretZone, inactive: ClassInactive, down: ClassDown,
-	constraint: ClassConstraint, portTaken: ClassPort, full: ClassFull, noCPU: ClassCPU, noMemory: ClassMemory}
+var classes = [...]string{otherZone: ClassZone, secretZone: ClassSecretZone, elsewhere: ClassVolume, moving: ClassInactive, inactive: ClassInactive, down: ClassDown,
+	constraint: ClassConstraint, platform: ClassPlatform, lonely: ClassAffinity, barred: ClassAffinity, enough: ClassMaxPerNode, portTaken: ClassPort, full: ClassFull, noAddress: ClassAddress, noCPU: ClassCPU, noMemory: ClassMemory, noGeneric: ClassGeneric}
+
+func (r refused) class() string {
+	if r.by == unable {
+		return needs[r.at].class
+	}
+	return classes[r.by]
+}
+
+// UsedUp says why nodes have no addresses for tasks, and what to do.
+const UsedUp = "the address pools of the cluster are used up, add one with `wardenctl swarm update --addr-pool-add PREFIX`"
 
 // Unfit returns the reason of a task that no node fits. Its text is cut at ReasonMax.
 func Unfit(class, why string) warden.Reason {
@@ -67,10 +82,8 @@ func Unfit(class, why string) warden.Reason {
 	return warden.Reason{Class: class, Text: text}
 }
 
-// refusals adds why the nodes of the group's zone do not fit.
-func (p *placer) refusals(g *Group, all []refused) []refused {
-	left := p.fit
-	copy(left, p.zones[g.Zone])
+// refusals adds why those nodes in left do not fit that do not, and drops some of them. All are in the group's zone.
+func (p *placer) refusals(g *Group, left set, all []refused) []refused {
 	before := left.size()
 	count := func(by filter, at int) {
 		after := left.size()
@@ -79,10 +92,27 @@ func (p *placer) refusals(g *Group, all []refused) []refused {
 		}
 		before = after
 	}
+	for i := range g.Volumes {
+		need := &g.Volumes[i]
+		bound := p.bind(left, g, need)
+		after := left.size()
+		if bound != nil {
+			all = append(all, refused{by: elsewhere, say: p.whereabouts(need.Name, bound), nodes: before - after})
+		} else if after < before {
+			all = append(all, refused{by: elsewhere, say: fmt.Sprintf("volume %q is being removed, or has data of another zone", need.Name), nodes: before - after})
+		}
+		before = after
+	}
+	left.keep(p.staying)
+	count(moving, 0)
 	left.keep(p.active) // first: whether it is up is beside the point for a node that is to take nothing
 	count(inactive, 0)
 	left.keep(p.ready)
 	count(down, 0)
+	for i := range g.Constraints { // before what nodes can do: of one that the task is bound to, that matters
+		p.restrict(left, &g.Constraints[i])
+		count(constraint, i)
+	}
 	for i := range needs {
 		able := p.ableTo(g.Needs & needs[i].need)
 		trouble := ""
@@ -97,11 +127,24 @@ func (p *placer) refusals(g *Group, all []refused) []refused {
 			all[len(all)-1].say = trouble
 		}
 	}
-	for i := range g.Constraints {
-		p.restrict(left, &g.Constraints[i])
-		count(constraint, i)
+	if len(g.Platforms) > 0 {
+		left.keep(p.made(g.Platforms))
+		count(platform, 0)
 	}
-	rooms := [...]refused{{by: portTaken}, {by: full}, {by: noCPU}, {by: noMemory}}
+	for i, a := range g.With {
+		if there := p.with(a).stays; !slices.Contains(g.Is, a) || there.meets(p.zones[g.Zone]) {
+			left.keep(there)
+			count(lonely, i)
+		}
+	}
+	p.separate(left, g)
+	count(barred, 0)
+	p.service(g.ServiceID).dropFull(left, g)
+	count(enough, 0)
+	rooms := []refused{{by: portTaken}, {by: full}, {by: noAddress}, {by: noCPU}, {by: noMemory}}
+	for i := range g.Generic {
+		rooms = append(rooms, refused{by: noGeneric, at: i})
+	}
 	for w, word := range left {
 		for ; word != 0; word &= word - 1 {
 			n := &p.nodes[w<<6|bits.TrailingZeros64(word)]
@@ -109,10 +152,16 @@ func (p *placer) refusals(g *Group, all []refused) []refused {
 			if by == fits {
 				continue
 			}
-			r, free, total := &rooms[by-portTaken], n.cpu, n.NanoCPUs
-			if by == noMemory {
+			at, free, total := int(by-portTaken), n.cpu, n.NanoCPUs
+			switch by {
+			case noMemory:
 				free, total = n.memory, n.MemoryBytes
+			case noGeneric:
+				kind := slices.IndexFunc(g.Generic, n.lacks)
+				at += kind
+				free = n.left(g.Generic[kind].Kind)
 			}
+			r := &rooms[at]
 			r.nodes++
 			r.free, r.total = max(r.free, free), max(r.total, total)
 		}
@@ -156,6 +205,9 @@ func mergeZones(all []refused) []refused {
 
 // text says how many nodes it is, and what is wrong with them.
 func (r refused) text(g *Group) string {
+	if r.by == elsewhere {
+		return r.say
+	}
 	if r.nodes == 1 {
 		return "1 node " + r.fault(g)
 	}
@@ -178,24 +230,42 @@ func (r refused) fault(g *Group) string {
 		return fmt.Sprintf("in zone %q, which a secret of the service may not enter", r.zone)
 	case down:
 		return "down"
+	case moving:
+		return "moving to another zone"
 	case inactive:
 		return "paused or drained"
 	case unable:
+		text := "that cannot " + needs[r.at].text
 		if r.say != "" {
-			return fmt.Sprintf("that cannot %s: %s", needs[r.at].text, r.say)
+			text += ": " + r.say
 		}
-		return "that cannot " + needs[r.at].text
+		if g.Remedy != "" && needs[r.at].class == ClassNetwork {
+			text += ", " + g.Remedy
+		}
+		return text
 	case constraint:
 		return "without " + g.Constraints[r.at].String()
+	case platform:
+		return "for which the image is not made: it is for " + strings.Join(g.Platforms, ", ")
+	case lonely:
+		return "without a task of " + g.With[r.at].String()
+	case barred:
+		return "with a task that an anti-affinity keeps apart from it"
+	case enough:
+		return fmt.Sprintf("with %d of its tasks, which is the most for one node", g.MaxPerNode)
 	case portTaken:
 		return "where another task has " + ports(g.Ports)
 	case full:
 		return fmt.Sprintf("with %d tasks, which is the limit", warden.AssignTasksMax)
+	case noAddress:
+		return "without a free address: " + UsedUp
 	case noCPU:
 		if r.total <= 0 {
 			return "that did not report its CPUs"
 		}
 		return fmt.Sprintf("with %s%s free, %s needed", most, cpus(r.free), cpus(g.NanoCPUs))
+	case noGeneric:
+		return fmt.Sprintf("with %s%d %s free, %d needed", most, r.free, g.Generic[r.at].Kind, g.Generic[r.at].Count)
 	default: // noMemory
 		if r.total <= 0 {
 			return "that did not report its memory"

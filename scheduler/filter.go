@@ -13,14 +13,22 @@ const (
 	fits filter = iota
 	otherZone
 	secretZone
+	elsewhere // it has not the volume that the task is bound to
+	moving
 	inactive
 	down
-	unable
 	constraint
-	portTaken
+	unable
+	platform
+	lonely    // it lacks a task that this one is to be with
+	barred    // it has one that this one must not be with, or that must not be with this one
+	enough    // it has as many tasks of the service as that wants on one node
+	portTaken // the first of those that room returns
 	full
+	noAddress
 	noCPU
 	noMemory
+	noGeneric
 )
 
 // Belongs reports whether the node may hold a task of the group for good: zone, zones of the secrets and constraints. Whether
@@ -49,18 +57,40 @@ func lasting(n *Node, g *Group) (filter, int) {
 	return fits, 0
 }
 
+// room says what the node has too little of for a task of the group. How many of the service it may have, the placer knows.
 func (n *host) room(g *Group) filter {
 	switch {
 	case len(g.Ports) > 0 && slices.ContainsFunc(g.Ports, n.taken):
 		return portTaken
 	case n.tasks >= warden.AssignTasksMax:
 		return full
+	case g.Needs&Connect != 0 && n.Addresses > 0 && n.addresses >= n.Addresses:
+		return noAddress
 	case g.NanoCPUs > 0 && n.cpu < g.NanoCPUs:
 		return noCPU
 	case g.MemoryBytes > 0 && n.memory < g.MemoryBytes:
 		return noMemory
+	case len(g.Generic) > 0 && slices.ContainsFunc(g.Generic, n.lacks):
+		return noGeneric
 	}
 	return fits
+}
+
+// lacks reports whether fewer are free.
+func (n *host) lacks(want Generic) bool { return n.left(want.Kind) < want.Count }
+
+// left returns how many generic resources of the kind are free.
+func (n *host) left(kind string) int64 { return max(0, *n.stock(kind)) }
+
+// stock returns the counter of the free generic resources of the kind. It is valid until the next call.
+func (n *host) stock(kind string) *int64 {
+	for i := range n.generic {
+		if n.generic[i].Kind == kind {
+			return &n.generic[i].Count
+		}
+	}
+	n.generic = append(n.generic, Generic{kind, n.Generic[kind] - n.UsedGeneric[kind]})
+	return &n.generic[len(n.generic)-1].Count
 }
 
 // taken reports whether a task of the node has the port.

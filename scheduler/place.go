@@ -2,18 +2,19 @@ package scheduler
 
 import (
 	"cmp"
-	"math/bits"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"warden"
 )
 
-// Place gives as many tasks as it can a node, group after group, and for each other task the reason. Tasks are spread: of the
-// nodes that fit, one with fewer tasks of the service comes first, then one with fewer recent failures of it where they are FailuresMax
-// or more, then one with fewer tasks at all, then the lower ID. Nodes that are unfit for the service come last: other failures say more of
-// the service than of the node, and do not keep its tasks together. What it placed counts for what it places next; its arguments are not
-// changed.
+// Place gives as many tasks as it can a node, group after group, and for each other task the reason. Of the nodes that fit, those come first whose
+// value of the label that the group spreads over first has the fewest tasks of the service, then the same for its further labels. Among these the
+// strategy chooses. Spread takes the node with the fewest tasks of the service, then one with fewer recent failures of it where they are FailuresMax
+// or more, then one with fewer tasks at all, then the lower ID. Binpack takes the one with the most tasks. Nodes that are unfit for the service come
+// last: other failures say more of the service than of the node, and do not keep its tasks together. What it placed counts for what it places next,
+// and a task that is to be with another waits until all others are placed; its arguments are not changed.
 //
 // Cost: for a group a 64th of the number of nodes in the zone for each constraint and each number of tasks that nodes hold; for a
 // task little more, but where the service has tasks on all nodes that fit already: then one look at each and a logarithm of their
@@ -26,8 +27,9 @@ func Place(nodes []Node, groups []Group) (placed []Placement, unplaced []Unplace
 	placed = make([]Placement, 0, all)
 	done := make([]int, len(groups))
 	for i := range groups {
-		done[i] = p.group(&groups[i], &placed)
+		done[i] = p.group(&groups[i], groups[i].TaskIDs, &placed)
 	}
+	p.join(groups, done, &placed)
 	var last *Group // whose reason it is
 	var reason warden.Reason
 	for i := range groups { // now that all is placed: the reasons hold after the call
@@ -35,8 +37,8 @@ func Place(nodes []Node, groups []Group) (placed []Placement, unplaced []Unplace
 		if done[i] == len(g.TaskIDs) {
 			continue
 		}
-		if last == nil || !sameNeeds(last, g) {
-			last, reason = g, p.explain(g)
+		if last == nil || !sameNeeds(last, g) || p.waits[last] != nil || p.waits[g] != nil {
+			last, reason = g, p.explainKept(g)
 		}
 		for _, id := range g.TaskIDs[done[i]:] {
 			unplaced = append(unplaced, Unplaced{TaskID: id, Reason: reason})
@@ -50,43 +52,61 @@ type host struct {
 	*Node
 	cpu, memory int64 // free
 	tasks       int
+	addresses   int           // that tasks have taken
 	ports       map[Port]bool // that tasks placed by this call have taken
+	generic     []Generic     // free, of the kinds that were asked for
 }
 
 // placer holds the nodes and what Place has decided so far. Sets of nodes are bits by index.
 type placer struct {
-	nodes    []host // by ID
-	zones    map[string]set
-	ready    set
-	active   set
-	levels   []set // by the number of tasks that a node holds; AssignTasksMax or more: the last. nil: none does
-	lowest   int   // no level below has a node
-	services map[string]*service
-	values   map[string]map[string][]int32 // by the key of a constraint, then by value: which nodes have it
-	addrs    []netip.Addr                  // of the nodes; nil until a constraint asks
-	meet     map[Constraint]set            // the nodes that meet a constraint; at most meetMax
-	able     map[Needs]set                 // the nodes that can do all of it
+	nodes      []host // those that are favoured first, then by ID
+	zones      map[string]set
+	ready      set
+	active     set
+	staying    set     // in their zone
+	levels     []level // by the number of tasks that a node holds; AssignTasksMax or more: the last
+	lowest     int     // no level below has a node
+	services   map[string]*service
+	values     map[string]map[string][]int32 // by the key of a constraint, then by value: which nodes have it
+	addrs      []netip.Addr                  // of the nodes; nil until a constraint asks
+	meet       map[Constraint]set            // the nodes that meet a constraint; at most meetMax
+	able       map[Needs]set                 // the nodes that can do all of it
+	runs       map[string]set                // the nodes with one of the platforms, each with a space behind it
+	partitions map[string]*partition         // by the keys of the labels, joined by zero bytes
+	has        map[Affinity]*company         // the nodes with such a task
+	bars       map[Affinity]set              // the nodes with a task that must not be with such a one
+	volumes    map[string]*volume            // by name
+	waits      map[*Group][]kept             // what is kept for groups that found no node
 
-	fit    set    // scratch of group and explain
+	fit    set    // scratch of group and explain: the nodes that a task of the group at hand may still go to
 	known  set    // of the group at hand: nodes with tasks or many failures of its service. Empty between groups
+	copies []int  // of the group at hand: the tasks of its service, by node. Zero between groups
+	round  round  // memory of begin
 	ranked []rank // scratch of group
+	open   set    // scratch of prefer, between its calls of itself
+	best   set    // the same
+	free   set    // scratch of fewest
+	key    []byte // scratch of made and partition
 }
 
-// service is what the nodes have of one service.
+// service is what the nodes have of one service. A map without entries may be nil: most services have no failures.
 type service struct {
-	tasks    map[int32]int  // how many tasks, by node
+	tasks    []share        // each node once. During a round, placer.copies has the numbers
 	failures map[int32]int  // how many failures, FailuresMax or more
 	unfit    map[int32]bool // of those with failures
 }
 
+// share is how many tasks of a service a node has.
+type share struct{ node, tasks int32 }
+
 func newPlacer(nodes []Node) *placer {
-	p := &placer{nodes: make([]host, len(nodes)), zones: make(map[string]set), services: make(map[string]*service), values: make(map[string]map[string][]int32), meet: make(map[Constraint]set), able: make(map[Needs]set),
-		ready: newSet(len(nodes)), active: newSet(len(nodes)), fit: newSet(len(nodes)), known: newSet(len(nodes))}
+	p := &placer{nodes: make([]host, len(nodes)), zones: make(map[string]set), services: make(map[string]*service), values: make(map[string]map[string][]int32), meet: make(map[Constraint]set), able: make(map[Needs]set), runs: make(map[string]set), partitions: make(map[string]*partition), has: make(map[Affinity]*company), bars: make(map[Affinity]set), volumes: make(map[string]*volume),
+		ready: newSet(len(nodes)), active: newSet(len(nodes)), staying: newSet(len(nodes)), fit: newSet(len(nodes)), known: newSet(len(nodes)), open: newSet(len(nodes)), best: newSet(len(nodes)), free: newSet(len(nodes)), copies: make([]int, len(nodes))}
 	for i := range nodes {
 		n := &nodes[i]
-		p.nodes[i] = host{Node: n, cpu: max(0, n.NanoCPUs-n.UsedNanoCPUs), memory: max(0, n.MemoryBytes-n.UsedMemoryBytes), tasks: n.Tasks}
+		p.nodes[i] = host{Node: n, cpu: max(0, n.NanoCPUs-n.UsedNanoCPUs), memory: max(0, n.MemoryBytes-n.UsedMemoryBytes), tasks: n.Tasks, addresses: n.UsedAddresses}
 	}
-	slices.SortFunc(p.nodes, func(a, b host) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(p.nodes, func(a, b host) int { return cmp.Or(cmp.Compare(b.Favour, a.Favour), strings.Compare(a.ID, b.ID)) })
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		if p.zones[n.Zone] == nil {
@@ -99,19 +119,28 @@ func newPlacer(nodes []Node) *placer {
 		if n.Active {
 			p.active.add(i)
 		}
-		p.level(n.tasks).add(i)
+		if !n.Moving {
+			p.staying.add(i)
+		}
+		p.put(i, n.tasks, 1)
+		for a, stays := range n.Has {
+			p.with(a).add(i, stays)
+		}
+		for a := range n.Bars {
+			p.without(a).add(i)
+		}
+		for name, use := range n.Volumes {
+			p.volume(name).put(i, use)
+		}
 		for id, count := range n.ServiceTasks { // each entry is set once: the order does not matter
 			if count > 0 {
-				p.service(id).tasks[int32(i)] = count
+				s := p.service(id)
+				s.tasks = append(s.tasks, share{int32(i), int32(count)})
 			}
 		}
 		for id, count := range n.RecentFailures {
 			if count >= FailuresMax {
-				s := p.service(id)
-				s.failures[int32(i)] = count
-				if n.Unfit[id] {
-					s.unfit[int32(i)] = true
-				}
+				p.service(id).failed(int32(i), count, n.Unfit[id])
 			}
 		}
 	}
@@ -121,113 +150,85 @@ func newPlacer(nodes []Node) *placer {
 func (p *placer) service(id string) *service {
 	s := p.services[id]
 	if s == nil {
-		s = &service{tasks: make(map[int32]int), failures: make(map[int32]int), unfit: make(map[int32]bool)}
+		s = &service{}
 		p.services[id] = s
 	}
 	return s
 }
 
-// level returns the set of the nodes that hold so many tasks.
-func (p *placer) level(tasks int) set {
-	tasks = max(0, min(tasks, warden.AssignTasksMax))
-	for len(p.levels) <= tasks {
-		p.levels = append(p.levels, nil)
+// failed notes so many failures on a node, and whether they make it unfit.
+func (s *service) failed(node int32, count int, unfit bool) {
+	if s.failures == nil {
+		s.failures, s.unfit = make(map[int32]int), make(map[int32]bool)
 	}
-	if p.levels[tasks] == nil {
-		p.levels[tasks] = newSet(len(p.nodes))
+	s.failures[node] = count
+	if unfit {
+		s.unfit[node] = true
 	}
-	return p.levels[tasks]
 }
 
-// group places tasks of g from its first on and returns how many found a node.
-func (p *placer) group(g *Group, placed *[]Placement) int {
-	if len(g.TaskIDs) == 0 || p.zones[g.Zone] == nil || !secretsMayEnter(g) {
+// level has the nodes that hold one number of tasks.
+type level struct {
+	nodes set // nil: none ever did
+	size  int
+}
+
+// put adds the node to those that hold so many tasks, or removes it with sign -1.
+func (p *placer) put(i, tasks, sign int) {
+	tasks = max(0, min(tasks, warden.AssignTasksMax))
+	for len(p.levels) <= tasks {
+		p.levels = append(p.levels, level{})
+	}
+	l := &p.levels[tasks]
+	if l.nodes == nil {
+		l.nodes = newSet(len(p.nodes))
+	}
+	if l.size += sign; sign > 0 {
+		l.nodes.add(i)
+	} else {
+		l.nodes.drop(i)
+	}
+}
+
+// group places the tasks of g with the IDs, from the first on, and returns how many found a node.
+func (p *placer) group(g *Group, ids []string, placed *[]Placement) int {
+	if len(ids) == 0 || p.zones[g.Zone] == nil || !secretsMayEnter(g) {
 		return 0
 	}
 	copy(p.fit, p.zones[g.Zone])
 	p.fit.keep(p.ready)
 	p.fit.keep(p.active)
+	p.fit.keep(p.staying)
 	p.fit.keep(p.ableTo(g.Needs))
 	for i := range g.Constraints {
 		p.restrict(p.fit, &g.Constraints[i])
 	}
-	s := p.service(g.ServiceID)
-	for i := range s.tasks {
-		p.known.add(int(i))
+	if len(g.Platforms) > 0 {
+		p.fit.keep(p.made(g.Platforms))
 	}
-	for i := range s.failures {
-		p.known.add(int(i))
+	for i := range g.Volumes {
+		p.bind(p.fit, g, &g.Volumes[i])
 	}
-	done := p.spread(g, s, placed)
-	if done < len(g.TaskIDs) {
-		done += p.stack(g, s, done, placed)
-	}
-	for i := range s.tasks {
-		p.known.drop(int(i))
-	}
-	for i := range s.failures {
-		p.known.drop(int(i))
-	}
-	return done
-}
-
-// spread gives one task each to nodes that have none of the service: those with fewest tasks first, then by ID. It returns how many
-// it placed.
-func (p *placer) spread(g *Group, s *service, placed *[]Placement) int {
-	for p.lowest < len(p.levels) && p.levels[p.lowest].empty() {
-		p.lowest++
-	}
+	p.separate(p.fit, g)
+	x := p.begin(g, placed)
+	x.s.tasks = slices.Grow(x.s.tasks, min(len(ids), len(p.nodes)))
+	x.s.dropFull(p.fit, g)
+	begins := p.accompany(p.fit, g)
+	p.apart(p.fit, g)
 	done := 0
-	for level := p.lowest; level < len(p.levels); level++ {
-		for w, word := range p.levels[level] { // what is placed moves to the next level, and is known from here on
-			for word &= p.fit[w] &^ p.known[w]; word != 0; word &= word - 1 {
-				i := w<<6 | bits.TrailingZeros64(word)
-				if p.nodes[i].room(g) != fits {
-					continue
-				}
-				s.tasks[int32(i)] = 1
-				p.known.add(i)
-				p.take(i, g, g.TaskIDs[done], placed)
-				if done++; done == len(g.TaskIDs) {
-					return done
-				}
-			}
+	if begins { // the first task decides where the others go
+		if done = x.prefer(0, p.fit, ids[:1]); done > 0 {
+			p.accompany(p.fit, g)
 		}
 	}
+	if done > 0 || !begins {
+		done += x.prefer(0, p.fit, ids[done:])
+	}
+	if done < len(ids) {
+		p.keep(g)
+	}
+	x.end()
 	return done
-}
-
-// stack gives the tasks from the first on to nodes that have some of the service already, or failed it. It returns how many it placed.
-func (p *placer) stack(g *Group, s *service, first int, placed *[]Placement) int {
-	p.ranked = p.ranked[:0]
-	for w, word := range p.fit {
-		for word &= p.known[w]; word != 0; word &= word - 1 {
-			i := w<<6 | bits.TrailingZeros64(word)
-			if n := &p.nodes[i]; n.room(g) == fits {
-				p.ranked = append(p.ranked, rank{unfit: s.unfit[int32(i)], failures: s.failures[int32(i)], service: s.tasks[int32(i)], tasks: n.tasks, index: i})
-			}
-		}
-	}
-	r := p.ranked
-	for i := len(r)/2 - 1; i >= 0; i-- {
-		sink(r, i)
-	}
-	for at, id := range g.TaskIDs[first:] {
-		if len(r) == 0 {
-			return at
-		}
-		best := &r[0]
-		p.take(best.index, g, id, placed)
-		best.service++
-		best.tasks++
-		s.tasks[int32(best.index)] = best.service
-		if p.nodes[best.index].room(g) != fits {
-			r[0] = r[len(r)-1]
-			r = r[:len(r)-1]
-		}
-		sink(r, 0)
-	}
-	return len(g.TaskIDs) - first
 }
 
 // take gives the node one task of the group.
@@ -236,15 +237,24 @@ func (p *placer) take(i int, g *Group, id string, placed *[]Placement) {
 	*placed = append(*placed, Placement{TaskID: id, NodeID: n.ID})
 	n.cpu -= max(0, g.NanoCPUs)
 	n.memory -= max(0, g.MemoryBytes)
+	if g.Needs&Connect != 0 {
+		n.addresses++
+	}
+	for _, v := range g.Volumes {
+		p.volume(v.Name).put(i, VolumeTaken)
+	}
 	for _, port := range g.Ports {
 		if n.ports == nil {
 			n.ports = make(map[Port]bool)
 		}
 		n.ports[port] = true
 	}
-	p.level(n.tasks).drop(i)
+	for _, r := range g.Generic {
+		*n.stock(r.Kind) -= r.Count
+	}
+	p.put(i, n.tasks, -1)
 	n.tasks++
-	p.level(n.tasks).add(i)
+	p.put(i, n.tasks, 1)
 }
 
 // ableTo returns the nodes that can do all of it.
@@ -258,6 +268,25 @@ func (p *placer) ableTo(all Needs) set {
 			}
 		}
 		p.able[all] = s
+	}
+	return s
+}
+
+// made returns the nodes that one of the platforms is for.
+func (p *placer) made(platforms []string) set {
+	p.key = p.key[:0]
+	for _, platform := range platforms {
+		p.key = append(append(p.key, platform...), ' ')
+	}
+	s := p.runs[string(p.key)]
+	if s == nil {
+		s = newSet(len(p.nodes))
+		for i := range p.nodes {
+			if n := p.nodes[i].Node; slices.Contains(platforms, Platform(n.OS, n.Arch)) {
+				s.add(i)
+			}
+		}
+		p.runs[string(p.key)] = s
 	}
 	return s
 }
@@ -325,6 +354,8 @@ func (p *placer) having(key string) map[string][]int32 {
 
 // sameNeeds reports whether both groups ask the same of a node, so that they are refused for the same reason.
 func sameNeeds(a, b *Group) bool {
-	return a.Zone == b.Zone && a.NanoCPUs == b.NanoCPUs && a.MemoryBytes == b.MemoryBytes && a.Needs == b.Needs && slices.Equal(a.Constraints, b.Constraints) && slices.Equal(a.Ports, b.Ports) &&
+	return a.Zone == b.Zone && a.NanoCPUs == b.NanoCPUs && a.MemoryBytes == b.MemoryBytes && a.Needs == b.Needs && slices.Equal(a.Constraints, b.Constraints) && slices.Equal(a.Volumes, b.Volumes) && slices.Equal(a.Ports, b.Ports) && a.Remedy == b.Remedy &&
+		a.MaxPerNode == b.MaxPerNode && (a.MaxPerNode == 0 || a.ServiceID == b.ServiceID) && slices.Equal(a.Platforms, b.Platforms) && slices.Equal(a.Generic, b.Generic) &&
+		slices.Equal(a.Is, b.Is) && slices.Equal(a.With, b.With) && slices.Equal(a.Without, b.Without) &&
 		secretsMayEnter(a) == secretsMayEnter(b)
 }

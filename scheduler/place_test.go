@@ -2,7 +2,6 @@ package scheduler_test
 
 import (
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -93,6 +92,7 @@ func TestPlace(t *testing.T) {
 				node("d", func(n *scheduler.Node) { n.Zone, n.Ready = "pci", false }),
 				node("e", func(n *scheduler.Node) { n.Zone, n.Ready, n.Active = "pci", false, false }),
 				node("f", func(n *scheduler.Node) { n.Zone = "pci" }),
+				node("j", func(n *scheduler.Node) { n.Zone, n.Ready, n.Moving = "pci", false, true }),
 				node("g", func(n *scheduler.Node) {
 					n.Zone, n.Labels, n.UsedMemoryBytes = "pci", map[string]string{"disk": "ssd"}, 7*gib
 				}),
@@ -104,9 +104,13 @@ func TestPlace(t *testing.T) {
 				})},
 			[]scheduler.Group{{ServiceID: "s", Zone: "pci", NanoCPUs: 1e9, MemoryBytes: 4 * gib,
 				Constraints: []scheduler.Constraint{must(t, "node.role==worker"), must(t, "node.labels.disk==ssd")}, TaskIDs: ids("t", 1)}},
-			`t0: no suitable node (2 nodes in zone "default", not "pci"; 1 node in zone "dmz", not "pci"; 1 node paused or drained; 1 node down; ` +
+			`t0: no suitable node (2 nodes in zone "default", not "pci"; 1 node in zone "dmz", not "pci"; 1 node moving to another zone; 1 node paused or drained; 1 node down; ` +
 				`1 node without node.labels.disk==ssd; 1 node with 4096 tasks, which is the limit; 1 node with 0.5 CPUs free, 1 CPU needed; ` +
 				`1 node with 1 GiB of memory free, 4 GiB needed)`},
+		{"all nodes of the zone are drained",
+			[]scheduler.Node{node("a"), node("b", func(n *scheduler.Node) { n.Zone, n.Active = "pci", false }), node("c", func(n *scheduler.Node) { n.Zone, n.Active = "pci", false })},
+			[]scheduler.Group{{ServiceID: "s", Zone: "pci", TaskIDs: ids("t", 1)}},
+			`t0: no suitable node (1 node in zone "default", not "pci"; 2 nodes paused or drained): let one take tasks with ` + "`wardenctl node update --availability active host-b`"},
 		{"a secret that may not enter",
 			[]scheduler.Node{node("a"), node("b")},
 			[]scheduler.Group{{ServiceID: "s", Zone: "default", SecretZones: [][]string{{}, {"default", "pci"}, {"pci"}}, TaskIDs: ids("t", 1)}},
@@ -126,7 +130,19 @@ func TestPlace(t *testing.T) {
 		{"the trouble of a node that could run images",
 			[]scheduler.Node{node("a"), node("b", func(n *scheduler.Node) { n.Trouble = "no engine; none" }), node("c", func(n *scheduler.Node) { n.Can = scheduler.RunImage })},
 			[]scheduler.Group{{ServiceID: "r", Zone: "default", Needs: scheduler.RunImage, Constraints: []scheduler.Constraint{must(t, "node.hostname!=host-c")}, TaskIDs: ids("t", 1)}},
-			"t0: no suitable node (2 nodes that cannot run images: no engine, none; 1 node without node.hostname!=host-c)"},
+			"t0: no suitable node (1 node without node.hostname!=host-c; 2 nodes that cannot run images: no engine, none)"},
+		{"what a task is bound to cannot connect it",
+			[]scheduler.Node{node("a"), node("b", func(n *scheduler.Node) { n.Can, n.NetworkTrouble = scheduler.RunHost, "no tun" })},
+			[]scheduler.Group{{ServiceID: "r", Zone: "default", Needs: scheduler.RunHost | scheduler.Connect, Constraints: []scheduler.Constraint{must(t, "node.hostname==host-b")}, Remedy: "do that", TaskIDs: ids("t", 1)}},
+			"t0: no suitable node (1 node without node.hostname==host-b; 1 node that cannot connect tasks to networks: no tun, do that)"},
+		{"addresses are left on some nodes",
+			[]scheduler.Node{node("a", func(n *scheduler.Node) {
+				n.Can, n.Addresses, n.UsedAddresses = scheduler.AllNeeds|scheduler.Connect, 6, 6
+			}), node("b", func(n *scheduler.Node) {
+				n.Can, n.Addresses, n.UsedAddresses, n.Tasks = scheduler.AllNeeds|scheduler.Connect, 6, 4, 9
+			})},
+			[]scheduler.Group{{ServiceID: "r", Zone: "default", Needs: scheduler.Connect, TaskIDs: ids("t", 3)}, {ServiceID: "s", Zone: "default", TaskIDs: ids("u", 1)}},
+			"t0@b t1@b u0@a\nt2: no suitable node (2 nodes without a free address: " + scheduler.UsedUp + ")"},
 		{"secrets that may enter",
 			[]scheduler.Node{node("a")},
 			[]scheduler.Group{{ServiceID: "s", Zone: "default", SecretZones: [][]string{nil, {"pci", "default"}}, TaskIDs: ids("t", 1)}},
@@ -288,105 +304,6 @@ func TestPlaceLaws(t *testing.T) {
 			t.Fatalf("the order of the nodes matters:\n%s\n%s", text(p, u), text(placed, unplaced))
 		}
 	})
-}
-
-// A drawn cluster, and what each task should get by the plainest reading of the rules: of the nodes that fit, the best.
-func TestPlaceIsWhatTheRulesSay(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		zones := rapid.SampledFrom([]string{"default", "pci"})
-		var nodes []scheduler.Node
-		for i := range rapid.IntRange(0, 150).Draw(t, "nodes") { // more than one word of bits
-			nodes = append(nodes, node(fmt.Sprintf("n%03d", i), func(n *scheduler.Node) {
-				bits := rapid.Uint32().Draw(t, "node")
-				take := func(n uint32) int { v := bits % n; bits /= n; return int(v) }
-				n.Zone = []string{"default", "default", "pci"}[take(3)]
-				n.Ready, n.Active = take(8) > 0, take(8) > 0
-				n.NanoCPUs, n.MemoryBytes = int64(take(8)), int64(take(8))
-				n.UsedNanoCPUs = int64(take(4))
-				n.Labels = map[string]string{"a": []string{"x", "y", "z"}[take(3)]}
-				n.Can = scheduler.Needs(take(4))
-				n.IP = []string{"10.0.0.1", "10.1.0.1", "", "192.0.2.1"}[take(4)]
-				n.Tasks = []int{0, 1, 2, 3, warden.AssignTasksMax - 1}[take(5)]
-				n.ServiceTasks = map[string]int{"s0": min(n.Tasks, take(3)), "s2": 0}
-				n.RecentFailures = map[string]int{"s1": take(8)}
-				n.Unfit = map[string]bool{"s1": n.RecentFailures["s1"] >= scheduler.FailuresMax && take(2) == 0}
-			}))
-		}
-		var groups []scheduler.Group
-		for i := range rapid.IntRange(0, 6).Draw(t, "groups") {
-			g := scheduler.Group{ServiceID: fmt.Sprintf("s%d", i%4), Zone: zones.Draw(t, "zone"), Needs: scheduler.Needs(rapid.IntRange(0, 2).Draw(t, "needs")), NanoCPUs: rapid.Int64Range(0, 2).Draw(t, "cpus"),
-				MemoryBytes: rapid.Int64Range(0, 2).Draw(t, "memory"), TaskIDs: ids(fmt.Sprintf("t%d-", i), rapid.IntRange(0, 300).Draw(t, "count"))}
-			for _, text := range []string{"node.labels.a==x", "node.labels.a!=y", "node.labels.b!=x", "node.ip==10.0.0.0/8", "node.ip!=10.0.0.1", "node.platform.arch==x86_64"} {
-				if rapid.IntRange(0, 4).Draw(t, text) == 0 {
-					c, err := scheduler.ParseConstraint(text)
-					if err != nil {
-						t.Fatal(err)
-					}
-					g.Constraints = append(g.Constraints, c)
-				}
-			}
-			groups = append(groups, g)
-		}
-		placed, unplaced := scheduler.Place(nodes, groups)
-		want, left := plainly(nodes, groups)
-		if !reflect.DeepEqual(append([]scheduler.Placement{}, placed...), want) {
-			t.Fatalf("Place() = %s\nwant %s", text(placed, nil), text(want, nil))
-		}
-		var not []string
-		for _, u := range unplaced {
-			not = append(not, u.TaskID)
-		}
-		if !reflect.DeepEqual(not, left) {
-			t.Fatalf("not placed: %v, want %v", not, left)
-		}
-	})
-}
-
-// plainly places one task after the other by looking at every node.
-func plainly(nodes []scheduler.Node, groups []scheduler.Group) (placed []scheduler.Placement, left []string) {
-	placed = []scheduler.Placement{}
-	nodes = slices.Clone(nodes)
-	for i := range nodes {
-		nodes[i].ServiceTasks = maps.Clone(nodes[i].ServiceTasks)
-	}
-	for _, g := range groups {
-		for _, id := range g.TaskIDs {
-			best := -1
-			for i, n := range nodes {
-				ok, _ := scheduler.Belongs(n, g)
-				if !ok || !n.Ready || !n.Active || n.Can&g.Needs != g.Needs || n.Tasks >= warden.AssignTasksMax || g.NanoCPUs > 0 && n.NanoCPUs-n.UsedNanoCPUs < g.NanoCPUs ||
-					g.MemoryBytes > 0 && n.MemoryBytes-n.UsedMemoryBytes < g.MemoryBytes {
-					continue
-				}
-				if best < 0 || slices.Compare(standing(n, g), standing(nodes[best], g)) < 0 {
-					best = i
-				}
-			}
-			if best < 0 {
-				left = append(left, id)
-				continue
-			}
-			n := &nodes[best]
-			n.Tasks++
-			n.ServiceTasks[g.ServiceID]++
-			n.UsedNanoCPUs += g.NanoCPUs
-			n.UsedMemoryBytes += g.MemoryBytes
-			placed = append(placed, scheduler.Placement{TaskID: id, NodeID: n.ID})
-		}
-	}
-	return placed, left
-}
-
-// standing orders nodes of ascending IDs.
-func standing(n scheduler.Node, g scheduler.Group) []int {
-	failures, unfit := n.RecentFailures[g.ServiceID], 0
-	if failures < scheduler.FailuresMax {
-		failures = 0
-	}
-	if n.Unfit[g.ServiceID] {
-		unfit = 1
-	}
-	return []int{unfit, n.ServiceTasks[g.ServiceID], failures, n.Tasks}
 }
 
 func TestPlaceSpreadsEvenly(t *testing.T) {

@@ -12,6 +12,41 @@ func newSet(nodes int) set { return make(set, (nodes+63)/64) }
 func (s set) add(i int)  { s[i>>6] |= 1 << (i & 63) }
 func (s set) drop(i int) { s[i>>6] &^= 1 << (i & 63) }
 
+func (s set) has(i int) bool { return s[i>>6]&(1<<(i&63)) != 0 }
+
+// without drops what is in other.
+func (s set) without(other set) {
+	for w := range s {
+		s[w] &^= other[w]
+	}
+}
+
+// meets reports whether the sets share a node.
+func (s set) meets(other set) bool {
+	for w := range s {
+		if s[w]&other[w] != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// nth returns the node before which the set has n others; it has more.
+func (s set) nth(n int) int {
+	for w, word := range s {
+		size := bits.OnesCount64(word)
+		if n >= size {
+			n -= size
+			continue
+		}
+		for ; n > 0; n-- {
+			word &= word - 1
+		}
+		return w<<6 | bits.TrailingZeros64(word)
+	}
+	return -1
+}
+
 // keep drops what is not in other.
 func (s set) keep(other set) {
 	for w := range s {
@@ -26,6 +61,16 @@ func (s set) empty() bool {
 		}
 	}
 	return true
+}
+
+// first returns the lowest node of a set that has one.
+func (s set) first() int {
+	for w, word := range s {
+		if word != 0 {
+			return w<<6 | bits.TrailingZeros64(word)
+		}
+	}
+	return -1
 }
 
 func (s set) size() int {

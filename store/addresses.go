@@ -34,7 +34,7 @@ var usableRanges = []netip.Prefix{
 	netip.MustParsePrefix("198.18.0.0/15"), // for benchmarks of networks (RFC 2544); `swarm init` takes it on hosts with a route to 10.0.0.0/8
 }
 
-// span is an IPv4 prefix as numbers, from its first to its last address.
+// span is an IPv4 prefix: the numbers of its first and its last address.
 type span struct{ first, last uint32 }
 
 func number(a netip.Addr) uint32 {
@@ -53,7 +53,7 @@ func spanOf(p netip.Prefix) span {
 
 func (s span) contains(n uint32) bool { return s.first <= n && n <= s.last }
 
-// usable returns how many addresses of the span are given out.
+// usable returns how many addresses of the span can be assigned.
 func (s span) usable() int {
 	const whole = 1 << 8
 	if n := int(s.last-s.first) + 1; n >= whole {
@@ -65,10 +65,10 @@ func (s span) usable() int {
 	}
 }
 
-// gives reports whether the address is given out: some programs take those that end in 0 or 255 for the address of a network.
+// gives reports whether the address can be assigned: some programs take addresses that end in 0 or 255 for those of a network.
 func gives(n uint32) bool { return n&0xff != 0 && n&0xff != 0xff }
 
-// blockID sorts as the addresses do.
+// blockID returns the ID of a block. IDs sort like addresses.
 func blockID(first uint32) string { return fmt.Sprintf("%08x", first) }
 
 // parsePrefix returns a prefix of IPv4 addresses that tasks and virtual IPs can have.
@@ -118,7 +118,7 @@ type holder struct {
 type block struct {
 	span
 	record *api.AddressBlock
-	taken  int // addresses that are
+	taken  int // how many of its addresses are taken
 }
 
 func (h *holder) add(b *api.AddressBlock) *block {
@@ -131,7 +131,7 @@ func (h *holder) add(b *api.AddressBlock) *block {
 	return n
 }
 
-// take notes that the address is taken.
+// take marks the address as taken.
 func (h *holder) take(text string) {
 	a, err := netip.ParseAddr(text)
 	if err != nil || !a.Is4() || h.taken[number(a)] {
@@ -189,8 +189,8 @@ func (x *tx) networkHolder(n *api.Network) *holder {
 	return h
 }
 
-// next returns an address that nobody has. Of the blocks it takes the one with most free addresses. It gets another block before the last
-// quarter of that one is used, so that an address rests a while after its use; without another one, it uses them all.
+// next assigns a free address, from the block with the most free ones. When only a quarter of that block is free, the holder gets another block: so
+// an address rests for a while after its use. If the pools have no block left, next assigns the remaining addresses.
 func (x *tx) next(h *holder) (string, error) {
 	var most *block
 	free := func(b *block) int { return b.usable() - b.taken }
@@ -230,7 +230,7 @@ func (x *tx) grow(h *holder) (*block, error) {
 	size := uint32(1) << (32 - bits)
 	first, ok := uint32(0), false
 	if !x.usedUp {
-		first, ok = x.gap(within, size)
+		first, ok = x.gap(x.txn, within, size)
 	}
 	if x.usedUp = !ok; x.usedUp {
 		return nil, warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the address pools of the cluster are used up"),
@@ -240,7 +240,7 @@ func (x *tx) grow(h *holder) (*block, error) {
 	return x.newBlock(h, netip.PrefixFrom(address(first), bits)), nil
 }
 
-// newBlock gives the holder a prefix that is free.
+// newBlock gives the holder this prefix, which must be free.
 func (x *tx) newBlock(h *holder, p netip.Prefix) *block {
 	record := &api.AddressBlock{Id: blockID(number(p.Addr())), Prefix: p.String(), NodeId: h.nodeID, NetworkId: h.networkID}
 	x.store(api.Kind_KIND_ADDRESS_BLOCK, nil, record)
@@ -248,36 +248,36 @@ func (x *tx) newBlock(h *holder, p netip.Prefix) *block {
 }
 
 // gap returns the first address of a free block of that size: the next one from where the last was found.
-func (x *tx) gap(within []span, size uint32) (uint32, bool) {
+func (c cursors) gap(txn *memdb.Txn, within []span, size uint32) (uint32, bool) {
 	start := 0
 	for i, s := range within {
-		if s.contains(x.nextBlock) {
+		if s.contains(c.nextBlock) {
 			start = i
 		}
 	}
-	for i := range len(within) + 1 { // the first is looked at twice: from the cursor on, and whole
+	for i := range len(within) + 1 { // the first pool is searched twice: from the cursor on, and at last all of it
 		s := within[(start+i)%len(within)]
-		if i == 0 && s.contains(x.nextBlock) {
-			s.first = x.nextBlock
+		if i == 0 && s.contains(c.nextBlock) {
+			s.first = c.nextBlock
 		}
-		if first, ok := x.gapIn(s, size); ok {
+		if first, ok := gapIn(txn, s, size); ok {
 			return first, true
 		}
 	}
 	return 0, false
 }
 
-func (x *tx) gapIn(s span, size uint32) (uint32, bool) {
+func gapIn(txn *memdb.Txn, s span, size uint32) (uint32, bool) {
 	const end = 1 << 32
 	up := func(n uint64) uint64 { return (n + uint64(size) - 1) &^ (uint64(size) - 1) }
 	at := up(uint64(s.first))
 	if at >= end {
 		return 0, false
 	}
-	if before := blockWith(x.txn, uint32(at)); before != nil {
+	if before := blockWith(txn, uint32(at)); before != nil {
 		at = up(uint64(blockSpan(before).last) + 1)
 	}
-	it, err := x.txn.LowerBound(table(api.Kind_KIND_ADDRESS_BLOCK), byID, blockID(uint32(min(at, end-1))))
+	it, err := txn.LowerBound(table(api.Kind_KIND_ADDRESS_BLOCK), byID, blockID(uint32(min(at, end-1))))
 	must(err)
 	for at+uint64(size)-1 <= uint64(s.last) {
 		raw := it.Next()
@@ -301,7 +301,7 @@ func blockSpan(b *api.AddressBlock) span {
 	return spanOf(p)
 }
 
-// overlapping returns blocks that share an address with the span, up to most.
+// overlapping returns at most most blocks that overlap the span.
 func (x *tx) overlapping(s span, most int) (out []*api.AddressBlock) {
 	if b := blockWith(x.txn, s.first); b != nil {
 		out = append(out, b)
@@ -339,6 +339,24 @@ func (x *tx) release(kind api.Kind, id string) {
 	}
 	x.holders[Key{kind, id}] = &holder{taken: map[uint32]bool{}}
 	x.usedUp = false
+}
+
+// PoolsUsedUp reports whether no node and no network can get another block of addresses. It costs a pass over the blocks if that is so.
+func (v *View) PoolsUsedUp() bool {
+	if v.ApplyVersion() < 3 {
+		return false
+	}
+	within, bits := pools(v.Cluster())
+	_, ok := v.gap(v.txn(), within, 1<<(32-bits))
+	return !ok
+}
+
+// AddressesOf returns how many tasks of the node can have an address at once without another block. A node that connects tasks has some.
+func (v *View) AddressesOf(nodeID string) (n int) {
+	for _, b := range v.BlocksByNode(nodeID) {
+		n += blockSpan(b).usable()
+	}
+	return max(0, n-1) // one is its own
 }
 
 // blockWith returns the block that has the address, or nil.

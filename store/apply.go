@@ -18,17 +18,20 @@ type tx struct {
 	now      int64 // effective command time
 	cmd      *api.Command
 	versions []uint64
-	written  map[Key]Record   // the records that changed; nil: removed
-	added    map[api.Kind]int // records that came, less those that went
-	after    []func() error   // checks of the whole, run once all operations are done
-	uses     map[string]int   // uses of tokens that the command takes and no new node has claimed yet
-	loads    map[string]load  // of the nodes that the command places tasks on, before it
-	shifts   map[string]load  // what the command has changed of the load of nodes
-	genesis  bool             // no cluster existed before this command
-	rules    uint32           // see version
-	quiet    map[Key]bool     // records of written whose change concerns nobody
-	holders  map[Key]*holder  // nodes and networks that the command gives addresses of
-	usedUp   bool             // no further block of addresses is free
+	written  map[Key]Record            // the records that changed; nil: removed
+	added    map[api.Kind]int          // records that came, less those that went
+	after    []func() error            // checks of the whole, run once all operations are done
+	uses     map[string]int            // uses of tokens that the command takes and no new node has claimed yet
+	loads    map[string]load           // of the nodes that the command places tasks on, before it
+	shifts   map[string]load           // what the command has changed of the load of nodes
+	spread   map[string]map[string]int // by service, then by node: see copies
+	genesis  bool                      // no cluster existed before this command
+	rules    uint32                    // see version
+	quiet    map[Key]bool              // records of written whose change concerns nobody
+	holders  map[Key]*holder           // nodes and networks that the command gives addresses of
+	usedUp   bool                      // no further block of addresses is free
+	company  company                   // see separate
+	moments  moments                   // at which tasks of the command come to states
 	cursors
 }
 
@@ -69,11 +72,37 @@ func (x *tx) shift(old, next *api.Task) {
 	if next.GetNodeId() != "" && next.Holds() {
 		x.shifts[next.GetNodeId()] = x.shifts[next.GetNodeId()].plus(next, 1)
 	}
+	x.company.shift(old, next)
+	if len(x.spread) == 0 {
+		return
+	}
+	if on := x.spread[old.GetServiceId()]; on != nil && old.Holds() {
+		on[old.GetNodeId()]--
+	}
+	if on := x.spread[next.GetServiceId()]; on != nil && next.Holds() {
+		on[next.GetNodeId()]++
+	}
+}
+
+// copies returns how many tasks of the service the nodes hold now, which costs a pass over its tasks once per command.
+func (x *tx) copies(serviceID string) map[string]int {
+	on := x.spread[serviceID]
+	if on != nil {
+		return on
+	}
+	on = make(map[string]int)
+	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byService+"_prefix", serviceID) {
+		if t.Holds() {
+			on[t.GetNodeId()]++
+		}
+	}
+	x.spread[serviceID] = on
+	return on
 }
 
 func newTx(s *State, txn *memdb.Txn, index uint64, now int64, cmd *api.Command) *tx {
 	x := &tx{s: s, base: s.db.Txn(false), txn: txn, index: index, now: now, cmd: cmd, written: map[Key]Record{}, added: map[api.Kind]int{},
-		uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, cursors: s.cursors}
+		uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{}, spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: moments{}, cursors: s.cursors}
 	x.genesis, x.rules = x.cluster() == nil, x.cluster().GetApplyVersion()
 	for _, o := range cmd.GetOperations() {
 		if u := o.GetUseToken(); u != nil {
@@ -108,6 +137,21 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			x.advanceUpdate(of.AdvanceUpdate)
+		case *api.Operation_RollBack:
+			if x.version() < 4 {
+				return errUnknownOperation
+			}
+			version, err = x.rollBack(of.RollBack)
+		case *api.Operation_Rebalance:
+			if x.version() < 4 {
+				return errUnknownOperation
+			}
+			version, err = x.rebalance(of.Rebalance)
+		case *api.Operation_CountNodes:
+			if x.version() < 4 {
+				return errUnknownOperation
+			}
+			x.countNodes(of.CountNodes)
 		case *api.Operation_WithdrawJoin:
 			if x.version() < 2 {
 				return errUnknownOperation
@@ -173,7 +217,9 @@ func (x *tx) delete(d *api.Delete) error {
 }
 
 // unknown reports whether the rules in force do not know the kind. Managers of older versions do not either, and all must give one answer.
-func (x *tx) unknown(kind api.Kind) bool { return kind > api.Kind_KIND_EXPOSURE && x.version() < 3 }
+func (x *tx) unknown(kind api.Kind) bool {
+	return kind > api.Kind_KIND_EXPOSURE && x.version() < 3 || kind > api.Kind_KIND_ADDRESS_BLOCK && x.version() < 4
+}
 
 // find returns the record, or nil.
 func (x *tx) find(kind api.Kind, id string) Record {
@@ -233,6 +279,9 @@ func (x *tx) remove(kind api.Kind, old Record) {
 	must(x.txn.Delete(table(kind), old))
 	if kind == api.Kind_KIND_TASK {
 		x.shift(as[*api.Task](old), nil)
+		if id := old.(*api.Task).GetServiceId(); x.find(api.Kind_KIND_SERVICE, id) == nil {
+			x.s.specs.forget(id)
+		}
 	}
 	x.added[kind]--
 	x.written[Key{kind, old.GetId()}] = nil

@@ -57,6 +57,13 @@ func newWorld10k() *world10k {
 	for i := range 10_000 {
 		t := storetest.Placed(storetest.Task(b.service, uint64(i+1)), b.nodes[i%1000].Id)
 		t.Status.State = api.TaskState_TASK_RUNNING
+		for j, state := range []api.TaskState{20, 30, 40, 50, 60, 70} { // made by 500, reported by 100
+			at := i / 500
+			if j > 1 {
+				at = 100*j + i%100
+			}
+			t.States = append(t.States, &api.StateTime{State: state, TimeNs: 1_800_000_000_000_000_000 + int64(at)*int64(time.Millisecond)})
+		}
 		b.tasks = append(b.tasks, t)
 	}
 	return b

@@ -163,6 +163,12 @@ func checkSecretVersion(v *api.SecretVersion) error {
 	if v.GetVersion() == 0 || v.GetId() != SecretVersionID(v.GetSecretId(), v.GetVersion()) {
 		return invalid("its ID does not name its secret and version")
 	}
+	if v.GetConfig() {
+		if v.GetSizeBytes() != uint64(len(v.GetData())) || len(v.GetCiphertext())+len(v.GetWrappedKey()) > 0 || v.GetKeysetGeneration() != 0 {
+			return invalid("a config has a value that is not sealed, and its size")
+		}
+		return checkBytes("the value", v.GetData(), warden.ConfigBytesMax)
+	}
 	if v.GetSizeBytes() > warden.SecretBytesMax {
 		return warden.Errorf(warden.CodeTooLarge, "", "the value has %d bytes; the limit is %d", v.GetSizeBytes(), warden.SecretBytesMax)
 	}
@@ -179,8 +185,12 @@ func (x *tx) checkTaskSpec(s *api.TaskSpec) error {
 	if err := taskspec.Check(s.Values(max(1, x.version()))); err != nil {
 		return err
 	}
-	for _, r := range s.GetSecrets() {
-		if err := checkID("the ID of a referenced secret", r.GetSecretId()); err != nil {
+	refs := s.GetSecrets()
+	if x.version() >= 4 {
+		refs = s.Files()
+	}
+	for _, r := range refs {
+		if err := checkID("the ID of a referenced secret or config", r.GetSecretId()); err != nil {
 			return err
 		}
 	}

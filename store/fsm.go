@@ -85,13 +85,14 @@ func (s *snapshot) Release() {}
 // restorer inserts records into an empty state as they are. It keeps the IDs itself: a look into the database between writes costs more
 // than a write.
 type restorer struct {
-	s    *State
-	txn  *memdb.Txn
-	seen map[Key]struct{}
+	s       *State
+	txn     *memdb.Txn
+	seen    map[Key]struct{}
+	moments moments
 }
 
 func newRestorer(s *State) *restorer {
-	return &restorer{s: s, txn: s.db.Txn(true), seen: map[Key]struct{}{}}
+	return &restorer{s: s, txn: s.db.Txn(true), seen: map[Key]struct{}{}, moments: moments{}}
 }
 
 // object inserts one record. Errors: CodeCorrupt for one that lacks its ID or is there already.
@@ -111,6 +112,7 @@ func (r *restorer) object(o *api.Object) error {
 	}
 	if t, ok := rec.(*api.Task); ok {
 		r.s.specs.share(nil, t)
+		r.moments.share(t)
 	}
 	r.s.counts[kind]++
 	must(r.txn.Insert(table(kind), rec))

@@ -140,6 +140,7 @@ func (g *generator) prepared() (ops []*api.Operation) {
 		service := storetest.Service(fmt.Sprint("svc", n), zone, storetest.Reference(secret))
 		service.Id = id(n)
 		service.Spec.Task.Resources.ReserveNanoCpus = 2e9
+		storetest.Mount(service, "data", "own-{{.Service.Name}}")
 		token.UsesMax = 3
 		ops = append(ops, store.Put(token, 0))
 		ops = append(ops, storetest.Join(node)...)
@@ -312,7 +313,9 @@ func (g *generator) operation(v *store.View) []*api.Operation {
 
 // networks returns operations about networks, addresses and ports.
 func (g *generator) networks(v *store.View, n int, zone string) []*api.Operation {
-	switch g.pick(6) {
+	switch g.pick(8) {
+	case 6, 7:
+		return g.volume(v, n)
 	case 0, 1:
 		net := v.Network(id(n))
 		if net != nil && g.pick(2) == 0 {
@@ -337,6 +340,19 @@ func (g *generator) networks(v *store.View, n int, zone string) []*api.Operation
 		}
 	}
 	return nil
+}
+
+// volume returns an operation about a volume, each step of its removal included.
+func (g *generator) volume(v *store.View, n int) []*api.Operation {
+	volumes := v.Volumes()
+	if len(volumes) == 0 || g.pick(4) == 0 {
+		return []*api.Operation{store.Put(&api.Volume{Id: store.VolumeID(id(n+1), "data"), NodeId: id(n + 1), Name: "data"}, 0)}
+	}
+	old := volumes[g.pick(len(volumes))]
+	if g.pick(2) == 0 {
+		return []*api.Operation{store.Delete(old)}
+	}
+	return change(g, old, true, nil, func(v *api.Volume) { v.Removing = g.pick(4) > 0 })
 }
 
 // endpoint has the service reached in another way.
@@ -402,6 +418,11 @@ func TestLawsAreReached(t *testing.T) {
 				reached["updated"]++
 			}
 		}
+		for _, volume := range v.Volumes() {
+			if reached["volumes"]++; volume.Removing {
+				reached["volumes that go"]++
+			}
+		}
 		for _, t := range v.Tasks() {
 			if t.NodeId != "" {
 				reached["placed"]++
@@ -411,7 +432,7 @@ func TestLawsAreReached(t *testing.T) {
 			}
 		}
 	})
-	for _, want := range []string{"nodes", "tombstones", "exposures", "placed", "rotated", "versions removed", "updated", "connected", "second networks", "code " + string(warden.CodeTooLarge), "code ", "code " + string(warden.CodeConflict),
+	for _, want := range []string{"nodes", "tombstones", "exposures", "placed", "rotated", "versions removed", "updated", "connected", "second networks", "volumes", "volumes that go", "code " + string(warden.CodeTooLarge), "code ", "code " + string(warden.CodeConflict),
 		"code " + string(warden.CodeWrongZone), "code " + string(warden.CodeInUse), "code " + string(warden.CodeNoFit)} {
 		if reached[want] == 0 {
 			t.Errorf("never reached: %s (%v)", want, reached)

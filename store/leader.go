@@ -147,8 +147,9 @@ func (s *Store) awaitFollowed(since uint64, limit time.Duration) {
 
 // Fresh returns once this leader's View has all that was acknowledged before the call, by whichever leader (Ongaro, Consensus: Bridging
 // Theory and Practice, section 6.4). Errors: CodeNotLeader; those of Barrier and VerifyLeader.
-func (s *Store) Fresh(ctx context.Context) error {
-	term := s.Term()
+func (s *Store) Fresh(ctx context.Context) error { return s.freshIn(ctx, s.Term()) }
+
+func (s *Store) freshIn(ctx context.Context, term uint64) error {
 	if s.ledTerm.Load() != term { // a new leader may not have what its predecessor committed
 		if err := s.Barrier(ctx); err != nil {
 			return err
@@ -161,6 +162,26 @@ func (s *Store) Fresh(ctx context.Context) error {
 		return warden.Errorf(warden.CodeNotLeader, "reading the state", "the leader changed meanwhile")
 	}
 	return nil
+}
+
+// proof has the term and the time at which this manager proposed a command. That command is committed and applied.
+type proof struct {
+	term uint64
+	at   time.Time
+}
+
+// Draft returns a view to plan a command from. It is fresh once that command is committed in this term, or confirm has returned nil: whoever answers from it without
+// a command calls confirm first. Within a burst of writes this saves a round trip. Otherwise the proof comes first, so that a leader that is cut off
+// refuses the write, and does not leave its outcome unknown. Errors, also of confirm: those of Fresh.
+func (s *Store) Draft(ctx context.Context) (v *View, confirm func() error, err error) {
+	term := s.Term()
+	if p := s.proved.Load(); p != nil && p.term == term && time.Since(p.at) < burstTime && s.IsLeader() {
+		return s.View(), func() error { return s.freshIn(ctx, term) }, nil
+	}
+	if err := s.freshIn(ctx, term); err != nil {
+		return nil, nil, err
+	}
+	return s.View(), func() error { return nil }, nil
 }
 
 // followedSince reports whether a majority has followed this manager in the present term since then, a moment of witness.now. Errors:

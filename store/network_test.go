@@ -64,15 +64,8 @@ func TestServiceOnNetworks(t *testing.T) {
 	w.ok(store.Put(task, 0))
 	w.ok(store.Put(storetest.Placed(task, w.worker.Id), 1))
 	v := w.s.View()
-	at := netip.MustParseAddr(v.Task(task.Id).Address)
-	if v.TaskByAddress(at).GetId() != task.Id || v.BlockByAddress(at).NodeId != w.worker.Id {
-		t.Errorf("address %s leads to task %v", at, v.TaskByAddress(at))
-	}
-	if ip := netip.MustParseAddr(got.VirtualIps[0].Address); v.ServiceByAddress(ip).GetId() != s.Id {
-		t.Errorf("virtual IP %s leads to %v", ip, v.ServiceByAddress(ip))
-	}
-	if v.ServiceByPort(api.Protocol_PROTOCOL_TCP, 443, "default").GetId() != s.Id || v.ServiceByPort(api.Protocol_PROTOCOL_TCP, 443, "pci") != nil {
-		t.Error("port 443 leads elsewhere")
+	if at, block := netip.MustParseAddr(v.Task(task.Id).Address), v.BlocksByNode(w.worker.Id)[0]; !netip.MustParsePrefix(block.Prefix).Contains(at) {
+		t.Errorf("the task has address %s, which is not in its node's %s", at, block.Prefix)
 	}
 }
 
@@ -164,6 +157,11 @@ func TestNetworkRules(t *testing.T) {
 	host := func(p *api.PortConfig) { p.Mode = api.PublishMode_PUBLISH_HOST }
 	zone := func(name string, change func(*api.Zone)) func(*world) ops {
 		return func(w *world) ops { return ops{put(w.s.View().Zone(name), change)} }
+	}
+	addresses := func(all ...string) func(*world) ops {
+		return func(w *world) ops {
+			return ops{put(w.s.View().Node(w.worker.Id), func(n *api.Node) { n.AddedIps = all })}
+		}
 	}
 	aliases := func(all ...string) func(*world) ops {
 		return service(func(s *api.Service) { s.Spec.Task.Network.Networks[0].Aliases = all })
@@ -306,6 +304,10 @@ func TestNetworkRules(t *testing.T) {
 			w.ok(zone("pci", func(z *api.Zone) { z.HostNetworkForbidden = true })(w)...)
 			return ops{put(w.s.View().Service(w.vault.Id), func(s *api.Service) { s.Spec.Replicas = 0 })}
 		}},
+		{"zone: forbids it, and a service that has it already needs new tasks", warden.CodeWrongZone, "forbids", func(w *world) ops {
+			w.ok(zone("pci", func(z *api.Zone) { z.HostNetworkForbidden = true })(w)...)
+			return ops{put(w.s.View().Service(w.vault.Id), func(s *api.Service) { s.Spec.Task.Env = []string{"A=B"} })}
+		}},
 		{"zone: forbids it, and a task that has it is placed", warden.CodeWrongZone, "forbids", func(w *world) ops {
 			w.ok(zone("pci", func(z *api.Zone) { z.HostNetworkForbidden = true })(w)...)
 			return ops{store.Put(storetest.Placed(w.vaultTask, w.pci.Id), 1)}
@@ -313,6 +315,17 @@ func TestNetworkRules(t *testing.T) {
 		{"task: on a node that cannot connect it", warden.CodeNoFit, "cannot connect", func(w *world) ops {
 			task := storetest.Task(w.s.View().ServiceByName("shop"), 1)
 			return ops{store.Put(task, 0), store.Put(storetest.Placed(task, w.worker.Id), 1)}
+		}},
+		{"node: another address", "", "", addresses("192.0.2.7", "10.5.0.1")},
+		{"node: an address that is none", warden.CodeInvalid, "not an IPv4 address", addresses("eth1")},
+		{"node: an IPv6 address", warden.CodeInvalid, "not an IPv4 address", addresses("2001:db8::1")},
+		{"node: loopback", warden.CodeInvalid, "not an IPv4 address", addresses("127.0.0.1")},
+		{"node: an address twice", warden.CodeInvalid, "twice", addresses("192.0.2.7", "192.0.2.7")},
+		{"node: an address of the pool", warden.CodeInvalid, "in the address pools", addresses("10.192.0.9")},
+		{"node: too many addresses", warden.CodeTooLarge, "at most 16", addresses(make([]string, warden.AddedIPsMax+1)...)},
+		{"pool with an added address", warden.CodeInvalid, "10.5.0.1, the address of node", func(w *world) ops {
+			w.ok(addresses("10.5.0.1")(w)...)
+			return pools(26, "10.192.0.0/12", "10.5.0.0/16")(w)
 		}},
 		{"block: put", warden.CodeDenied, "maintain", func(w *world) ops { return ops{store.Put(&api.AddressBlock{Id: "0a000000", Prefix: "10.0.0.0/24"}, 0)} }},
 		{"block: removed", warden.CodeDenied, "cannot be removed", func(w *world) ops { return ops{remove(w.s.View().AddressBlocks()[0])} }},

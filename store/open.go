@@ -95,6 +95,7 @@ func start(cfg Config, stores *Stores) (*Store, error) {
 	s.wg.Go(s.observe())
 	s.wg.Go(s.nudgeLoop)
 	s.wg.Go(s.beatLoop)
+	s.wg.Go(s.hastenElections)
 	return s, nil
 }
 

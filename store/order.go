@@ -12,7 +12,7 @@ import (
 
 // These yield records in the order of an index, one by one: a list of any length costs its reader no memory of its own.
 
-// ByName yields the nodes (by host name), zones, services, secrets or networks by name, those of one name by ID. It begins behind after; nil: at
+// ByName yields the nodes (by host name), zones, services, secrets, networks or volumes by name, those of one name by ID. It begins behind after; nil: at
 // the first.
 func (v *View) ByName(kind api.Kind, after Record) iter.Seq[Record] {
 	return func(yield func(Record) bool) {

@@ -74,3 +74,36 @@ func TestOrder(t *testing.T) {
 		t.Errorf("%d tasks of the service, want %d", got, len(all))
 	}
 }
+
+// TestPresentTasks: lists without past tasks have all others, by service and slot; one slot has its past tasks, too.
+func TestPresentTasks(t *testing.T) {
+	web, other := storetest.Service("web", warden.DefaultZone), storetest.Service("other", warden.DefaultZone)
+	task := func(s *api.Service, slot uint64, desired, state api.TaskState) *api.Object {
+		x := storetest.Task(s, slot)
+		x.DesiredState, x.Status.State = desired, state
+		return store.Wrap(x)
+	}
+	const run, stop = api.TaskState_TASK_RUNNING, api.TaskState_TASK_SHUTDOWN
+	v := storetest.New(t, task(web, 2, run, api.TaskState_TASK_FAILED), task(web, 2, stop, stop), task(web, 1, stop, run), task(web, 1, run, run),
+		task(other, 1, run, api.TaskState_TASK_PENDING), task(other, 1, stop, api.TaskState_TASK_ORPHANED)).View()
+	show := func(tasks []*api.Task) (out string) {
+		for _, x := range tasks {
+			out += fmt.Sprintf("%d:%s ", x.Slot, x.Status.State.Word())
+		}
+		return out
+	}
+	present := v.PresentByService(web.Id)
+	if got := show(present); got != "1:running 1:running 2:failed " {
+		t.Errorf("PresentByService(web) = %s", got)
+	}
+	all := slices.Concat(present, v.PresentByService(other.Id))
+	if other.Id < web.Id {
+		all = slices.Concat(v.PresentByService(other.Id), present)
+	}
+	if got := v.PresentTasks(); len(got) != 4 || !slices.Equal(got, all) {
+		t.Errorf("PresentTasks() = %s", show(got))
+	}
+	if got := v.TasksBySlot(web.Id, 2); len(got) != 2 {
+		t.Errorf("TasksBySlot(web, 2) = %s", show(got))
+	}
+}

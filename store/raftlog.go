@@ -4,12 +4,13 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 )
 
 // raftLogger passes raft's log to slog: what raft calls informative is debugging to us, and what it calls an error heals
-// itself, so it is a warning.
+// itself, so it is a warning. The first election after a start is no trouble: each cluster of one manager begins with it.
 type raftLogger struct {
 	hclog.Logger // answers the rest by doing nothing
 	to           *slog.Logger
@@ -20,7 +21,7 @@ func newRaftLogger(to *slog.Logger) hclog.Logger { return &raftLogger{hclog.NewN
 // Log implements hclog.Logger.
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := slog.LevelDebug
-	if level >= hclog.Warn {
+	if level >= hclog.Warn && !isFirstElection(msg, args) {
 		to = slog.LevelWarn
 	}
 	if !l.to.Enabled(context.Background(), to) {
@@ -34,6 +35,12 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 		attrs = append(attrs, a)
 	}
 	l.to.Log(context.Background(), to, "heard from raft", attrs...)
+}
+
+// isFirstElection reports whether raft says that it has heard from no leader since its start, and starts an election.
+func isFirstElection(msg string, args []any) bool {
+	i := slices.Index(args, any("last-leader-id"))
+	return msg == "heartbeat timeout reached, starting election" && i >= 0 && i+1 < len(args) && fmt.Sprint(args[i+1]) == ""
 }
 
 // Trace implements hclog.Logger.

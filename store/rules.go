@@ -30,11 +30,13 @@ func (x *tx) rule(kind api.Kind, old, next Record) error {
 	case *api.Task:
 		return x.ruleTask(as[*api.Task](old), n)
 	case *api.Secret:
-		return x.ruleSecret(as[*api.Secret](old), n)
+		return x.ruleSecret(kind, as[*api.Secret](old), n)
 	case *api.SecretVersion:
-		return x.ruleSecretVersion(as[*api.SecretVersion](old), n)
+		return x.ruleSecretVersion(kind, as[*api.SecretVersion](old), n)
 	case *api.Network:
 		return x.ruleNetwork(as[*api.Network](old), n)
+	case *api.Volume:
+		return x.ruleVolume(as[*api.Volume](old), n)
 	}
 	return warden.Errorf(warden.CodeDenied, "", "a %s cannot be written by a command: the managers maintain these records themselves", Noun(kind))
 }
@@ -51,11 +53,13 @@ func (x *tx) ruleDelete(kind api.Kind, old Record) error {
 	case *api.Task:
 		return x.ruleDeleteTask(o)
 	case *api.Secret:
-		return x.ruleDeleteSecret(o)
+		return x.ruleDeleteSecret(kind, o)
 	case *api.SecretVersion:
-		return x.ruleDeleteSecretVersion(o)
+		return x.ruleDeleteSecretVersion(kind, o)
 	case *api.Network:
 		return x.ruleDeleteNetwork(o)
+	case *api.Volume:
+		return x.ruleDeleteVolume(o)
 	}
 	return warden.Errorf(warden.CodeDenied, "", "a %s cannot be removed", Noun(kind))
 }
@@ -119,6 +123,9 @@ func (x *tx) ruleCluster(old, next *api.Cluster) error {
 	if err := checkCluster(next); err != nil {
 		return err
 	}
+	if next.GetApplyVersion() >= 4 && !next.GetPlacementStrategy().Known() {
+		return invalid("the placement strategy is unknown")
+	}
 	if old == nil {
 		if x.cluster() != nil {
 			return warden.Errorf(warden.CodeExists, "", "the cluster record exists already")
@@ -131,7 +138,7 @@ func (x *tx) ruleCluster(old, next *api.Cluster) error {
 	}
 	relocked := old.GetAutolock() != next.GetAutolock() || string(old.GetUnlockRecipient()) != string(next.GetUnlockRecipient())
 	switch {
-	case string(old.GetRootCert()) != string(next.GetRootCert()):
+	case string(old.GetRootCert()) != string(next.GetRootCert()) && old.GetApplyVersion() < warden.RootsVersion:
 		return invalid("the root certificate never changes")
 	case next.GetApplyVersion() < old.GetApplyVersion():
 		return invalid("the apply version cannot decrease")
@@ -145,6 +152,11 @@ func (x *tx) ruleCluster(old, next *api.Cluster) error {
 		return invalid("a change of the lock needs a new lock generation")
 	case relocked && next.GetAutolock() && next.GetDekGeneration() == old.GetDekGeneration():
 		return invalid("a new unlock key needs a new DEK generation")
+	}
+	if old.GetApplyVersion() >= warden.RootsVersion {
+		if err := ruleRoot(old, next); err != nil {
+			return err
+		}
 	}
 	next.DekChangedNs = old.GetDekChangedNs()
 	if next.GetDekGeneration() != old.GetDekGeneration() {
@@ -166,10 +178,18 @@ func (x *tx) ruleZone(old, next *api.Zone) error {
 			return err
 		}
 	}
+	if x.version() >= 4 {
+		if err := firstError(next.GetTaskPolicy().Values().Valid(), api.CheckOfflineLimit(next.GetOfflineLimitNs())); err != nil {
+			return err
+		}
+	}
 	if old != nil {
 		return frozen(old, next, func(c *api.Zone) {
 			if x.version() >= 3 {
 				c.HostNetworkForbidden, c.HostPorts = old.GetHostNetworkForbidden(), old.GetHostPorts()
+			}
+			if x.version() >= 4 {
+				c.TaskPolicy, c.OfflineLimitNs = old.GetTaskPolicy(), old.GetOfflineLimitNs()
 			}
 		})
 	}
@@ -186,13 +206,19 @@ func (x *tx) ruleDeleteZone(old *api.Zone) error {
 	}
 	var users []string
 	for _, n := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byZone, name) {
-		users = append(users, "node "+n.GetHostname())
+		user := "node " + n.GetHostname()
+		if n.GetZone() != name {
+			user += " (on its way there)"
+		}
+		users = append(users, user)
 	}
 	for _, s := range list[*api.Service](x.txn, api.Kind_KIND_SERVICE, byZone, name) {
 		users = append(users, "service "+s.GetSpec().GetName())
 	}
-	for _, s := range list[*api.Secret](x.txn, api.Kind_KIND_SECRET, byZone, name) {
-		users = append(users, "secret "+s.GetName())
+	for _, kind := range []api.Kind{api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
+		for _, s := range list[*api.Secret](x.txn, kind, byZone, name) {
+			users = append(users, Noun(kind)+" "+s.GetName())
+		}
 	}
 	for _, n := range list[*api.Network](x.txn, api.Kind_KIND_NETWORK, byZone, name) {
 		users = append(users, "network "+n.GetName())
@@ -236,7 +262,7 @@ func (x *tx) ruleToken(old, next *api.Token) error {
 	}
 	outstanding := 0
 	for _, t := range list[*api.Token](x.txn, api.Kind_KIND_TOKEN, byID+"_prefix", "") {
-		if t.GetRevokedNs() == 0 && t.GetExpiresNs() > x.now && (t.GetUsesMax() == 0 || t.GetUses() < t.GetUsesMax()) {
+		if isOutstanding(t, x.now) {
 			outstanding++
 		}
 	}

@@ -17,7 +17,7 @@ func (x *tx) ruleEndpoint(old, next *api.Service) error {
 	spec := next.GetSpec()
 	task, was := spec.GetTask(), old.GetSpec().GetTask()
 	zone := first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, task.GetZone())
-	if shares := task.SharesHostNetwork(); shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone()) {
+	if shares := task.SharesHostNetwork(); shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= 4 && starts(old, next)) {
 		return errHostForbidden(zone)
 	}
 	if err := firstError(
@@ -156,7 +156,7 @@ func (x *tx) publish(old, next *api.Service) error {
 // portFree refuses a published port that is taken on one of the nodes that have to answer it. Two services can publish the same port if both use mode
 // host: the scheduler places their tasks on different nodes.
 func (x *tx) portFree(next *api.Service, p *api.PortConfig) error {
-	zones := portZones(next, p)
+	zones := next.Answers(p)
 	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) {
 		if s.GetId() == next.GetId() {
 			continue
@@ -165,7 +165,7 @@ func (x *tx) portFree(next *api.Service, p *api.PortConfig) error {
 			if o.GetProtocol() != p.GetProtocol() || o.GetPublished() != p.GetPublished() || o.GetMode() == api.PublishMode_PUBLISH_HOST && p.GetMode() == o.GetMode() {
 				continue
 			}
-			for _, z := range portZones(s, o) {
+			for _, z := range s.Answers(o) {
 				if slices.Contains(zones, z) {
 					return warden.Hint(warden.Errorf(warden.CodeInUse, "", "port %d/%s is taken in zone %s: service %s publishes it", p.GetPublished(), p.GetProtocol().Word(), z, s.GetSpec().GetName()),
 						"choose another port, or publish only the target port: then the cluster chooses a free one")
@@ -185,9 +185,4 @@ func (x *tx) portFree(next *api.Service, p *api.PortConfig) error {
 		}
 	}
 	return nil
-}
-
-// portZones returns the zones whose nodes answer the port.
-func portZones(s *api.Service, p *api.PortConfig) []string {
-	return append([]string{s.GetSpec().GetTask().GetZone()}, p.GetZones()...)
 }

@@ -12,8 +12,8 @@ import (
 
 // Networks, from apply version 3 on.
 
-// reservedNames are words of --network.
-var reservedNames = []string{"host", "none", "bridge"}
+// ReservedNetworks are no names of networks: `--network` gives these words another meaning.
+var ReservedNetworks = []string{"host", "none", "bridge"}
 
 func (x *tx) ruleNetwork(old, next *api.Network) error {
 	if err := firstError(
@@ -34,7 +34,7 @@ func (x *tx) ruleNetwork(old, next *api.Network) error {
 		}
 		return warden.Wrap("closing it to a zone", inUse(users))
 	}
-	if slices.Contains(reservedNames, next.GetName()) {
+	if slices.Contains(ReservedNetworks, next.GetName()) {
 		return invalid("a network cannot have the name %s, which is reserved", next.GetName())
 	}
 	if err := firstError(x.unique(api.Kind_KIND_NETWORK, next.GetName()), x.room(api.Kind_KIND_NETWORK, warden.NetworksMax)); err != nil {
@@ -118,7 +118,7 @@ func (x *tx) ruleDeleteNetwork(old *api.Network) error {
 	in := false
 	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byID+"_prefix", "") {
 		if t.GetSpec() != last {
-			last, in = t.GetSpec(), slices.Contains(networkIDs(t.GetSpec()), old.GetId())
+			last, in = t.GetSpec(), slices.Contains(t.GetSpec().NetworkIDs(), old.GetId())
 		}
 		if in && !t.GetStatus().GetState().Ended() {
 			users = append(users, "task "+t.Name())

@@ -9,12 +9,14 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 func (x *tx) ruleNode(old, next *api.Node) error {
 	if err := checkNode(next); err != nil {
 		return err
 	}
+	x.cutGeneric(next)
 	if x.find(api.Kind_KIND_TOMBSTONE, next.GetId()) != nil {
 		return warden.Errorf(warden.CodeEvicted, "", "the node was removed and cannot come back")
 	}
@@ -47,10 +49,26 @@ func (x *tx) ruleNode(old, next *api.Node) error {
 		next.Network = old.GetNetwork()
 		x.connect(next)
 	}
+	if x.version() >= 4 {
+		if err := firstError(x.ruleAddedIPs(old, next), x.ruleMove(old, next)); err != nil {
+			return err
+		}
+		x.ruleApproval(old, next)
+	}
 	if old.EffectiveRole() == api.Role_ROLE_MANAGER && next.EffectiveRole() != api.Role_ROLE_MANAGER {
 		x.after = append(x.after, x.managersRemain)
 	}
 	return nil
+}
+
+// ruleApproval gives a new approval the time of the command. It is of one key: with the key it goes.
+func (x *tx) ruleApproval(old, next *api.Node) {
+	switch {
+	case old == nil || !bytes.Equal(old.GetKeyHash(), next.GetKeyHash()):
+		next.ApprovedNs = 0
+	case next.GetApprovedNs() != 0 && next.GetApprovedNs() != old.GetApprovedNs():
+		next.ApprovedNs = x.now
+	}
 }
 
 // isManager reports whether the node is or is to become a manager.
@@ -135,6 +153,7 @@ func (x *tx) ruleDeleteNode(old *api.Node) error {
 		}
 		x.forgetExposures(list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, byNode, old.GetId()))
 		x.release(api.Kind_KIND_NODE, old.GetId())
+		x.forgetVolumes(old.GetId())
 		return nil
 	})
 	return nil
@@ -165,6 +184,9 @@ func (x *tx) ruleTombstone(old, next *api.Tombstone) error {
 		h, err := hex.DecodeString(text)
 		must(err)
 		next.KeyHashes = append(next.KeyHashes, h)
+	}
+	if next.Issued = nil; x.version() >= 4 {
+		next.Issued = node.GetIssued()
 	}
 	next.RemovedNs, next.WasManager = x.now, x.knows(node) || node.GetWasManager()
 	if node.EffectiveRole() == api.Role_ROLE_MANAGER {
@@ -213,6 +235,7 @@ func (x *tx) describeNode(d *api.DescribeNode) {
 	next := api.Shallow(old)
 	if d.GetDescription() != nil {
 		next.Description = d.GetDescription()
+		x.cutGeneric(next)
 		if x.version() >= 3 {
 			cutReport(next.Description.GetNetwork())
 		}
@@ -227,6 +250,14 @@ func (x *tx) describeNode(d *api.DescribeNode) {
 	x.connect(next)
 	if !proto.Equal(old, next) {
 		x.store(api.Kind_KIND_NODE, old, next)
+	}
+}
+
+// cutGeneric removes what a node reports of generic resources where that is out of bounds.
+func (x *tx) cutGeneric(next *api.Node) {
+	if d := next.GetDescription(); x.version() >= 4 && taskspec.CheckGeneric(d.GetGenericResources()) != nil {
+		next.Description = api.Shallow(d)
+		next.Description.GenericResources = nil
 	}
 }
 

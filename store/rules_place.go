@@ -1,6 +1,7 @@
 package store
 
 import (
+	"net/netip"
 	"slices"
 
 	"warden"
@@ -18,6 +19,29 @@ func (x *tx) connectWaiting() error {
 			if x.connect(next); next.GetNetwork() != nil {
 				x.store(api.Kind_KIND_NODE, n, next)
 			}
+		}
+	}
+	return nil
+}
+
+// ruleAddedIPs checks the addresses that operators added to a node. Tasks cannot call them, so none may be an address of tasks.
+func (x *tx) ruleAddedIPs(old, next *api.Node) error {
+	if n := len(next.GetAddedIps()); n > warden.AddedIPsMax {
+		return warden.Errorf(warden.CodeTooLarge, "", "%d added addresses; a node has at most %d", n, warden.AddedIPsMax)
+	}
+	for i, text := range next.GetAddedIps() {
+		at, err := netip.ParseAddr(text)
+		switch {
+		case slices.Contains(next.GetAddedIps()[:i], text):
+			return invalid("the address %s is added twice", warden.Clip(text))
+		case slices.Contains(old.GetAddedIps(), text):
+			continue
+		case err != nil || !at.Is4() || !at.IsGlobalUnicast():
+			return warden.Hint(invalid("%q is not an IPv4 address that others can call", warden.Clip(text)), "write an address of the host, such as 192.0.2.7")
+		}
+		within, _ := pools(x.cluster())
+		if b := blockWith(x.txn, number(at)); b != nil || slices.ContainsFunc(within, func(s span) bool { return s.contains(number(at)) }) {
+			return warden.Hint(invalid("the address %s is in the address pools of the cluster", text), "`wardenctl status` shows the pools: tasks and services have their addresses")
 		}
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 
 // rulePools checks the address pools of the cluster, and sets defaults.
 func (x *tx) rulePools(old, next *api.Cluster) error {
-	if old != nil && old.GetApplyVersion() < 3 { // nobody has judged what is there
+	if old != nil && old.GetApplyVersion() < 3 { // older rules did not check these fields
 		old, next.AddressPools, next.AddressMaskLength, next.TunnelEpoch = nil, nil, 0, 0
 		x.after = append(x.after, x.beginNetworks)
 	}
@@ -95,7 +95,11 @@ func (x *tx) noHostIn(p netip.Prefix) error {
 func (x *tx) hosts() func(yield func(string, netip.Addr) bool) {
 	return func(yield func(string, netip.Addr) bool) {
 		known := func(n *api.Node) bool {
-			for _, text := range []string{n.GetIp(), n.GetAddress()} {
+			all := []string{n.GetIp(), n.GetAddress()}
+			if x.version() >= 4 {
+				all = append(all, n.GetAddedIps()...)
+			}
+			for _, text := range all {
 				at, err := netip.ParseAddr(text)
 				if err != nil {
 					to, _ := netip.ParseAddrPort(text)

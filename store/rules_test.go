@@ -58,8 +58,8 @@ func TestRules(t *testing.T) {
 		{"cluster: removed", warden.CodeDenied, func(w *world) ops { return ops{remove(w.s.View().Cluster())} }},
 		{"cluster: another root", warden.CodeInvalid, updateCluster(func(c *api.Cluster) { c.RootCert = []byte("other") })},
 		{"cluster: apply version falls", warden.CodeInvalid, func(w *world) ops {
-			w.ok(updateCluster(func(c *api.Cluster) { c.ApplyVersion = 3 })(w)...)
-			return updateCluster(func(c *api.Cluster) { c.ApplyVersion = 2 })(w)
+			w.ok(updateCluster(func(c *api.Cluster) { c.ApplyVersion = warden.ApplyVersion })(w)...)
+			return updateCluster(func(c *api.Cluster) { c.ApplyVersion = warden.ApplyVersion - 1 })(w)
 		}},
 		{"cluster: life too short", warden.CodeInvalid, updateCluster(func(c *api.Cluster) { c.LeafTtlNs = int64(warden.LeafTTLMin) - 1 })},
 		{"cluster: life too long", warden.CodeInvalid, updateCluster(func(c *api.Cluster) { c.LeafTtlNs = int64(warden.LeafTTLMax) + 1 })},
@@ -141,7 +141,6 @@ func TestRules(t *testing.T) {
 		{"node: one that is gone takes its join back", warden.CodeNotFound, func(w *world) ops { return ops{withdraw(w0)} }},
 		{"node: labelled", "", updateWorker(func(n *api.Node) { n.Labels = map[string]string{"a": "b"} })},
 		{"node: label without a key", warden.CodeInvalid, updateWorker(func(n *api.Node) { n.Labels = map[string]string{"": "b"} })},
-		{"node: moved to another zone", "", updateWorker(func(n *api.Node) { n.Zone = "pci" })},
 		{"node: another host name", warden.CodeInvalid, updateWorker(func(n *api.Node) { n.Hostname = "other" })},
 		{"node: another token", warden.CodeInvalid, updateWorker(func(n *api.Node) { n.TokenId = w0 })},
 		{"node: a key that was not announced", warden.CodeWrongKey, updateWorker(func(n *api.Node) { n.KeyHash = hash })},
@@ -505,7 +504,7 @@ func TestRules(t *testing.T) {
 			return place(w, w.webTask, w.worker.Id)
 		}},
 		{"placement: after the node changed its zone", warden.CodeWrongZone, func(w *world) ops {
-			w.ok(updateWorker(func(n *api.Node) { n.Zone = "pci" })(w)...)
+			w.moved(w.worker.Id, "pci")
 			return place(w, w.webTask, w.worker.Id)
 		}},
 

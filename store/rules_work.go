@@ -1,7 +1,8 @@
 package store
 
 import (
-	"time"
+	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,15 +18,27 @@ func (x *tx) ruleService(old, next *api.Service) error {
 		checkID("the service's ID", next.GetId()),
 		warden.CheckLabels("labels", spec.GetLabels()),
 		x.checkTaskSpec(spec.GetTask()),
-		taskspec.CheckService(spec.GetReplicas(), spec.GetUpdate().GetParallelism(), time.Duration(spec.GetUpdate().GetDelayNs())),
+		taskspec.CheckService(spec.Orders(), x.version()),
 		x.zoneExists(zone)); err != nil {
 		return err
 	}
-	if err := x.secretsMayEnter(spec.GetTask().GetSecrets(), zone); err != nil {
+	if err := x.filesMayEnter(spec.GetTask(), zone); err != nil {
 		return err
 	}
 	if x.version() >= 3 {
 		if err := x.ruleEndpoint(old, next); err != nil {
+			return err
+		}
+	}
+	if x.version() >= 4 {
+		var had *api.TaskSpec
+		if !starts(old, next) {
+			had = old.GetSpec().GetTask()
+		}
+		if err := x.taskPolicy(zone).Check(spec.GetTask(), had); err != nil {
+			return err
+		}
+		if err := spec.GetPlacement().Check(); err != nil {
 			return err
 		}
 	}
@@ -37,12 +50,24 @@ func (x *tx) ruleService(old, next *api.Service) error {
 	if old.GetSpec().GetName() != spec.GetName() {
 		return invalid("the name of a service never changes")
 	}
+	if x.version() >= 4 {
+		next.Nodes = old.GetNodes()
+		if old.GetSpec().GetMode().Word() != spec.GetMode().Word() {
+			return invalid("the mode of a service never changes")
+		}
+	}
 	next.SpecVersion = old.GetSpecVersion()
 	if !proto.Equal(old.GetSpec().GetTask(), spec.GetTask()) {
 		next.SpecVersion++
 	}
 	x.ruleUpdate(old, next)
 	return nil
+}
+
+// starts reports whether the change of a service, nil for a new one, needs new tasks. These have to be what their zone allows today, whatever still
+// runs there from before. Other changes, such as fewer replicas, are always possible.
+func starts(old, next *api.Service) bool {
+	return old == nil || next.GetSpec().GetReplicas() > old.GetSpec().GetReplicas() || api.Changed(next.GetSpec().GetTask(), old.GetSpec().GetTask())
 }
 
 func (x *tx) ruleTask(old, next *api.Task) error {
@@ -53,15 +78,22 @@ func (x *tx) ruleTask(old, next *api.Task) error {
 		cutStatus(next.Status)
 	}
 	x.ran(old, next)
+	x.came(old, next)
 	if x.version() >= 3 {
 		next.Address = old.GetAddress()
+	}
+	if x.version() >= 4 {
+		next.Login = old.GetLogin()
+		if err := x.refresh(old, next); err != nil {
+			return err
+		}
 	}
 	if old == nil {
 		service := as[*api.Service](x.find(api.Kind_KIND_SERVICE, next.GetServiceId()))
 		if service == nil || service.GetSpec().GetName() != next.GetServiceName() {
 			return warden.Errorf(warden.CodeNotFound, "", "there is no service %s (%s)", warden.Clip(next.GetServiceName()), warden.Clip(next.GetServiceId()))
 		}
-		if err := firstError(checkID("the task's ID", next.GetId()), x.checkTaskSpec(next.GetSpec()), x.resolved(next.GetSpec().GetSecrets())); err != nil {
+		if err := firstError(checkID("the task's ID", next.GetId()), x.checkTaskSpec(next.GetSpec()), x.resolved(next.GetSpec())); err != nil {
 			return err
 		}
 		if x.version() >= 3 {
@@ -87,8 +119,14 @@ func (x *tx) ruleTask(old, next *api.Task) error {
 			if x.version() >= 2 {
 				c.RunningNs = old.GetRunningNs()
 			}
+			if x.version() >= 4 {
+				c.States = old.GetStates()
+			}
 			if c.GetSpec() != nil && stops { // in the time that its service gives now
 				c.Spec.StopGraceNs = old.GetSpec().GetStopGraceNs()
+			}
+			if x.version() >= 4 && c.GetRefreshes() != old.GetRefreshes() { // as refresh has checked
+				c.Spec, c.Refreshes = old.GetSpec(), old.GetRefreshes()
 			}
 		}); err != nil {
 			return err
@@ -96,6 +134,24 @@ func (x *tx) ruleTask(old, next *api.Task) error {
 	}
 	if next.GetNodeId() != "" && old.GetNodeId() == "" {
 		return x.place(next)
+	}
+	return nil
+}
+
+// refresh lets a placed task that has not been told to stop have newer versions of the secrets and configs that its node replaces in place, and records what the node will
+// get to see (I6).
+func (x *tx) refresh(old, next *api.Task) error {
+	next.Refreshes = old.GetRefreshes()
+	if old.GetNodeId() == "" || next.GetDesiredState() != api.TaskState_TASK_RUNNING || old.GetStatus().GetState().Ended() ||
+		proto.Equal(next.GetSpec(), old.GetSpec()) || !api.MayRefresh(old.GetSpec(), next.GetSpec()) {
+		return nil
+	}
+	if err := firstError(x.checkTaskSpec(next.GetSpec()), x.resolved(next.GetSpec()), x.filesMayEnter(next.GetSpec(), next.GetSpec().GetZone())); err != nil {
+		return err
+	}
+	next.Refreshes++
+	for _, r := range next.GetSpec().GetSecrets() {
+		x.expose(next, r)
 	}
 	return nil
 }
@@ -131,6 +187,10 @@ func (x *tx) place(next *api.Task) error {
 		return noFit("node %s was removed", node.GetHostname())
 	case node.GetAvailability() != api.Availability_AVAILABILITY_ACTIVE:
 		return noFit("node %s takes no tasks: its availability is %s", node.GetHostname(), node.GetAvailability().Word())
+	case node.GetNextZone() != "":
+		return noFit("node %s takes no tasks: it moves to zone %s", node.GetHostname(), node.GetNextZone())
+	case next.GetOnlyNode() != "" && next.GetOnlyNode() != node.GetId():
+		return noFit("it is for another node")
 	case node.GetZone() != next.GetSpec().GetZone():
 		return warden.Errorf(warden.CodeWrongZone, "", "node %s is in zone %s, the task is for zone %s",
 			node.GetHostname(), node.GetZone(), warden.Clip(next.GetSpec().GetZone()))
@@ -138,7 +198,7 @@ func (x *tx) place(next *api.Task) error {
 	if err := x.fits(node, next); err != nil {
 		return err
 	}
-	if err := x.secretsMayEnter(next.GetSpec().GetSecrets(), node.GetZone()); err != nil {
+	if err := x.filesMayEnter(next.GetSpec(), node.GetZone()); err != nil {
 		return err
 	}
 	if x.version() >= 3 {
@@ -146,13 +206,43 @@ func (x *tx) place(next *api.Task) error {
 			return err
 		}
 	}
+	if x.version() >= 4 {
+		if err := x.taskPolicy(node.GetZone()).Check(next.GetSpec(), nil); err != nil {
+			return err
+		}
+		if err := x.fewEnough(node, next); err != nil {
+			return err
+		}
+		if err := x.separate(node, next); err != nil {
+			return err
+		}
+		if err := x.accompany(node, next); err != nil {
+			return err
+		}
+		if err := x.hasGeneric(node, next); err != nil {
+			return err
+		}
+		if err := x.takeVolumes(node, next); err != nil {
+			return err
+		}
+	}
 	for _, r := range next.GetSpec().GetSecrets() {
 		x.expose(next, r)
+	}
+	if x.version() >= 4 && node.GetDescription().GetApplyVersion() >= warden.ContainersVersion { // an older one could not use the password
+		if next.Login = x.login(next.GetSpec().GetImage(), node.GetZone()); next.Login != nil {
+			x.expose(next, next.Login)
+		}
 	}
 	return nil
 }
 
-// join connects the task on its node, from apply version 3 on: one with a network of its own gets an address of the node's.
+// taskPolicy returns what tasks of the zone may be.
+func (x *tx) taskPolicy(zone string) *api.TaskPolicy {
+	return first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, zone).GetTaskPolicy()
+}
+
+// join checks, from apply version 3 on, that the task can have its network on the node. A task with its own network gets one of the node's addresses.
 func (x *tx) join(node *api.Node, next *api.Task) error {
 	zone := first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, node.GetZone())
 	if zone.GetHostNetworkForbidden() && next.GetSpec().SharesHostNetwork() {
@@ -195,6 +285,38 @@ func (x *tx) fits(node *api.Node, t *api.Task) error {
 	return nil
 }
 
+// hasGeneric refuses a task that reserves more generic resources than the node has free. Cost where it reserves some: a look at each task of the node.
+func (x *tx) hasGeneric(node *api.Node, t *api.Task) error {
+	wanted := t.GetSpec().GetResources().GetGeneric()
+	if len(wanted) == 0 {
+		return nil
+	}
+	used := make(map[string]int64)
+	for o := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byNode, node.GetId()) {
+		if o.Holds() {
+			for kind, n := range o.GetSpec().GetResources().GetGeneric() {
+				used[kind] += n
+			}
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(wanted)) {
+		if have := node.GetDescription().GetGenericResources()[kind]; wanted[kind] > have-used[kind] {
+			return warden.Errorf(warden.CodeNoFit, "", "node %s has %d of %d %s free; the task reserves %d", node.GetHostname(), max(0, have-used[kind]), have, kind, wanted[kind])
+		}
+	}
+	return nil
+}
+
+// fewEnough refuses a task where the node has as many of the service as that wants on one.
+func (x *tx) fewEnough(node *api.Node, t *api.Task) error {
+	service := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId()))
+	most := int(service.GetSpec().GetPlacement().GetReplicasMaxPerNode())
+	if most > 0 && x.copies(t.GetServiceId())[node.GetId()] >= most {
+		return warden.Errorf(warden.CodeNoFit, "", "node %s has %d tasks of service %s, which wants no more on one node", node.GetHostname(), most, t.GetServiceName())
+	}
+	return nil
+}
+
 // ruleDeleteTask keeps a task that its node may still run.
 func (x *tx) ruleDeleteTask(old *api.Task) error {
 	if old.Holds() && x.find(api.Kind_KIND_NODE, old.GetNodeId()) != nil {
@@ -219,7 +341,11 @@ func (x *tx) reportTask(r *api.ReportTask) {
 	next := api.Shallow(old)
 	next.Status = r.GetStatus()
 	cutStatus(next.Status)
+	if x.version() >= 4 { // a daemon that has started again does not know what the last one has carried out
+		next.Status.Refreshes = min(max(next.Status.GetRefreshes(), old.GetStatus().GetRefreshes()), old.GetRefreshes())
+	}
 	x.ran(old, next)
+	x.came(old, next)
 	if !proto.Equal(old.GetStatus(), next.GetStatus()) {
 		x.store(api.Kind_KIND_TASK, old, next)
 	}
@@ -237,6 +363,20 @@ func (x *tx) ran(old, next *api.Task) {
 		next.RunningNs = old.GetMeta().GetUpdatedNs()
 	case next.GetStatus().GetState() == runs:
 		next.RunningNs = x.now
+	}
+}
+
+// came notes, from apply version 4 on, when the task came to its state, where that is another than before. What the proposer says of it does not count.
+func (x *tx) came(old, next *api.Task) {
+	if x.version() < 4 {
+		return
+	}
+	next.States = old.GetStates()
+	if state := next.GetStatus().GetState(); old == nil || state != old.GetStatus().GetState() {
+		had := next.States
+		next.States = make([]*api.StateTime, len(had)+1) // no room for more, and none that other versions of the record have
+		copy(next.States, had)
+		next.States[len(had)] = x.moments.at(state, x.now)
 	}
 }
 

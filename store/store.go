@@ -80,11 +80,12 @@ type Store struct {
 
 	resealing sync.Mutex // held across Reseal; Close waits for it
 
-	ledTerm  atomic.Uint64 // in which this manager, leading, has applied all that was committed before
-	lastTime atomic.Int64  // newest command time proposed here
-	inFlight atomic.Int64  // proposals that wait for their commit
-	asked    atomic.Int64  // what raft was asked and has not answered, also where nobody waits for it any more
-	nudge    chan struct{} // holds one token while followers wait to learn of a commit
+	ledTerm  atomic.Uint64         // in which this manager, leading, has applied all that was committed before
+	proved   atomic.Pointer[proof] // by a recent command
+	lastTime atomic.Int64          // newest command time proposed here
+	inFlight atomic.Int64          // proposals that wait for their commit
+	asked    atomic.Int64          // what raft was asked and has not answered, also where nobody waits for it any more
+	nudge    chan struct{}         // holds one token while followers wait to learn of a commit
 
 	appliedMu sync.Mutex // guards applied; held across reads of the log cache
 	applied   uint64     // all up to here is in the view
@@ -132,7 +133,7 @@ func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "%d bytes; the limit is %d", len(data), warden.CommandBytes)
 	}
 	s.inFlight.Add(1)
-	start := time.Now()
+	start, term := time.Now(), s.Term()
 	var f raft.ApplyFuture
 	err = s.ask(ctx, func() raft.Future { f = s.raft.Apply(data, applyQueueTimeout); return f })
 	if s.inFlight.Add(-1) == 0 && err == nil {
@@ -144,6 +145,7 @@ func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 	if err != nil {
 		return nil, s.raftError(op, err)
 	}
+	s.proved.Store(&proof{term, start})
 	s.counts.commits.Observe(time.Since(start))
 	result, ok := f.Response().(*api.Result)
 	if !ok {
@@ -181,18 +183,35 @@ func (s *Store) now() time.Time {
 	return time.Now()
 }
 
-// nudgeLoop tells followers of commits at once instead of at raft's next idle append: it commits a barrier after a burst.
+// A write that comes within burstTime of a barrier is part of a burst. That ends when there was no write for burstPause.
+const (
+	burstTime  = 10 * time.Millisecond
+	burstPause = 3 * time.Millisecond
+)
+
+// nudgeLoop tells followers of commits at once instead of at raft's next idle append: it commits a barrier after a single write, and after a burst.
+// Within a burst, each write tells of the one before, and would have to wait behind a barrier.
 // Started by Open, ended by Close.
 func (s *Store) nudgeLoop() {
+	var last time.Time
 	for {
 		select {
 		case <-s.done:
 			return
 		case <-s.nudge:
 		}
-		if s.IsLeader() && len(s.raft.GetConfiguration().Configuration().Servers) > 1 {
-			_ = s.ask(context.Background(), func() raft.Future { return s.raft.Barrier(0) }) // whoever waits for the followers sees for himself
+		if !s.IsLeader() || len(s.raft.GetConfiguration().Configuration().Servers) == 1 {
+			continue
 		}
+		for burst := time.Since(last) < burstTime; burst && s.sleep(burstPause); {
+			select {
+			case <-s.nudge:
+			default:
+				burst = s.inFlight.Load() > 0
+			}
+		}
+		_ = s.ask(context.Background(), func() raft.Future { return s.raft.Barrier(0) }) // whoever waits for the followers sees for himself
+		last = time.Now()
 	}
 }
 
@@ -242,22 +261,20 @@ func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 	}
 }
 
-// LoggedNode returns the newest record of a node that the log has, applied or not, nil for none. A replica that has just started has
-// applied nothing behind its snapshot, and must reach the others first: this is where they may be, and no record to judge by, since it
-// may never have been committed. Cost: reads the log from its end to there. Errors: those of the log.
-func (s *Store) LoggedNode(id string) (*api.Node, error) {
+// LoggedNode returns the newest record of a node that the log has, applied or not; nil where it has none, ends with the node's removal, or cannot
+// be read. A replica that has just started has applied nothing behind its snapshot, and must reach the others first. This says where they may be, and
+// which keys they may have. It may never have been committed: it is no record to judge by where there is another. Cost: reads the log from its end to
+// there.
+func (s *Store) LoggedNode(id string) *api.Node {
 	first, err1 := s.stores.Logs.FirstIndex()
 	last, err2 := s.stores.Logs.LastIndex()
-	if err := errors.Join(err1, err2); err != nil {
-		return nil, err
+	if errors.Join(err1, err2) != nil {
+		return nil
 	}
 	for i := last; i >= max(first, 1); i-- {
 		var l raft.Log
-		switch err := s.stores.Logs.GetLog(i, &l); {
-		case errors.Is(err, raft.ErrLogNotFound): // compacted meanwhile
-			return nil, nil
-		case err != nil:
-			return nil, err
+		if s.stores.Logs.GetLog(i, &l) != nil { // it may have been compacted meanwhile
+			return nil
 		}
 		var cmd api.Command
 		if l.Type != raft.LogCommand || proto.Unmarshal(l.Data, &cmd) != nil {
@@ -265,11 +282,14 @@ func (s *Store) LoggedNode(id string) (*api.Node, error) {
 		}
 		for _, op := range slices.Backward(cmd.Operations) {
 			if n := op.GetPut().GetObject().GetNode(); n.GetId() == id {
-				return n, nil
+				return n
+			}
+			if d := op.GetDelete(); d.GetKind() == api.Kind_KIND_NODE && d.GetId() == id {
+				return nil
 			}
 		}
 	}
-	return nil, nil
+	return nil
 }
 
 // Snapshot takes a snapshot now. With nothing new it does nothing.

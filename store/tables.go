@@ -27,12 +27,15 @@ const (
 	byKey     = "key"
 	byNode    = "node"
 	byService = "service"
-	bySecret  = "secret"
+	byPresent = "present" // of tasks: as byService, without those that are past
+	bySecret  = "secret"  // or config: no two have one ID
 	bySeq     = "seq"
 	byManager = "manager" // of nodes: those that are or are to become managers, under yes
 	byTunnel  = "tunnel"  // of nodes: by their tunnel keys
 	byNetwork = "network"
-	byPort    = "port" // of services: see portKey
+	byPort    = "port"   // of services: see portKey
+	byBars    = "bars"   // of services: those with anti-affinities, under yes
+	byVolume  = "volume" // of tasks: by the IDs of the volumes that they have now
 )
 
 const yes = "yes"
@@ -44,11 +47,12 @@ const requests = "requests"
 var kinds = []api.Kind{
 	api.Kind_KIND_CLUSTER, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_ZONE, api.Kind_KIND_TOKEN,
 	api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_EXPOSURE,
-	api.Kind_KIND_NETWORK, api.Kind_KIND_ADDRESS_BLOCK,
+	api.Kind_KIND_NETWORK, api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION,
+	api.Kind_KIND_VOLUME,
 }
 
 // table returns the name of a kind's table.
-func table(k api.Kind) string { return k.String() }
+func table(k api.Kind) string { return api.Kind_name[int32(k)] } // k.String() takes as long as a lookup
 
 // one indexes a record by one string; records without it are left out.
 type one func(any) string
@@ -139,7 +143,7 @@ func schema() *memdb.DBSchema {
 	add(table(api.Kind_KIND_CLUSTER), id())
 	add(table(api.Kind_KIND_NODE), id(),
 		index(byName, false, always{func(o any) string { return o.(*api.Node).GetHostname() }}),
-		index(byZone, false, one(func(o any) string { return o.(*api.Node).GetZone() })),
+		index(byZone, false, many(func(o any) []string { return zonesOf(o.(*api.Node)) })),
 		index(byKey, false, many(func(o any) []string { return nodeKeys(o.(*api.Node)) })),
 		index(byTunnel, false, many(func(o any) []string { return tunnelKeys(o.(*api.Node).GetNetwork().GetKeys()) })),
 		index(byManager, false, one(func(o any) string {
@@ -157,17 +161,32 @@ func schema() *memdb.DBSchema {
 		index(byName, true, one(func(o any) string { return o.(*api.Service).GetSpec().GetName() })),
 		index(byZone, false, one(func(o any) string { return o.(*api.Service).GetSpec().GetTask().GetZone() })),
 		index(bySecret, false, many(func(o any) []string { return secretIDs(o.(*api.Service).GetSpec().GetTask()) })),
-		index(byNetwork, false, many(func(o any) []string { return networkIDs(o.(*api.Service).GetSpec().GetTask()) })),
-		index(byPort, false, many(func(o any) []string { return portKeys(o.(*api.Service)) })))
+		index(byNetwork, false, many(func(o any) []string { return o.(*api.Service).GetSpec().GetTask().NetworkIDs() })),
+		index(byPort, false, many(func(o any) []string { return portKeys(o.(*api.Service)) })),
+		index(byBars, false, one(func(o any) string {
+			if len(o.(*api.Service).GetSpec().GetPlacement().GetAntiAffinities()) > 0 {
+				return yes
+			}
+			return ""
+		})))
 	add(table(api.Kind_KIND_TASK), id(),
 		index(byNode, false, one(func(o any) string { return o.(*api.Task).GetNodeId() })),
 		index(byService, false, one(func(o any) string { return slotKey(o.(*api.Task).GetServiceId(), o.(*api.Task).GetSlot()) })),
-		index(bySecret, false, many(func(o any) []string { return secretIDs(o.(*api.Task).GetSpec()) })))
-	add(table(api.Kind_KIND_SECRET), id(),
-		index(byName, true, one(func(o any) string { return o.(*api.Secret).GetName() })),
-		index(byZone, false, many(func(o any) []string { return o.(*api.Secret).GetZones() })))
-	add(table(api.Kind_KIND_SECRET_VERSION), id(),
-		index(bySecret, false, one(func(o any) string { return o.(*api.SecretVersion).GetSecretId() })))
+		index(byPresent, false, one(func(o any) string {
+			if o.(*api.Task).Past() {
+				return ""
+			}
+			return slotKey(o.(*api.Task).GetServiceId(), o.(*api.Task).GetSlot())
+		})),
+		index(bySecret, false, many(func(o any) []string { return secretIDs(o.(*api.Task).GetSpec()) })),
+		index(byVolume, false, many(func(o any) []string { return volumeIDs(o.(*api.Task)) })))
+	for _, kind := range []api.Kind{api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
+		add(table(kind), id(),
+			index(byName, true, one(func(o any) string { return o.(*api.Secret).GetName() })),
+			index(byZone, false, many(func(o any) []string { return o.(*api.Secret).GetZones() })))
+		add(table(versionsOf(kind)), id(),
+			index(bySecret, false, one(func(o any) string { return o.(*api.SecretVersion).GetSecretId() })))
+	}
 	add(table(api.Kind_KIND_EXPOSURE), id(),
 		index(byNode, false, one(func(o any) string { return o.(*api.Exposure).GetNodeId() })),
 		index(bySecret, false, one(func(o any) string { return o.(*api.Exposure).GetSecretId() })))
@@ -177,6 +196,9 @@ func schema() *memdb.DBSchema {
 	add(table(api.Kind_KIND_ADDRESS_BLOCK), id(),
 		index(byNode, false, one(func(o any) string { return o.(*api.AddressBlock).GetNodeId() })),
 		index(byNetwork, false, one(func(o any) string { return o.(*api.AddressBlock).GetNetworkId() })))
+	add(table(api.Kind_KIND_VOLUME), id(),
+		index(byName, false, one(func(o any) string { return o.(*api.Volume).GetName() })),
+		index(byNode, false, one(func(o any) string { return o.(*api.Volume).GetNodeId() })))
 	add(requests,
 		&memdb.IndexSchema{Name: byID, Unique: true, Indexer: one(func(o any) string { return o.(*api.StoredResult).GetRequestId() })},
 		&memdb.IndexSchema{Name: bySeq, Unique: true, Indexer: one(func(o any) string { return seq(o.(*api.StoredResult).GetResult().GetIndex()) })})
@@ -214,17 +236,6 @@ func tunnelKeys(keys []*api.TunnelKey) []string {
 	return hashStrings(hashes...)
 }
 
-// networkIDs returns the distinct IDs of the networks that a task is in.
-func networkIDs(spec *api.TaskSpec) []string {
-	var out []string
-	for _, n := range spec.GetNetwork().GetNetworks() {
-		if !slices.Contains(out, n.GetNetworkId()) {
-			out = append(out, n.GetNetworkId())
-		}
-	}
-	return out
-}
-
 // portKey spells a port of nodes.
 func portKey(protocol api.Protocol, port uint32) string {
 	return fmt.Sprintf("%d/%s", port, protocol.Word())
@@ -241,17 +252,25 @@ func portKeys(s *api.Service) []string {
 	return out
 }
 
-// secretIDs returns the distinct IDs of the secrets that a task uses.
+// secretIDs returns the distinct IDs of the secrets and configs that a task uses.
 func secretIDs(spec *api.TaskSpec) []string {
 	var out []string
 	seen := map[string]bool{"": true}
-	for _, r := range spec.GetSecrets() {
+	for _, r := range spec.Files() {
 		if id := r.GetSecretId(); !seen[id] {
 			seen[id] = true
 			out = append(out, id)
 		}
 	}
 	return out
+}
+
+// versionsOf returns the kind of the versions of secrets or configs.
+func versionsOf(kind api.Kind) api.Kind {
+	if kind == api.Kind_KIND_CONFIG {
+		return api.Kind_KIND_CONFIG_VERSION
+	}
+	return api.Kind_KIND_SECRET_VERSION
 }
 
 // Wrap returns the record as an Object. It panics for a type that is no record.
@@ -272,8 +291,14 @@ func Wrap(r Record) *api.Object {
 	case *api.Task:
 		return &api.Object{Of: &api.Object_Task{Task: r}}
 	case *api.Secret:
+		if r.GetConfig() {
+			return &api.Object{Of: &api.Object_Config{Config: r}}
+		}
 		return &api.Object{Of: &api.Object_Secret{Secret: r}}
 	case *api.SecretVersion:
+		if r.GetConfig() {
+			return &api.Object{Of: &api.Object_ConfigVersion{ConfigVersion: r}}
+		}
 		return &api.Object{Of: &api.Object_SecretVersion{SecretVersion: r}}
 	case *api.Exposure:
 		return &api.Object{Of: &api.Object_Exposure{Exposure: r}}
@@ -281,6 +306,8 @@ func Wrap(r Record) *api.Object {
 		return &api.Object{Of: &api.Object_Network{Network: r}}
 	case *api.AddressBlock:
 		return &api.Object{Of: &api.Object_AddressBlock{AddressBlock: r}}
+	case *api.Volume:
+		return &api.Object{Of: &api.Object_Volume{Volume: r}}
 	}
 	panic(fmt.Sprintf("%T is no record", r))
 }
@@ -312,6 +339,12 @@ func Unwrap(o *api.Object) (api.Kind, Record) {
 		return api.Kind_KIND_NETWORK, of.Network
 	case *api.Object_AddressBlock:
 		return api.Kind_KIND_ADDRESS_BLOCK, of.AddressBlock
+	case *api.Object_Config:
+		return api.Kind_KIND_CONFIG, of.Config
+	case *api.Object_ConfigVersion:
+		return api.Kind_KIND_CONFIG_VERSION, of.ConfigVersion
+	case *api.Object_Volume:
+		return api.Kind_KIND_VOLUME, of.Volume
 	}
 	return api.Kind_KIND_UNSPECIFIED, nil
 }
@@ -342,6 +375,8 @@ func setMeta(r Record, m *api.Meta) {
 	case *api.Network:
 		r.Meta = m
 	case *api.AddressBlock:
+		r.Meta = m
+	case *api.Volume:
 		r.Meta = m
 	}
 }

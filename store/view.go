@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/hex"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -73,6 +72,17 @@ func (v *View) Tombstones() []*api.Tombstone {
 	return all[*api.Tombstone](v, api.Kind_KIND_TOMBSTONE)
 }
 
+// ManagerEvicted returns the raft index of the newest eviction of a node that knew what managers know. Cost: a look at each tombstone.
+func (v *View) ManagerEvicted() uint64 {
+	var index uint64
+	for _, t := range v.Tombstones() {
+		if t.WasManager {
+			index = max(index, t.GetMeta().GetIndex())
+		}
+	}
+	return index
+}
+
 // TombstoneByKey returns the tombstone of a node that had the key with this hash.
 func (v *View) TombstoneByKey(hash []byte) *api.Tombstone {
 	return first[*api.Tombstone](v.txn(), api.Kind_KIND_TOMBSTONE, byKey, hex.EncodeToString(hash))
@@ -121,6 +131,28 @@ func (v *View) TasksByService(id string) []*api.Task {
 	return list[*api.Task](v.txn(), api.Kind_KIND_TASK, byService, id)
 }
 
+// PresentTasks returns the tasks of all services that are not past, by service and slot.
+func (v *View) PresentTasks() []*api.Task {
+	return list[*api.Task](v.txn(), api.Kind_KIND_TASK, byPresent+"_prefix", "")
+}
+
+// PresentByService returns those of the service ID by slot, also where the service is gone.
+func (v *View) PresentByService(id string) []*api.Task {
+	return list[*api.Task](v.txn(), api.Kind_KIND_TASK, byPresent, id)
+}
+
+// TasksBySlot returns the tasks of one slot of the service ID, past ones included.
+func (v *View) TasksBySlot(serviceID string, slot uint64) (out []*api.Task) {
+	it, err := v.txn().Get(table(api.Kind_KIND_TASK), byService, position(slotKey(serviceID, slot)))
+	if err != nil { // the schema has no such index, which tests would have found
+		return nil
+	}
+	for raw := it.Next(); raw != nil; raw = it.Next() {
+		out = append(out, raw.(*api.Task))
+	}
+	return out
+}
+
 // Secret returns the secret with the ID.
 func (v *View) Secret(id string) *api.Secret { return get[*api.Secret](v, api.Kind_KIND_SECRET, id) }
 
@@ -129,17 +161,26 @@ func (v *View) SecretByName(name string) *api.Secret {
 	return first[*api.Secret](v.txn(), api.Kind_KIND_SECRET, byName, name)
 }
 
+// Login returns the secret that has the login for a registry; nil where there is none.
+func (v *View) Login(registry string) *api.Secret { return loginFor(v.txn(), registry) }
+
 // Secrets returns all secrets.
 func (v *View) Secrets() []*api.Secret { return all[*api.Secret](v, api.Kind_KIND_SECRET) }
+
+// Configs returns all configs.
+func (v *View) Configs() []*api.Secret { return all[*api.Secret](v, api.Kind_KIND_CONFIG) }
 
 // SecretVersion returns one version of a secret.
 func (v *View) SecretVersion(secretID string, version uint64) *api.SecretVersion {
 	return get[*api.SecretVersion](v, api.Kind_KIND_SECRET_VERSION, SecretVersionID(secretID, version))
 }
 
-// SecretVersions returns the versions of the secret, sorted by version.
+// SecretVersions returns the versions of the secret or config, sorted by version.
 func (v *View) SecretVersions(secretID string) []*api.SecretVersion {
 	out := list[*api.SecretVersion](v.txn(), api.Kind_KIND_SECRET_VERSION, bySecret, secretID)
+	if len(out) == 0 {
+		out = list[*api.SecretVersion](v.txn(), api.Kind_KIND_CONFIG_VERSION, bySecret, secretID)
+	}
 	slices.SortFunc(out, func(a, b *api.SecretVersion) int {
 		switch {
 		case a.GetVersion() < b.GetVersion():
@@ -150,6 +191,35 @@ func (v *View) SecretVersions(secretID string) []*api.SecretVersion {
 		return 0
 	})
 	return out
+}
+
+// Config returns the config with the ID.
+func (v *View) Config(id string) *api.Secret { return get[*api.Secret](v, api.Kind_KIND_CONFIG, id) }
+
+// FileByName returns the secret or config with the name: kind says which of them.
+func (v *View) FileByName(kind api.Kind, name string) *api.Secret {
+	return first[*api.Secret](v.txn(), kind, byName, name)
+}
+
+// ConfigVersion returns one version of a config.
+func (v *View) ConfigVersion(configID string, version uint64) *api.SecretVersion {
+	return get[*api.SecretVersion](v, api.Kind_KIND_CONFIG_VERSION, SecretVersionID(configID, version))
+}
+
+// File returns the secret or config with the ID: no two records have the same.
+func (v *View) File(id string) *api.Secret {
+	if s := v.Secret(id); s != nil {
+		return s
+	}
+	return v.Config(id)
+}
+
+// FileVersion returns one version of a secret or config.
+func (v *View) FileVersion(id string, version uint64) *api.SecretVersion {
+	if s := v.SecretVersion(id, version); s != nil {
+		return s
+	}
+	return v.ConfigVersion(id, version)
 }
 
 // ExposuresByNode returns what the node may have seen.
@@ -173,32 +243,9 @@ func (v *View) NetworkByName(name string) *api.Network {
 // Networks returns all networks.
 func (v *View) Networks() []*api.Network { return all[*api.Network](v, api.Kind_KIND_NETWORK) }
 
-// NetworksByZone returns the networks that are open to the zone.
-func (v *View) NetworksByZone(name string) []*api.Network {
-	return list[*api.Network](v.txn(), api.Kind_KIND_NETWORK, byZone, name)
-}
-
 // ServicesByNetwork returns the services whose tasks are in the network, as their specs say.
 func (v *View) ServicesByNetwork(id string) []*api.Service {
 	return list[*api.Service](v.txn(), api.Kind_KIND_SERVICE, byNetwork, id)
-}
-
-// ServicesByPort returns the services that publish the port of nodes, in any zone.
-func (v *View) ServicesByPort(protocol api.Protocol, published uint32) []*api.Service {
-	return list[*api.Service](v.txn(), api.Kind_KIND_SERVICE, byPort, portKey(protocol, published))
-}
-
-// ServiceByPort returns the service that the nodes of the zone answer the port for. Of several that publish it on the nodes of their tasks
-// alone, the first.
-func (v *View) ServiceByPort(protocol api.Protocol, published uint32, zone string) *api.Service {
-	for _, s := range v.ServicesByPort(protocol, published) {
-		for _, p := range s.GetPorts() {
-			if p.GetProtocol() == protocol && p.GetPublished() == published && slices.Contains(portZones(s, p), zone) {
-				return s
-			}
-		}
-	}
-	return nil
 }
 
 // AddressBlocks returns all blocks of addresses, by address.
@@ -216,34 +263,27 @@ func (v *View) BlocksByNetwork(id string) []*api.AddressBlock {
 	return list[*api.AddressBlock](v.txn(), api.Kind_KIND_ADDRESS_BLOCK, byNetwork, id)
 }
 
-// BlockByAddress returns the block that the address is in.
-func (v *View) BlockByAddress(a netip.Addr) *api.AddressBlock {
-	if a = a.Unmap(); !a.Is4() {
-		return nil
-	}
-	return blockWith(v.txn(), number(a))
+// Volume returns the volume of the node with the name.
+func (v *View) Volume(nodeID, name string) *api.Volume {
+	return get[*api.Volume](v, api.Kind_KIND_VOLUME, VolumeID(nodeID, name))
 }
 
-// TaskByAddress returns the task that has the address now. It costs a pass over the tasks of one node.
-func (v *View) TaskByAddress(a netip.Addr) *api.Task {
-	text := a.Unmap().String()
-	for _, t := range v.TasksByNode(v.BlockByAddress(a).GetNodeId()) {
-		if t.GetAddress() == text && t.Holds() {
-			return t
-		}
-	}
-	return nil
+// Volumes returns all volumes, by node.
+func (v *View) Volumes() []*api.Volume { return all[*api.Volume](v, api.Kind_KIND_VOLUME) }
+
+// VolumesByName returns the volumes that nodes have of the name, by node.
+func (v *View) VolumesByName(name string) []*api.Volume {
+	return list[*api.Volume](v.txn(), api.Kind_KIND_VOLUME, byName, name)
 }
 
-// ServiceByAddress returns the service whose virtual IP the address is. It costs a pass over the services of one network.
-func (v *View) ServiceByAddress(a netip.Addr) *api.Service {
-	text := a.Unmap().String()
-	for _, s := range v.ServicesByNetwork(v.BlockByAddress(a).GetNetworkId()) {
-		if slices.ContainsFunc(s.GetVirtualIps(), func(ip *api.VirtualIP) bool { return ip.GetAddress() == text }) {
-			return s
-		}
-	}
-	return nil
+// VolumesByNode returns the volumes of the node.
+func (v *View) VolumesByNode(id string) []*api.Volume {
+	return list[*api.Volume](v.txn(), api.Kind_KIND_VOLUME, byNode, id)
+}
+
+// TasksByVolume returns the tasks that have the volume with the ID, and have not ended.
+func (v *View) TasksByVolume(id string) []*api.Task {
+	return list[*api.Task](v.txn(), api.Kind_KIND_TASK, byVolume, id)
 }
 
 // Result returns what the command with the request ID gave; nil where none is remembered. The versions are left out of large ones.
@@ -277,7 +317,7 @@ func ExposureID(nodeID, secretID string, version uint64) string {
 	return nodeID + "/" + SecretVersionID(secretID, version)
 }
 
-// Resolve returns the ID that ref means: an ID, a name (of a zone, service, secret or network; the host name of a node), or an
+// Resolve returns the ID that ref means: an ID, a name (of a zone, service, secret, config or network; the host name of a node), or an
 // unambiguous prefix of an ID, of at least warden.IDPrefixMin characters, in this order. Errors: CodeInvalid, CodeNotFound, CodeAmbiguous.
 func (v *View) Resolve(kind api.Kind, ref string) (string, error) {
 	noun := Noun(kind)
@@ -290,7 +330,7 @@ func (v *View) Resolve(kind api.Kind, ref string) (string, error) {
 	}
 	txn := v.txn()
 	switch kind {
-	case api.Kind_KIND_NODE, api.Kind_KIND_ZONE, api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_NETWORK:
+	case api.Kind_KIND_NODE, api.Kind_KIND_ZONE, api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_NETWORK:
 		ids := idsOf(txn, kind, byName, ref)
 		if kind == api.Kind_KIND_NODE && len(ids) == 0 {
 			for _, n := range v.Nodes() {

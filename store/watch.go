@@ -41,16 +41,25 @@ type Watcher struct {
 // Next waits for changes. One reader at a time. Errors: those of ctx; CodeUnavailable after Close of the watcher or store.
 func (w *Watcher) Next(ctx context.Context) (Changes, error) {
 	for {
-		if c, ok := w.take(); ok {
+		if c, ok := w.Take(); ok {
 			return c, nil
 		}
-		select {
-		case <-w.signal:
-		case <-w.closed:
-			return Changes{}, warden.Errorf(warden.CodeUnavailable, "watching the state", "the watch is closed")
-		case <-ctx.Done():
-			return Changes{}, warden.Wrap("watching the state", ctx.Err())
+		if err := w.Wait(ctx); err != nil {
+			return Changes{}, err
 		}
+	}
+}
+
+// Wait returns once something has changed since it last returned, and leaves the changes to Take. It is for a reader that is busy in
+// between: changes gather until it is ready for them. Errors: as Next.
+func (w *Watcher) Wait(ctx context.Context) error {
+	select {
+	case <-w.signal:
+		return nil
+	case <-w.closed:
+		return warden.Errorf(warden.CodeUnavailable, "watching the state", "the watch is closed")
+	case <-ctx.Done():
+		return warden.Wrap("watching the state", ctx.Err())
 	}
 }
 
@@ -61,7 +70,8 @@ func (w *Watcher) Close() {
 	w.hub.remove(w)
 }
 
-func (w *Watcher) take() (Changes, bool) {
+// Take returns the changes that have gathered, without waiting; false if there are none.
+func (w *Watcher) Take() (Changes, bool) {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	if !w.resync && len(w.pending) == 0 {

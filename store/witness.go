@@ -18,14 +18,14 @@ type Transport interface {
 	raft.WithClose
 }
 
-// witness stands between raft and its transport, and does two things that raft v1.8 does not.
+// witness stands between raft and its transport, and does three things that raft v1.8 does not.
 //
 // It remembers which of its calls the others answered as followers of this manager. raft v1.8 takes every answer that it reads
 // after a question for one to it (replication.go, notifyAll): of a leader that was paused also those that had lain there since before
 // the pause, while another led. It also counts those of managers without a vote. Pipelined calls don't count here: a heartbeat is
 // never among them.
 //
-// And it sends no entry to a server that the configuration has not (withhold).
+// It sends no entry to a server that the configuration has not (withhold). And it repeats a refused pre-vote (RequestPreVote).
 type witness struct {
 	Transport
 	raft atomic.Pointer[raft.Raft] // nil while that is being started

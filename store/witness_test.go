@@ -110,3 +110,24 @@ func TestAnswersFromBeforeProveNothing(t *testing.T) {
 		}
 	})
 }
+
+// Within a burst of writes, a leader plans without asking the others. It answers nothing from that view unless they follow it.
+func TestDraft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(*store.Config) {})
+		s := c.leader()
+		storetest.Propose(t, s, store.Put(storetest.Zone("written"), 0))
+		c.disconnect(s.Leader())
+		v, confirm, err := s.Draft(t.Context())
+		if err != nil || v.Zone("written") == nil {
+			t.Fatalf("Draft() right after a write = %v, want a view with that write", err)
+		}
+		time.Sleep(10 * time.Millisecond)
+		if _, _, err := s.Draft(t.Context()); warden.CodeOf(err) != warden.CodeNotLeader {
+			t.Errorf("Draft() after the burst, cut off = %v, want [not-leader]", err)
+		}
+		if err := confirm(); warden.CodeOf(err) != warden.CodeNotLeader {
+			t.Errorf("confirm(), cut off = %v, want [not-leader]", err)
+		}
+	})
+}

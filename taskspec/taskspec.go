@@ -11,6 +11,7 @@ package taskspec
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,14 +27,15 @@ const (
 
 // Bounds of a spec that an operator asks for.
 const (
-	askedImageMax = 256     // bytes
+	askedImageMax = 256     // bytes, without the digest
 	idsMax        = 1 << 16 // uids and gids that the user namespace of a task has
 )
 
 // Spec has the values of a task's spec that have bounds.
 type Spec struct {
 	Program
-	Files    []File
+	Files    []File // secrets
+	Configs  []File
 	Networks []Attachment // that the task is in
 
 	Placement *Placement // nil on a node, which takes what managers of any version decided
@@ -47,8 +49,12 @@ type Program struct {
 	Labels           map[string]string
 	LimitNanoCPUs    int64 // billionths of a CPU; 0: no limit
 	LimitMemoryBytes int64 // 0: no limit
+	LimitPids        int64 // processes and threads; 0: see PidsLimit
 	StopGrace        time.Duration
 	Network          string // how it is connected: NetworkHost, NetworkNone or NetworkOwn; "": as the executor does by itself
+	Container        Container
+	Mounts           []Mount
+	Health           Health
 }
 
 // Ways to connect a task.
@@ -69,15 +75,19 @@ type Placement struct {
 	ApplyVersion                        uint32 // of the rules in force
 	ReserveNanoCPUs, ReserveMemoryBytes int64
 	Constraints                         []string
+	Platforms                           []string // that the image is made for
+	ReserveGeneric                      map[string]int64
 	RestartKnown                        bool // the restart condition is one of those that exist
 	RestartDelay                        time.Duration
 }
 
-// File is a secret as a task sees it: a file of this name below warden.SecretsDir.
+// File is a secret or config as a task sees it.
 type File struct {
-	Secret         string // its name, for messages
-	Target         string
+	Secret         string // the name of the secret or config, for messages
+	Target         string // of a secret: a file of this name below warden.SecretsDir; of a config: an absolute path
 	UID, GID, Mode uint32
+	OnChange       string // what a new version does to a running task: OnChangeRestart, OnChangeSignal or OnChangeNone; "": the first
+	Signal         string // with OnChangeSignal, as SignalName returns it
 }
 
 // Check refuses a spec that is out of bounds. Errors: CodeInvalid, CodeTooLarge. Values of variables are in no error.
@@ -126,7 +136,33 @@ func Check(s Spec) error {
 	if s.Placement != nil && p.ApplyVersion < 3 { // older rules know no networks
 		return nil
 	}
-	return checkNetworks(s.Network, s.Networks)
+	if err := checkNetworks(s.Network, s.Networks); err != nil || s.Placement != nil && p.ApplyVersion < 4 {
+		return err
+	}
+	if err := checkPlatforms(p.Platforms); err != nil {
+		return err
+	}
+	if err := CheckGeneric(p.ReserveGeneric); err != nil {
+		return err
+	}
+	if s.LimitPids < 0 || s.LimitPids > pidsMax {
+		return invalid("a limit of %d processes; it must be from 0 to %d", s.LimitPids, pidsMax)
+	}
+	if err := CheckConfigs(s.Configs); err != nil {
+		return err
+	}
+	for _, f := range slices.Concat(s.Files, s.Configs) {
+		if err := f.checkOnChange(); err != nil {
+			return err
+		}
+	}
+	if err := checkMounts(s.Mounts, s.Configs); err != nil {
+		return err
+	}
+	if err := s.Health.Check(); err != nil {
+		return err
+	}
+	return checkContainer(s.Container, s.Network)
 }
 
 func checkCommand(words []string) error {
@@ -157,20 +193,6 @@ func checkEnv(env []string) error {
 		case strings.ContainsRune(e, 0):
 			return invalid("environment variable %q has a zero byte", warden.Clip(key))
 		}
-	}
-	return nil
-}
-
-// CheckService refuses what a service asks for beside its tasks: how many there are, how many of them an update replaces at once, and
-// how long it waits between them. Errors: CodeInvalid, CodeTooLarge.
-func CheckService(replicas uint64, parallelism uint32, delay time.Duration) error {
-	switch {
-	case replicas > warden.ReplicasMax:
-		return tooLarge("%d replicas; the limit is %d", replicas, warden.ReplicasMax)
-	case parallelism > warden.ReplicasMax:
-		return tooLarge("%d tasks updated at once; the limit is %d", parallelism, warden.ReplicasMax)
-	case delay < 0 || delay > warden.UpdateDelayMax:
-		return invalid("the update delay is %s; it must be from 0 to %s", delay, warden.UpdateDelayMax)
 	}
 	return nil
 }
@@ -214,8 +236,8 @@ var envKey = regexp.MustCompile(`^[!-<>-~]+$`)
 // service has already, nil for a new one: limits and owners of files that it has may stay, so that the rest can be changed. Errors:
 // CodeInvalid.
 func CheckAsked(s Spec, now *Spec) error {
-	if len(s.Image) > askedImageMax {
-		return invalid("the image has %d bytes; the limit is %d", len(s.Image), askedImageMax)
+	if name, _, _ := cutLast(s.Image, "@"); len(name) > askedImageMax {
+		return invalid("the image has %d bytes; the limit is %d", len(name), askedImageMax)
 	}
 	for _, e := range s.Env {
 		if key, _, _ := strings.Cut(e, "="); !envKey.MatchString(key) {
@@ -225,6 +247,15 @@ func CheckAsked(s Spec, now *Spec) error {
 	if p := s.Placement; s.LimitNanoCPUs > 0 && s.LimitNanoCPUs < p.ReserveNanoCPUs || s.LimitMemoryBytes > 0 && s.LimitMemoryBytes < p.ReserveMemoryBytes {
 		return invalid("a limit is lower than its reservation")
 	}
+	if err := checkAskedContainer(s.Container, s.Image, s.Network); err != nil {
+		return err
+	}
+	if err := checkAskedMounts(s.Mounts); err != nil {
+		return err
+	}
+	if err := checkAskedHealth(s.Health, s.Image); err != nil {
+		return err
+	}
 	if now == nil {
 		now = &Spec{}
 	}
@@ -232,9 +263,11 @@ func CheckAsked(s Spec, now *Spec) error {
 		if err := CheckTarget(f.Target); err != nil {
 			return err
 		}
+	}
+	for _, f := range slices.Concat(s.Files, s.Configs) {
 		if f.UID >= idsMax || f.GID >= idsMax {
 			if !has(now.Files, f.UID, f.GID) {
-				return warden.Hint(invalid("uid %d and gid %d of secret %q: tasks only have ids below %d", f.UID, f.GID, f.Secret, idsMax),
+				return warden.Hint(invalid("uid %d and gid %d of %q: tasks only have ids below %d", f.UID, f.GID, f.Secret, idsMax),
 					"leave out uid and gid: the file then belongs to the task")
 			}
 		}

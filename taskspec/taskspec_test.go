@@ -96,7 +96,10 @@ func TestCheckService(t *testing.T) {
 		{0, 0, warden.UpdateDelayMax + 1, warden.CodeInvalid},
 		{0, 0, -1, warden.CodeInvalid},
 	} {
-		if err := taskspec.CheckService(c.replicas, c.parallelism, c.delay); warden.CodeOf(err) != c.want {
+		plain := taskspec.UpdatePolicy{Parallelism: 1, Action: taskspec.ActionPause, Order: taskspec.OrderStopFirst}
+		policy := plain
+		policy.Parallelism, policy.Delay = c.parallelism, c.delay
+		if err := taskspec.CheckService(taskspec.Service{Mode: taskspec.ModeReplicated, Replicas: c.replicas, Update: policy, Rollback: plain}, warden.ApplyVersion); warden.CodeOf(err) != c.want {
 			t.Errorf("CheckService(%d, %d, %s) = %v, want [%s]", c.replicas, c.parallelism, c.delay, err, c.want)
 		}
 	}

@@ -18,7 +18,8 @@ type File struct {
 
 // Plan is a set of files that fits on a mount. Only NewPlan makes one; the zero value is a mount without files.
 type Plan struct {
-	files []File
+	files    []File
+	programs bool // its files may be run
 }
 
 // For returns the file as a task of this uid and gid can read it, which has no other: where its owner and mode would keep the task out, the
@@ -41,12 +42,22 @@ func (f File) For(uid, gid uint32) File {
 // CodeInvalid for a bad name or mode and for a name used twice; CodeTooLarge over warden.SecretRefsMax files,
 // warden.SecretBytesMax in one or warden.TaskSecretsMax in all. Pure.
 func NewPlan(files []File) (Plan, error) {
-	const op = "planning a secrets mount"
+	return newPlan("planning a secrets mount", files, warden.SecretBytesMax, warden.TaskSecretsMax)
+}
+
+// NewConfigPlan is NewPlan for configs: they have the bounds warden.ConfigBytesMax and warden.TaskConfigsMax, and may be programs. Pure.
+func NewConfigPlan(files []File) (Plan, error) {
+	p, err := newPlan("planning a mount of configs", files, warden.ConfigBytesMax, warden.TaskConfigsMax)
+	p.programs = true
+	return p, err
+}
+
+func newPlan(op string, files []File, oneMax, allMax int) (Plan, error) {
 	names, total := make([]taskspec.File, len(files)), 0
 	for i, f := range files {
 		names[i] = taskspec.File{Secret: f.Name, Target: f.Name, Mode: f.Mode}
-		if f.Data.Len() > warden.SecretBytesMax {
-			return Plan{}, warden.Errorf(warden.CodeTooLarge, op, "%q has more than %d bytes", f.Name, warden.SecretBytesMax)
+		if f.Data.Len() > oneMax {
+			return Plan{}, warden.Errorf(warden.CodeTooLarge, op, "%q has more than %d bytes", f.Name, oneMax)
 		}
 		if err := taskspec.CheckTarget(f.Name); err != nil {
 			return Plan{}, warden.Wrap(op, err)
@@ -56,8 +67,8 @@ func NewPlan(files []File) (Plan, error) {
 	if err := taskspec.CheckFiles(names); err != nil {
 		return Plan{}, warden.Wrap(op, err)
 	}
-	if total > warden.TaskSecretsMax {
-		return Plan{}, warden.Errorf(warden.CodeTooLarge, op, "the files have more than %d bytes together", warden.TaskSecretsMax)
+	if total > allMax {
+		return Plan{}, warden.Errorf(warden.CodeTooLarge, op, "the files have more than %d bytes together", allMax)
 	}
 	return Plan{files: slices.Clone(files)}, nil
 }

@@ -1,11 +1,11 @@
-// Package tmpfsmount makes the read-only tmpfs on which a task finds its secrets.
+// Package tmpfsmount makes the read-only tmpfs on which a task finds its secrets or configs.
 //
 // The mount is built detached: it has no path on the host, belongs to no mount namespace and is seen by nobody until Attach
 // moves it into the namespace of its task. On kernels without fsopen(2), fsmount(2) and mount_setattr(2) (Linux 5.12) Fill
 // does the same on a path, which the caller chooses where only root sees it. The package deliberately does not know tasks, user
 // namespaces or where the bytes come from, and wipes nothing: Data belongs to the caller.
 //
-// Invariants: nosuid, nodev, noexec and read-only before anybody else sees it; size and inodes bounded by the plan; noswap
+// Invariants: nosuid, nodev, of secrets noexec, and read-only before anybody else sees it; size and inodes bounded by the plan; noswap
 // where the kernel knows it (Linux 6.4); a file has its owner and mode before it has content; nothing of a mount that failed
 // stays behind.
 //
@@ -16,12 +16,12 @@ package tmpfsmount
 import (
 	"errors"
 	"os"
-	"runtime"
 	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/thread"
 )
 
 // How a secrets mount comes to its task, as shown by status.
@@ -33,7 +33,13 @@ const (
 // moveMountBeneath is MOVE_MOUNT_BENEATH of linux/mount.h (Linux 6.5), which x/sys lacks.
 const moveMountBeneath = 0x200
 
-const attributes = unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC
+// attributes returns those of the mount, for fsmount(2).
+func (p Plan) attributes() int {
+	if p.programs {
+		return unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV
+	}
+	return unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC
+}
 
 // Probe returns Detached where this kernel and this process can build a detached mount, else Bind.
 func Probe() string {
@@ -67,7 +73,7 @@ func Build(p Plan) (*os.File, error) {
 	if err := unix.FsconfigCreate(fs); err != nil {
 		return nil, fail(op, err)
 	}
-	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, attributes)
+	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, p.attributes())
 	if err != nil {
 		return nil, fail(op, err)
 	}
@@ -95,7 +101,10 @@ func Fill(p Plan, dir string) error {
 	op := "mounting a tmpfs on " + dir
 	bytes, inodes := p.Bounds(int64(os.Getpagesize()))
 	options := "mode=0755,size=" + strconv.FormatInt(bytes, 10) + ",nr_inodes=" + strconv.FormatInt(inodes, 10)
-	const flags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+	flags := uintptr(unix.MS_NOSUID | unix.MS_NODEV)
+	if !p.programs {
+		flags |= unix.MS_NOEXEC
+	}
 	err := unix.Mount("warden", dir, "tmpfs", flags, options+",noswap")
 	if errors.Is(err, unix.EINVAL) {
 		err = unix.Mount("warden", dir, "tmpfs", flags, options)
@@ -128,24 +137,7 @@ func Replace(pidfd int, target string, p Plan) error {
 		return err
 	}
 	defer mount.Close()
-	return fail("replacing the tmpfs at "+target, onOwnThread(func() error { return replace(pidfd, int(mount.Fd()), target) }))
-}
-
-// onOwnThread runs f on a thread that ends with it, since it is of no more use. The main thread never ends: it would keep this
-// process in the task's mount namespace, and that namespace's secrets alive. While it is held here, f gets another.
-func onOwnThread(f func() error) error {
-	done := make(chan error)
-	go func() { // ends with f
-		runtime.LockOSThread()
-		if unix.Gettid() != unix.Getpid() {
-			done <- f()
-			return // still locked: the thread ends
-		}
-		err := onOwnThread(f)
-		runtime.UnlockOSThread()
-		done <- err
-	}()
-	return <-done
+	return fail("replacing the tmpfs at "+target, thread.Run(func() error { return replace(pidfd, int(mount.Fd()), target) }))
 }
 
 func replace(pidfd, fd int, target string) error {

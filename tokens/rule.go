@@ -15,6 +15,7 @@ import (
 type Rule struct {
 	Role, Zone, Hostname, CIDR string
 	ExpiresAt, RevokedAt       time.Time
+	RootLeftAt                 time.Time // when the cluster stopped trusting the root that the token pins; zero: it trusts it
 	UsesMax, Uses              uint64
 }
 
@@ -26,7 +27,7 @@ type Attempt struct {
 	Now      time.Time
 }
 
-// Admit returns nil if the rule admits the attempt, and otherwise why not and what to do: CodeRevoked, CodeExpired,
+// Admit returns nil if the rule admits the attempt, and otherwise why not and what to do: CodeWrongRoot, CodeRevoked, CodeExpired,
 // CodeBinding, CodeUsedUp; CodeCorrupt for a rule that cannot be read. CodeUsedUp comes last: an attempt that gets it is
 // refused for nothing else. Host names compare without regard to letter case, addresses with IPv4-mapped ones taken as IPv4. Pure.
 func (r Rule) Admit(a Attempt) error {
@@ -37,6 +38,9 @@ func (r Rule) Admit(a Attempt) error {
 	}
 	if r.Role != "manager" && r.Role != "worker" {
 		return refuse(warden.CodeCorrupt, "revoke the token and create another", "the token's role %q is unknown", r.Role)
+	}
+	if !r.RootLeftAt.IsZero() {
+		return refuse(warden.CodeWrongRoot, mint+r.Role, "the root CA that the token names was replaced at %s", warden.FormatTime(r.RootLeftAt))
 	}
 	if !r.RevokedAt.IsZero() {
 		return refuse(warden.CodeRevoked, mint+r.Role, "the token was revoked at %s", warden.FormatTime(r.RevokedAt))

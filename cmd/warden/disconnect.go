@@ -2,17 +2,14 @@ package main
 
 import (
 	"log/slog"
-	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
-	"warden"
 	"warden/network/plane"
 )
 
 func disconnectCommand() *cobra.Command {
-	var stateDir string
+	var stateDir func() (string, error)
 	cmd := &cobra.Command{
 		Use:   "disconnect",
 		Short: "Remove Warden's network from this host: devices, routes and firewall rules",
@@ -23,16 +20,13 @@ starts again, it restores them. A node that leaves its cluster removes them by i
 		Example: "  systemctl stop warden\n  warden disconnect",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if v, ok := os.LookupEnv("WARDEN_STATE_DIR"); ok && !cmd.Flags().Changed("state-dir") {
-				stateDir = v
-			}
-			dir, err := filepath.Abs(stateDir)
+			dir, err := stateDir()
 			if err != nil {
-				return warden.Recode(warden.CodeUsage, "reading --state-dir", err)
+				return err
 			}
 			return plane.Disconnect(cmd.Context(), plane.Config{StateDir: dir, Version: version, Logger: slog.New(slog.DiscardHandler)})
 		},
 	}
-	cmd.Flags().StringVar(&stateDir, "state-dir", warden.DefaultStateDir, "directory for the keys and the state of this node")
+	stateDir = stateDirFlag(cmd, "directory for the keys and the state of this node")
 	return cmd
 }

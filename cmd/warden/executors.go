@@ -14,7 +14,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/docker"
-	"warden/executor/process"
+	"warden/executor/mounts"
 )
 
 // answerTime is how long the start waits for the Docker Engine to say what it can do. One that comes later is noticed, too.
@@ -23,21 +23,19 @@ const answerTime = 2 * time.Second
 // dockerDir is the docker executor's part of the folder of tasks.
 const dockerDir = "docker"
 
+// volumesDir is the part of the folder of tasks that has the node's volumes.
+const volumesDir = ".volumes"
+
 // newExecutor opens the executor that was chosen; auto is both. An executor that was not chosen is opened as well where tasks of it are
 // left: they are adopted like all others. dir is the folder of tasks. Until ctx ends, the Docker Engine is watched.
 func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logger) (executor.Executor, error) {
 	logger = logger.With("part", "executor")
 	auto := o.executor == "auto"
+	node := o.node(dir)
 	open := map[string]func() (executor.Executor, error){
-		"process": func() (executor.Executor, error) {
-			helper, err := process.Self(logger)
-			if err != nil {
-				return nil, err
-			}
-			return process.New(dir, helper, logger)
-		},
+		"process": func() (executor.Executor, error) { return newProcess(dir, node, logger) },
 		"docker": func() (executor.Executor, error) {
-			var options []docker.Option
+			options := []docker.Option{docker.WithNode(node)}
 			if o.executor != "docker" {
 				options = append(options, docker.LateGate)
 			}
@@ -90,14 +88,25 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 	return all, nil
 }
 
+// node returns what tasks can have of this node. Volumes are the same for both executors, so that a service finds its data whichever runs it.
+func (o options) node(tasks string) mounts.Node {
+	engine := strings.TrimPrefix(cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), "unix://")
+	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: []string{filepath.Dir(tasks), o.socket, engine}}
+}
+
+// RemoveVolume deletes a volume, as executor.Volumes says.
+func (b both) RemoveVolume(ctx context.Context, name string) error {
+	return b.process.(executor.Volumes).RemoveVolume(ctx, name)
+}
+
 // hasTasks reports whether an executor has left tasks in its folder.
 func hasTasks(dir string) bool {
 	entries, _ := os.ReadDir(dir) // one that is not there has none
 	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.IsDir() && warden.ValidID(e.Name()) })
 }
 
-// both are the two executors of one node. With auto each starts what it can run; else the chosen one starts all tasks, and those of the other
-// are only adopted.
+// both are the two executors of one node. With auto, images are for the node's Docker Engine, where it has one, and all else is for the process executor;
+// else the chosen one starts all tasks, and those of the other are only adopted.
 type both struct {
 	chosen          string
 	process, docker executor.Executor
@@ -105,15 +114,22 @@ type both struct {
 
 // starter returns the executor that starts tasks of this kind of image.
 func (b both) starter(kind string) executor.Executor {
-	if b.chosen == "docker" || b.chosen == "auto" && kind == warden.KindImage {
+	if b.chosen == "docker" || b.chosen == "auto" && kind == warden.KindImage && hasEngine() {
 		return b.docker
 	}
 	return b.process
 }
 
+// hasEngine reports whether the node has a Docker Engine, or is to have one. Its images wait for one that is down: it may have them, and the logins for
+// them.
+func hasEngine() bool {
+	_, err := os.Stat(strings.TrimPrefix(docker.DefaultHost, "unix://"))
+	return err == nil || os.Getenv("DOCKER_HOST") != ""
+}
+
 // Name returns the chosen one's name; with auto "docker" while an engine answers.
 func (b both) Name() string {
-	if b.chosen == "auto" && b.docker.Abilities()[0].Trouble != "" {
+	if a, _ := b.docker.Ability(warden.KindImage); b.chosen == "auto" && a.Trouble != "" {
 		return b.process.Name()
 	}
 	return b.starter(warden.KindImage).Name()
@@ -122,13 +138,8 @@ func (b both) Name() string {
 // SecretMounts returns how secrets come to tasks.
 func (b both) SecretMounts() string { return b.starter(warden.KindHost).SecretMounts() }
 
-// Abilities returns those of the executors that start tasks.
-func (b both) Abilities() []executor.Ability {
-	if b.chosen == "auto" {
-		return slices.Concat(b.process.Abilities(), b.docker.Abilities())
-	}
-	return b.starter(warden.KindHost).Abilities()
-}
+// Ability returns that of the executor which starts tasks of this kind of image.
+func (b both) Ability(kind string) (executor.Ability, bool) { return b.starter(kind).Ability(kind) }
 
 // Start starts the task on the executor that runs its image.
 func (b both) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -21,7 +20,8 @@ import (
 )
 
 func recoverCommand() *cobra.Command {
-	var stateDir, keyFile string
+	var stateDir func() (string, error)
+	var keyFile string
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "recover",
@@ -39,12 +39,9 @@ input or from --key-file.`,
 		Example: "  systemctl stop warden\n  warden recover --dry-run\n  warden recover\n  systemctl start warden",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if v, ok := os.LookupEnv("WARDEN_STATE_DIR"); ok && !cmd.Flags().Changed("state-dir") {
-				stateDir = v
-			}
-			dir, err := filepath.Abs(stateDir)
+			dir, err := stateDir()
 			if err != nil {
-				return warden.Recode(warden.CodeUsage, "reading --state-dir", err)
+				return err
 			}
 			done, err := daemon.Recover(cmd.Context(), daemon.Recovery{
 				StateDir: dir, DryRun: dryRun, Logger: slog.New(slog.DiscardHandler),
@@ -59,8 +56,8 @@ input or from --key-file.`,
 			return writeRecovered(cmd.OutOrStdout(), done, dryRun, time.Now())
 		},
 	}
+	stateDir = stateDirFlag(cmd, "state directory of the stopped manager")
 	f := cmd.Flags()
-	f.StringVar(&stateDir, "state-dir", warden.DefaultStateDir, "state directory of the stopped manager")
 	f.BoolVar(&dryRun, "dry-run", false, "show the state of this manager and what the command would do, but change nothing")
 	f.StringVar(&keyFile, "key-file", "-", "file with the unlock key; - is standard input")
 	return cmd

@@ -16,12 +16,13 @@ import (
 	"warden/daemon"
 	"warden/internal/collector"
 	"warden/network/plane"
+	"warden/taskspec"
 )
 
 // options of `warden run`. Each is also an environment variable: WARDEN_STATE_DIR for --state-dir.
 type options struct {
-	stateDir, listen, advertise, socket, executor, hostname, metrics, logLevel, logFormat string
-	engineLabels                                                                          []string
+	stateDir, listen, advertise, socket, executor, hostname, metrics, crl, logLevel, logFormat string
+	engineLabels, generic                                                                      []string
 }
 
 func runCommand() *cobra.Command {
@@ -58,8 +59,10 @@ the socket of a Docker Engine on this machine (unix:///path).`,
 	f.StringVar(&o.socket, "socket", warden.DefaultSocket, "path of the local socket")
 	f.StringVar(&o.executor, "executor", "auto", "how to run tasks: process runs programs of this host (image \"host\"), docker runs all other images, auto does both while a Docker Engine answers")
 	f.StringVar(&o.hostname, "hostname", "", "name that this node reports (default: the host name, also after it changes)")
+	f.StringArrayVar(&o.generic, "generic-resource", nil, "number of things that tasks of this node can reserve, such as gpu=2")
 	f.StringArrayVar(&o.engineLabels, "engine-label", nil, "label k=v that this node reports about itself; do not rely on it for security")
 	f.StringVar(&o.metrics, "metrics", "", "address[:port] that serves metrics for Prometheus; a port alone means loopback (default: off)")
+	f.StringVar(&o.crl, "crl", "", "address[:port] where a manager serves revocation lists for programs outside the cluster, as /issuing.crl and /root.crl; a port alone means loopback (default: off)")
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest level to log: debug, info, warn or error")
 	f.StringVar(&o.logFormat, "log-format", "text", "format of the log: text or json")
 	return cmd
@@ -80,8 +83,8 @@ func fromEnvironment(flags *pflag.FlagSet) (err error) {
 
 func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	cfg := daemon.Config{
-		StateDir: o.stateDir, Listen: o.listen, Advertise: o.advertise, Socket: o.socket, Hostname: o.hostname, Version: version, Metrics: o.metrics,
-		EngineLabels: map[string]string{},
+		StateDir: o.stateDir, Listen: o.listen, Advertise: o.advertise, Socket: o.socket, Hostname: o.hostname, Version: version, Metrics: o.metrics, CRL: o.crl,
+		EngineLabels: map[string]string{}, GenericResources: map[string]int64{},
 	}
 	usage := func(op, format string, args ...any) error {
 		return warden.Errorf(warden.CodeUsage, op, format, args...)
@@ -113,6 +116,11 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 			return cfg, usage("reading --engine-label", "%q is not k=v, is not UTF-8, or is too long", l)
 		}
 		cfg.EngineLabels[k] = v
+	}
+	for _, g := range o.generic {
+		if err := taskspec.AddGeneric(cfg.GenericResources, g); err != nil {
+			return cfg, usage("reading --generic-resource", "%v", err)
+		}
 	}
 	dir, err := filepath.Abs(o.stateDir)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -41,23 +42,57 @@ type ongoing struct{ error }
 
 func (o ongoing) Unwrap() error { return o.error }
 
-// service waits until each task of a service is what it wants now, and has run for warden.UpdateMonitor or done its work. Without --detach
-// it does so only at a terminal. There it shows how far the tasks are, has no time limit unless one is given, and ends where no task will
-// come up as things stand; a script may wait for nodes that are still to come. was is what the command did. Errors: CodeTimeout and
-// CodeUnavailable, with the reasons.
-func (a *awaiting) service(ctx context.Context, d *daemon, id, name, was string) error {
-	screen := terminalOf(a.c.stderr)
-	attended := screen != nil && terminalOf(a.c.stdin) != nil && terminalOf(a.c.stdout.w) != nil
-	if a.detach && (a.cmd.Flags().Changed("detach") || !attended) {
+// wait is how long, and before whom, a command waits.
+type wait struct {
+	ctx      context.Context
+	screen   *os.File      // nil: there is none to show progress on
+	attended bool          // somebody sits at a terminal
+	patience time.Duration // without progress; 0: ctx alone ends the wait
+}
+
+// begin returns nil where the command is not to wait.
+func (a *awaiting) begin(ctx context.Context, d *daemon) *wait {
+	w := &wait{ctx: ctx, screen: terminalOf(a.c.stderr)}
+	w.attended = w.screen != nil && terminalOf(a.c.stdin) != nil && terminalOf(a.c.stdout.w) != nil
+	if a.detach && (a.cmd.Flags().Changed("detach") || !w.attended) {
 		return nil
 	}
-	if attended && !a.cmd.Flags().Changed("timeout") {
-		ctx = a.cmd.Context()
+	if !a.cmd.Flags().Changed("timeout") {
+		w.ctx = a.cmd.Context()
+		if !w.attended {
+			w.patience, d.patience = a.c.timeout, a.c.timeout
+		}
 	}
+	return w
+}
+
+// pause waits for d, between two looks at a change that goes on without this command. It made progress last at gained, and now says where it stands.
+// Errors: CodeTimeout, CodeUnavailable.
+func (w *wait) pause(d time.Duration, gained time.Time, op, now, goesOn string) error {
+	if (w.patience <= 0 || time.Since(gained) < w.patience) && warden.Sleep(w.ctx, d) {
+		return nil
+	}
+	if errors.Is(w.ctx.Err(), context.Canceled) {
+		return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "interrupted"), goesOn)}
+	}
+	return warden.Hint(warden.Errorf(warden.CodeTimeout, op, "%s", now), goesOn)
+}
+
+// service waits until each task of a service is what it wants now, and has run for warden.UpdateMonitor or done its work. Without --detach
+// it does so only at a terminal. There it shows how far the tasks are, has no time limit unless one is given, and ends where no task will
+// come up as things stand; a script may wait for nodes that are still to come, and gives up after --timeout without progress. was is what the
+// command did. Errors: CodeTimeout and CodeUnavailable, with the reasons.
+func (a *awaiting) service(ctx context.Context, d *daemon, id, name, was string) error {
+	w := a.begin(ctx, d)
+	if w == nil {
+		return nil
+	}
+	ctx, attended, patience := w.ctx, w.attended, w.patience
 	op, goesOn := "waiting for service "+name, fmt.Sprintf("the service was %s, and Warden keeps trying to start its tasks: see `wardenctl service ps %s`", was, name)
-	shown := display{out: screen}
-	watch := watch{seen: map[string]time.Time{}}
+	shown := display{out: w.screen}
+	watch := watch{seen: map[string]time.Time{}, gained: time.Now()}
 	var now outlook
+	first := uint64(0) // index of the update that is waited for
 	for {
 		began := time.Now()
 		s, tasks, err := d.serviceTasks(ctx, id)
@@ -66,7 +101,11 @@ func (a *awaiting) service(ctx context.Context, d *daemon, id, name, was string)
 		}
 		if err == nil {
 			st := s.GetUpdateStatus()
-			paused := st.GetState() == api.UpdateState_UPDATE_PAUSED
+			paused := st.GetState().Paused()
+			if first == 0 {
+				first = st.GetIndex()
+			}
+			rolledBack := first != st.GetIndex() && st.GetMessage() != "" && st.GetState() != api.UpdateState_UPDATE_ROLLING_BACK && !paused
 			watch.any = paused && was == "scaled" // new tasks are of the version that works
 			now = watch.look(s, tasks, time.Now())
 			shown.show(now.lines(name, shown.rows()))
@@ -75,10 +114,18 @@ func (a *awaiting) service(ctx context.Context, d *daemon, id, name, was string)
 			}
 			settled := now.since >= settledAfter
 			switch {
+			case paused && st.GetRebalances() && !watch.any:
+				return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "no more tasks move: %s", st.GetMessage()),
+					fmt.Sprintf("the other tasks keep running: see `wardenctl service ps %s`; continue with `wardenctl service rebalance %s`", name, name))}
 			case paused && !watch.any:
 				return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the update is paused: %s", st.GetMessage()),
 					fmt.Sprintf("the other tasks keep running: see `wardenctl service ps %s`; continue with `wardenctl service update %s`, with or without another change", name, name))}
-			case now.up >= now.total:
+			case rolledBack:
+				return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the update failed and was rolled back: %s", st.GetMessage()), fmt.Sprintf("the service runs the version that worked before: see `wardenctl service ps %s`", name))}
+			case now.converged() && st.GetState() != api.UpdateState_UPDATE_ROLLING_BACK && !(st.GetRebalances() && st.GetState().Ongoing()):
+				if now.total == 0 && s.GetSpec().GetMode().Global() {
+					a.c.warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %s`", name, name)
+				}
 				return nil
 			case now.over && settled:
 				return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%s", now), fmt.Sprintf("the service was %s, but its tasks have ended and are not restarted: see `wardenctl service logs %s`", was, name))}
@@ -91,6 +138,9 @@ func (a *awaiting) service(ctx context.Context, d *daemon, id, name, was string)
 				}
 				return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%s", now), hint)}
 			}
+		}
+		if patience > 0 && time.Since(watch.gained) >= patience {
+			return warden.Hint(warden.Errorf(warden.CodeTimeout, op, "%s", now), goesOn)
 		}
 		select {
 		case <-time.After(max(pollPeriod, 4*time.Since(began))): // of 100,000 tasks a look takes a second of the manager's time
@@ -163,15 +213,21 @@ func wayOut(spec *api.ServiceSpec, nodes []*api.Node) string {
 
 // watch remembers what earlier looks at a service's tasks saw.
 type watch struct {
-	seen map[string]time.Time // task ID: when it was first seen running
+	seen map[string]time.Time // task ID: when it was first seen running, or stopping
 	any  bool                 // tasks of an older version count as well
 	last string               // a digest of all that was seen last
 	at   time.Time            // and when that came to be
+
+	most   int       // tasks that ran at once as they are wanted
+	gained time.Time // when the service last came closer to what it is to be, or took a time that its spec gives it
 }
 
 // outlook is how far a service is at one look.
 type outlook struct {
 	total     int
+	uncounted bool          // the leader may have yet to count the nodes of a global service
+	job       bool          // tasks are up when they have done their work
+	monitor   time.Duration // others when they have run for so long
 	running   int           // the wanted task runs, or has done its work
 	up        int           // … and has run for long enough
 	slots     []place       // those that have a task, by number
@@ -182,6 +238,9 @@ type outlook struct {
 	over      bool          // tasks ended and are not started again, and nothing else is under way
 	since     time.Duration // how long nothing has changed
 }
+
+// converged reports whether all tasks are up.
+func (o outlook) converged() bool { return o.up >= o.total && !o.uncounted }
 
 // place is one slot of a service.
 type place struct {
@@ -194,8 +253,10 @@ type place struct {
 
 // look judges the tasks of one service, in the order of lists. It reads no clock.
 func (w *watch) look(s *api.Service, tasks []*api.Line, now time.Time) outlook {
-	o := outlook{total: int(s.Wanted())}
+	mode := s.GetSpec().GetMode()
+	o := outlook{total: int(s.Wanted()), uncounted: mode.Global() && s.GetUpdateStatus().GetState().Ongoing(), job: mode.Job(), monitor: s.Policy().Monitor()}
 	failed, stopping := map[uint64]string{}, map[uint64]bool{}
+	takesTime := false
 	digest := sha256.New()
 	fmt.Fprintln(digest, o.total, s.GetMeta().GetVersion())
 	for _, l := range tasks {
@@ -205,7 +266,14 @@ func (w *watch) look(s *api.Service, tasks []*api.Line, now time.Time) outlook {
 		if t.GetDesiredState() == api.TaskState_TASK_RUNNING {
 			continue
 		}
-		stopping[t.GetSlot()] = stopping[t.GetSlot()] || !state.Ended()
+		if !state.Ended() {
+			stopping[t.GetSlot()] = true
+			const key = "stopping "
+			if w.seen[key+t.GetId()].IsZero() {
+				w.seen[key+t.GetId()] = now
+			}
+			takesTime = takesTime || now.Sub(w.seen[key+t.GetId()]) < time.Duration(s.GetSpec().GetTask().GetStopGraceNs())
+		}
 		if failed[t.GetSlot()] == "" && (state == api.TaskState_TASK_FAILED || state == api.TaskState_TASK_REJECTED) && l.GetCurrent() {
 			failed[t.GetSlot()] = t.Reason()
 		}
@@ -214,7 +282,7 @@ func (w *watch) look(s *api.Service, tasks []*api.Line, now time.Time) outlook {
 		w.last, w.at = all, now
 	}
 	o.since = now.Sub(w.at)
-	moving, waits, ended, deaf := false, false, false, false
+	moving, waits, ended, deaf := false, 0, false, false
 	for _, l := range tasks {
 		t := l.GetObject().GetTask()
 		if t.GetDesiredState() != api.TaskState_TASK_RUNNING {
@@ -224,22 +292,25 @@ func (w *watch) look(s *api.Service, tasks []*api.Line, now time.Time) outlook {
 		switch {
 		case p.older:
 			moving = moving || p.state != api.TaskState_TASK_RUNNING
+		case p.state == api.TaskState_TASK_RUNNING && o.job:
+			moving = true
 		case p.state == api.TaskState_TASK_RUNNING:
 			if w.seen[t.GetId()].IsZero() {
 				w.seen[t.GetId()] = now
 			}
-			left := warden.UpdateMonitor - now.Sub(w.seen[t.GetId()])
-			serves := t.GetAddress() == "" || t.GetStatus().GetReady() // lists leave the network out of a task's spec
+			left := o.monitor - now.Sub(w.seen[t.GetId()])
+			ill := !t.GetStatus().GetHealth().Serves()
+			serves := !ill && (t.GetAddress() == "" || t.GetStatus().GetReady()) // lists leave the network out of a task's spec
 			p.up = left <= 0 && serves && p.reason == ""
 			o.verifying = max(o.verifying, left)
-			deaf = deaf || p.reason != ""
-			moving = moving || !serves && p.reason == ""
+			deaf = deaf || p.reason != "" && !ill
+			moving = moving || !serves && (p.reason == "" || ill)
 		case api.Finished(s.GetSpec().GetTask(), t):
 			p.up = true
 		case p.state.Ended():
 			ended = true
 		case p.state <= api.TaskState_TASK_PENDING && t.GetNodeId() == "" && p.reason != "" && !stopping[p.number]:
-			waits = true
+			waits++
 		default:
 			moving = true
 		}
@@ -257,8 +328,16 @@ func (w *watch) look(s *api.Service, tasks []*api.Line, now time.Time) outlook {
 		}
 		o.slots = append(o.slots, p)
 	}
-	moving = moving || len(o.slots) != o.total || o.verifying > 0
-	o.stuck, o.over, o.deaf = waits && !moving, ended && !waits && !moving, deaf && !ended && !waits && !moving
+	if o.running > w.most {
+		w.most, w.gained = o.running, now.Add(time.Duration(s.Policy().GetDelayNs()+s.Policy().GetMonitorNs())) // before the next one
+	}
+	if takesTime && now.After(w.gained) {
+		w.gained = now
+	}
+	most := int(s.GetSpec().GetMaxConcurrent())
+	queued := most > 0 && waits >= most // a job gets its other tasks after those that wait
+	moving = moving || len(o.slots) != o.total && !queued || o.verifying > 0
+	o.stuck, o.over, o.deaf = waits > 0 && !moving, ended && waits == 0 && !moving, deaf && !ended && waits == 0 && !moving
 	if o.running < o.total {
 		o.verifying = 0
 	}
@@ -279,12 +358,15 @@ func (o outlook) String() string {
 			reasons = append(reasons, line)
 		}
 	}
+	if o.job {
+		return fmt.Sprintf("%d of %d tasks have completed: %s", o.up, o.total, cmp.Or(strings.Join(reasons, "; "), "no task has failed so far"))
+	}
 	what := "run"
 	if updating {
 		what = "run the new version"
 	}
 	if o.running >= o.total {
-		why := fmt.Sprintf("not yet for %v, or they take no connections yet", warden.UpdateMonitor)
+		why := fmt.Sprintf("not yet for %v, or they take no connections yet", o.monitor)
 		if len(reasons) > 0 {
 			why = strings.Join(reasons, "; ")
 		}
@@ -313,7 +395,7 @@ func (o outlook) lines(name string, rows int) []string {
 		out = append(out, clean(fmt.Sprintf("%s.%d: %-9s %s", name, p.number, state, what)))
 	}
 	switch {
-	case o.up >= o.total:
+	case o.converged():
 		out = append(out, "verify: service "+clean(name)+" converged")
 	case o.verifying > 0:
 		out = append(out, fmt.Sprintf("verify: waiting %d s to check that the tasks keep running", (o.verifying+time.Second-1)/time.Second))

@@ -129,6 +129,37 @@ func TestLook(t *testing.T) {
 	}
 }
 
+// TestPatience: a service's own times are none in which it makes no progress, so that a script waits for an update however long its old tasks take to stop.
+func TestPatience(t *testing.T) {
+	const run, stop = api.TaskState_TASK_RUNNING, api.TaskState_TASK_SHUTDOWN
+	spec := &api.TaskSpec{Image: "new", StopGraceNs: int64(time.Hour)}
+	s := &api.Service{Id: "svc", Meta: meta(1), Spec: &api.ServiceSpec{Name: "web", Replicas: 2, Task: spec, Update: &api.UpdatePolicy{DelayNs: int64(time.Minute)}}}
+	task := func(id string, slot uint64, desired, state api.TaskState) *api.Task {
+		return &api.Task{Id: id, ServiceId: "svc", NodeId: "w1", Slot: slot, DesiredState: desired, Spec: spec, Status: &api.TaskStatus{State: state}}
+	}
+	older := task("b", 2, run, run)
+	older.Spec = &api.TaskSpec{Image: "old"}
+	w := watch{seen: map[string]time.Time{}, gained: testNow}
+	for _, look := range []struct {
+		after, want time.Duration // since the start: of the look, and of the last progress that it knows
+		tasks       []*api.Task
+	}{
+		{0, 0, []*api.Task{task("a", 1, stop, run), task("c", 1, run, api.TaskState_TASK_PENDING), older}},
+		{50 * time.Minute, 50 * time.Minute, []*api.Task{task("a", 1, stop, run), task("c", 1, run, api.TaskState_TASK_PENDING), older}},
+		{51 * time.Minute, 50 * time.Minute, []*api.Task{task("a", 1, stop, stop), task("c", 1, run, api.TaskState_TASK_STARTING), older}},
+		{52 * time.Minute, 53 * time.Minute, []*api.Task{task("c", 1, run, run), older}},                       // the next one is replaced after the delay
+		{54 * time.Minute, 53 * time.Minute, []*api.Task{task("c", 1, run, api.TaskState_TASK_FAILED), older}}, // and what fails again and again
+		{55 * time.Minute, 53 * time.Minute, []*api.Task{task("d", 1, run, run), older}},                       // is none
+		{56 * time.Minute, 56 * time.Minute, []*api.Task{task("d", 1, run, run), task("b", 2, stop, run)}},     // stops
+		{117 * time.Minute, 56 * time.Minute, []*api.Task{task("d", 1, run, run), task("b", 2, stop, run)}},    // for longer than it may: its node is down
+	} {
+		w.look(s, listedAs(t, s, look.tasks...), testNow.Add(look.after))
+		if got := w.gained.Sub(testNow); got != look.want {
+			t.Errorf("look() after %s: last progress after %s, want %s", look.after, got, look.want)
+		}
+	}
+}
+
 // listedAs returns the lines of a service's tasks.
 func listedAs(t *testing.T, s *api.Service, tasks ...*api.Task) []*api.Line {
 	t.Helper()
@@ -226,4 +257,34 @@ func TestServiceCreateAtATerminal(t *testing.T) {
 			t.Errorf("service create --detach = %d, %q, want its ID alone", exit, screen)
 		}
 	})
+}
+
+// The mode of a service and its update policy decide what is waited for.
+func TestLookByMode(t *testing.T) {
+	var w watch
+	look := func(s *api.Service, statuses ...*api.TaskStatus) outlook {
+		s.Id, s.Spec.Name, s.Spec.Task = "svc", "web", &api.TaskSpec{Image: "host"}
+		var tasks []*api.Task
+		for _, status := range statuses {
+			tasks = append(tasks, &api.Task{Id: "a", ServiceId: "svc", Slot: 1, DesiredState: api.TaskState_TASK_RUNNING, Spec: s.Spec.Task, Status: status})
+		}
+		w = watch{seen: map[string]time.Time{}}
+		return w.look(s, listedAs(t, s, tasks...), testNow)
+	}
+	for state, want := range map[api.UpdateState]bool{api.UpdateState_UPDATE_UPDATING: false, api.UpdateState_UPDATE_COMPLETED: true} {
+		global := &api.Service{Spec: &api.ServiceSpec{Mode: api.ServiceMode_SERVICE_MODE_GLOBAL}, UpdateStatus: &api.UpdateStatus{State: state}}
+		if got := look(global).converged(); got != want {
+			t.Errorf("converged() of a global service without nodes, %s = %t, want %t", state.Word(), got, want)
+		}
+	}
+	job := &api.Service{Spec: &api.ServiceSpec{Mode: api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, Replicas: 3, MaxConcurrent: 1}}
+	o := look(job, &api.TaskStatus{State: api.TaskState_TASK_PENDING, Message: "no suitable node"})
+	if want := "0 of 3 tasks have completed: pending: no suitable node"; !o.stuck || o.String() != want {
+		t.Errorf("look(job) = %q, stuck %t, want %q, stuck", o, o.stuck, want)
+	}
+	watched := &api.Service{Spec: &api.ServiceSpec{Replicas: 1, Update: &api.UpdatePolicy{MonitorNs: int64(2 * time.Minute)}}}
+	o = look(watched, &api.TaskStatus{State: api.TaskState_TASK_RUNNING})
+	if allowed := w.gained.Sub(testNow); allowed != 2*time.Minute || !strings.Contains(o.String(), "not yet for 2m0s") {
+		t.Errorf("look(watched) = %q and allows %v, want 2m0s in both", o, allowed)
+	}
 }

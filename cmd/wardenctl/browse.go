@@ -36,6 +36,19 @@ func (l *lines) rows(of func(*api.Line) row) iter.Seq2[[]row, error] {
 	}
 }
 
+// only leaves out the lines for which keep is false.
+func (l *lines) only(keep func(*api.Line) bool) *lines {
+	kept := *l
+	kept.pieces = func(yield func([]*api.Line, error) bool) {
+		for piece, err := range l.pieces {
+			if !yield(slices.DeleteFunc(slices.Clone(piece), func(line *api.Line) bool { return !keep(line) }), err) {
+				return
+			}
+		}
+	}
+	return &kept
+}
+
 // each yields the lines one by one.
 func (l *lines) each() iter.Seq2[*api.Line, error] {
 	return func(yield func(*api.Line, error) bool) {

@@ -96,18 +96,18 @@ func serviceLines(services []*api.Service, tasks []*api.Task, current func(secre
 
 // taskLines sorts as api.CompareTasks does.
 func taskLines(tasks []*api.Task, nodes []*api.Node, services []*api.Service, current func(secretID string) uint64, filters []*api.Filter) *lines {
-	hostnames, changed := map[string]string{}, map[string]func(*api.TaskSpec) bool{}
+	hostnames, changed := map[string]string{}, map[string]func(*api.Task) bool{}
 	for _, n := range nodes {
 		hostnames[n.GetId()] = n.GetHostname()
 	}
 	for _, s := range services {
-		changed[s.GetId()] = api.Changes(api.Resolve(s.GetSpec().GetTask(), current))
+		changed[s.GetId()] = api.Outdated(api.Resolve(s.GetSpec().GetTask(), current))
 	}
 	var all []*api.Line
 	for _, t := range slices.SortedFunc(slices.Values(tasks), api.CompareTasks) {
 		line := &api.Line{Object: &api.Object{Of: &api.Object_Task{Task: t}}, Hostname: hostnames[t.GetNodeId()]}
 		if f := changed[t.GetServiceId()]; f != nil {
-			is := !f(t.GetSpec())
+			is := !f(t)
 			line.Current = &is
 		}
 		all = append(all, line)

@@ -87,11 +87,13 @@ func usage(cmd *cobra.Command, format string, args ...any) error {
 // helpWidth is how many columns the paragraphs of a help text fill.
 const helpWidth = 100
 
-// wrapLong breaks the long help of all commands into lines of helpWidth.
+// wrapLong breaks the long help of all commands into lines of helpWidth. A paragraph with indented lines is a table, and stays as it is.
 func wrapLong(cmd *cobra.Command) {
 	paragraphs := strings.Split(cmd.Long, "\n\n")
 	for i, p := range paragraphs {
-		paragraphs[i] = wrap(p, helpWidth)
+		if !strings.Contains(p, "\n  ") {
+			paragraphs[i] = wrap(p, helpWidth)
+		}
 	}
 	cmd.Long = strings.Join(paragraphs, "\n\n")
 	for _, sub := range cmd.Commands() {

@@ -36,6 +36,8 @@ func completes(c *cli, root *cobra.Command) {
 	values := map[string]cobra.CompletionFunc{
 		"zone": names(c, api.Kind_KIND_ZONE), "token-file": fileNames, "key-file": fileNames,
 		"secret": names(c, api.Kind_KIND_SECRET), "secret-add": names(c, api.Kind_KIND_SECRET), "secret-rm": names(c, api.Kind_KIND_SECRET),
+		"config": names(c, api.Kind_KIND_CONFIG), "config-add": names(c, api.Kind_KIND_CONFIG), "config-rm": names(c, api.Kind_KIND_CONFIG),
+		"node":    names(c, api.Kind_KIND_NODE),
 		"network": names(c, api.Kind_KIND_NETWORK), "network-add": names(c, api.Kind_KIND_NETWORK), "network-rm": names(c, api.Kind_KIND_NETWORK),
 	}
 	for _, cmd := range root.Commands() {
@@ -117,7 +119,10 @@ func (d *daemon) references(ctx context.Context, kind api.Kind, begun string) (w
 			return nil, err
 		}
 		o := l.GetObject()
-		word := cmp.Or(o.GetNode().GetHostname(), o.GetService().GetSpec().GetName(), o.GetSecret().GetName(), o.GetTask().GetId())
+		if isLogin(l) {
+			continue // commands for secrets and services refuse it
+		}
+		word := cmp.Or(o.GetNode().GetHostname(), o.GetService().GetSpec().GetName(), o.GetSecret().GetName(), o.GetConfig().GetName(), o.GetVolume().GetName(), o.GetTask().GetId())
 		if !plainWord.MatchString(word) {
 			word = o.GetNode().GetId()
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"golang.org/x/term"
 
@@ -22,6 +23,20 @@ type console struct {
 // warn prints a warning; the command goes on.
 func (c *console) warn(format string, args ...any) {
 	fmt.Fprintf(c.stderr, "wardenctl: warning: %s\n", redact(clean(fmt.Sprintf(format, args...))))
+}
+
+// noteAfter says what the command waits for, unless stop is called before. Nothing is printed after stop.
+func (c *console) noteAfter(d time.Duration, text string) (stop func()) {
+	done, ended := make(chan struct{}), make(chan struct{})
+	go func() { // ends with stop
+		defer close(ended)
+		select {
+		case <-done:
+		case <-time.After(d):
+			fmt.Fprintf(c.stderr, "wardenctl: note: %s\n", clean(text))
+		}
+	}()
+	return func() { close(done); <-ended }
 }
 
 // each does f for every target and prints what it returns; it goes on after a failure and returns all errors.

@@ -28,3 +28,25 @@ func (c *console) environment(flag string, given []string) ([]string, error) {
 	}
 	return env, nil
 }
+
+// variables returns the variables that a service is to get: first those of --env-file, so that a flag wins.
+func (c *console) variables(flag string, u *serviceChange) ([]string, error) {
+	var lines []string
+	for _, path := range u.envFiles {
+		raw, err := os.ReadFile(path)
+		if err != nil {
+			return nil, warden.Recode(warden.CodeUsage, "reading --env-file", err)
+		}
+		for line := range strings.Lines(string(plainText(raw))) {
+			if line = strings.TrimLeft(strings.TrimRight(line, "\r\n"), " \t"); line != "" && line[0] != '#' {
+				lines = append(lines, line)
+			}
+		}
+	}
+	ofFiles, err := c.environment("env-file", lines)
+	if err != nil {
+		return nil, err
+	}
+	ofFlags, err := c.environment(flag, u.envAdd)
+	return append(ofFiles, ofFlags...), err
+}

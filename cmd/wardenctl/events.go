@@ -27,6 +27,9 @@ var eventKinds = map[string]api.Kind{
 	"task":           api.Kind_KIND_TASK,
 	"secret":         api.Kind_KIND_SECRET,
 	"secret-version": api.Kind_KIND_SECRET_VERSION,
+	"config":         api.Kind_KIND_CONFIG,
+	"volume":         api.Kind_KIND_VOLUME,
+	"config-version": api.Kind_KIND_CONFIG_VERSION,
 	"exposure":       api.Kind_KIND_EXPOSURE,
 }
 

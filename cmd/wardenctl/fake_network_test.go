@@ -46,6 +46,19 @@ func (f *fake) UpdateZone(_ context.Context, r *api.UpdateZoneRequest) (*api.Cha
 		return slices.ContainsFunc(r.GetHostPortsRemove(), func(q *api.HostPort) bool { return p.Text() == q.Text() })
 	})
 	z.HostPorts = append(z.HostPorts, r.GetHostPortsAdd()...)
+	p := z.GetTaskPolicy()
+	if p == nil {
+		p = &api.TaskPolicy{}
+	}
+	if r.GetConfinement() != 0 {
+		p.Confinement = r.GetConfinement()
+	}
+	p.CapabilityAdd, p.CapabilityDrop = append(p.CapabilityAdd, r.GetCapabilityAdd()...), append(p.CapabilityDrop, r.GetCapabilityDrop()...)
+	p.Images = slices.DeleteFunc(append(p.Images, r.GetImagesAdd()...), func(image string) bool { return slices.Contains(r.GetImagesRemove(), image) })
+	z.TaskPolicy = p
+	if r.OfflineLimitNs != nil {
+		z.OfflineLimitNs = r.GetOfflineLimitNs()
+	}
 	f.objects[i] = &api.Object{Of: &api.Object_Zone{Zone: z}}
 	return f.change(z.GetId()), nil
 }

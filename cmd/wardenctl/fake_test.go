@@ -83,7 +83,7 @@ func newFakeManager(created time.Time) *fake {
 		Zone: "pci", Availability: api.Availability_AVAILABILITY_ACTIVE, Ip: "192.0.2.2", Labels: map[string]string{"disk": "ssd"}, Description: &api.NodeDescription{Version: "1.0.0"}}}})
 	f.status.Nodes = f.states
 	f.add(&api.Object{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "cluster00000000000000000", Meta: meta(ns), RootCert: []byte("DER of the root"), IssuingGeneration: 1,
-		LockGeneration: 1, DekGeneration: 1, ApplyVersion: networksVersion}}})
+		LockGeneration: 1, DekGeneration: 1, ApplyVersion: warden.ContainersVersion}}})
 	f.add(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: "z1ccccccccccccccccccccccc", Meta: meta(ns), Name: "default"}}})
 	return f
 }
@@ -107,6 +107,11 @@ func key(o *api.Object) (api.Kind, string, string) {
 		return api.Kind_KIND_TASK, of.Task.GetId(), ""
 	case *api.Object_Secret:
 		return api.Kind_KIND_SECRET, of.Secret.GetId(), of.Secret.GetName()
+	case *api.Object_Config:
+		return api.Kind_KIND_CONFIG, of.Config.GetId(), of.Config.GetName()
+	case *api.Object_ConfigVersion:
+		v := of.ConfigVersion
+		return api.Kind_KIND_CONFIG_VERSION, v.GetId(), v.GetId()
 	case *api.Object_Token:
 		return api.Kind_KIND_TOKEN, of.Token.GetId(), ""
 	case *api.Object_Network:
@@ -196,7 +201,7 @@ func (f *fake) CreateZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	}
 	id := f.newID("z")
 	f.add(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: id, Meta: meta(time.Now().UnixNano()), Name: r.GetName(),
-		HostNetworkForbidden: r.GetHostNetworkForbidden(), HostPorts: r.GetHostPorts()}}})
+		HostNetworkForbidden: r.GetHostNetworkForbidden(), HostPorts: r.GetHostPorts(), TaskPolicy: r.GetTaskPolicy(), OfflineLimitNs: r.GetOfflineLimitNs()}}})
 	return f.change(id), nil
 }
 
@@ -314,6 +319,49 @@ func (f *fake) UpdateService(ctx context.Context, r *api.UpdateServiceRequest) (
 	return &api.ChangeReply{Id: s.GetId(), Version: s.GetMeta().GetVersion(), Index: 8}, nil
 }
 
+// RollBackService swaps the environment for none: what the manager makes of a rollback is its own tests' matter.
+func (f *fake) RollBackService(_ context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	i, err := f.find(api.Kind_KIND_SERVICE, r.GetReference())
+	if err != nil {
+		return nil, err
+	}
+	s := api.Clone(f.objects[i].GetService())
+	s.Spec.Task.Env = nil
+	f.objects[i] = &api.Object{Of: &api.Object_Service{Service: s}}
+	return f.change(s.GetId()), nil
+}
+
+// ApproveNode approves a node that waits.
+func (f *fake) ApproveNode(_ context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	i, err := f.find(api.Kind_KIND_NODE, r.GetReference())
+	if err != nil {
+		return nil, err
+	}
+	id := f.objects[i].GetNode().GetId()
+	for _, st := range f.states {
+		if st.GetNodeId() == id && st.GetWaitsAt() != "" {
+			st.WaitsAt = ""
+			return f.change(id), nil
+		}
+	}
+	return nil, api.Error(warden.Errorf(warden.CodeInvalid, "approving node "+r.GetReference(), "it does not wait for approval"))
+}
+
+// RebalanceService moves nothing.
+func (f *fake) RebalanceService(_ context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	i, err := f.find(api.Kind_KIND_SERVICE, r.GetReference())
+	if err != nil {
+		return nil, err
+	}
+	return f.change(f.objects[i].GetService().GetId()), nil
+}
+
 func (f *fake) ScaleService(_ context.Context, r *api.ScaleServiceRequest) (*api.ChangeReply, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -344,6 +392,9 @@ func (f *fake) UpdateNode(_ context.Context, r *api.UpdateNodeRequest) (*api.Cha
 	}
 	if r.GetAvailability() != 0 {
 		n.Availability = r.GetAvailability()
+	}
+	if r.GetZone() != "" {
+		n.NextZone = r.GetZone()
 	}
 	if n.Labels == nil {
 		n.Labels = map[string]string{}
@@ -497,6 +548,16 @@ func (f *fake) Status(context.Context, *api.StatusRequest) (*api.StatusReply, er
 func (f *fake) Logs(_ *api.ControlLogsRequest, stream grpc.ServerStreamingServer[api.LogChunk]) error {
 	for _, chunk := range f.chunks {
 		if err := stream.Send(chunk); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RevocationList sends the name of the list in two parts.
+func (f *fake) RevocationList(r *api.RevocationListRequest, stream grpc.ServerStreamingServer[api.RevocationListPart]) error {
+	for _, part := range []string{map[bool]string{true: "root", false: "issuing"}[r.Root], " list"} {
+		if err := stream.Send(&api.RevocationListPart{Data: []byte(part)}); err != nil {
 			return err
 		}
 	}

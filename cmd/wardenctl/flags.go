@@ -169,3 +169,16 @@ func (p pairs) Set(text string) error {
 	p[key] = value
 	return nil
 }
+
+// plainNumber says what is wrong with the value of a flag that takes a count, where pflag quotes strconv. Other errors stay as they are. Pure.
+func plainNumber(err error) error {
+	number, ok := errors.AsType[*strconv.NumError](err)
+	if !ok || number.Func != "ParseUint" {
+		return err
+	}
+	why := "want a whole number, 0 or more"
+	if errors.Is(number, strconv.ErrRange) {
+		why = "the number is too large"
+	}
+	return errors.New(strings.TrimSuffix(err.Error(), number.Error()) + why)
+}

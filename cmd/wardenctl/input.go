@@ -25,6 +25,10 @@ func (c *console) readSecret(ctx context.Context, what, path string, limit int) 
 		}
 		return readLimited(op+" from standard input", c.stdin, limit)
 	}
+	return readFile(op, path, limit)
+}
+
+func readFile(op, path string, limit int) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		code := warden.CodeInvalid
@@ -40,12 +44,29 @@ func (c *console) readSecret(ctx context.Context, what, path string, limit int) 
 // readValue reads the value of a secret, which stays as it is, byte for byte.
 func (c *console) readValue(ctx context.Context, what, path string) ([]byte, error) {
 	value, err := c.readSecret(ctx, what, path, warden.SecretBytesMax)
+	c.warnOfMark(value)
+	return value, err
+}
+
+// readConfig reads the content of a config, which stays as it is, byte for byte. It is typed like that of any file.
+func (c *console) readConfig(_ context.Context, what, path string) ([]byte, error) {
+	op := "reading the " + what
+	value, err := []byte(nil), error(nil)
+	if path == "-" {
+		value, err = readLimited(op+" from standard input", c.stdin, warden.ConfigBytesMax)
+	} else {
+		value, err = readFile(op, path, warden.ConfigBytesMax)
+	}
+	c.warnOfMark(value)
+	return value, err
+}
+
+func (c *console) warnOfMark(value []byte) {
 	for mark, encoding := range map[string]string{"\xff\xfe": "UTF-16", "\xfe\xff": "UTF-16", "\xef\xbb\xbf": "UTF-8"} {
 		if bytes.HasPrefix(value, []byte(mark)) {
 			c.warn("the value starts with a %s byte order mark, which Windows programs write; tasks receive the value unchanged, including the mark", encoding)
 		}
 	}
-	return value, err
 }
 
 // readText reads a key or a token, which is one line of text, as readSecret reads a value, and returns what plainText finds in it. The

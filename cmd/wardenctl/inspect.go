@@ -14,18 +14,26 @@ import (
 )
 
 // inspecting makes an inspect command's action: each reference is looked up on its own; what was found is printed even where
-// another was not.
-func inspecting(c *cli, format *string, view func(ctx context.Context, d *daemon, reference string) (dockerview.Object, error)) action {
+// another was not. The facts are what --pretty prints.
+func inspecting(c *cli, format *string, view func(ctx context.Context, d *daemon, reference string) (dockerview.Object, error), facts ...fact) action {
+	return inspectingAll(c, format, func(ctx context.Context, d *daemon, ref string) ([]dockerview.Object, error) {
+		o, err := view(ctx, d, ref)
+		return []dockerview.Object{o}, err
+	}, facts...)
+}
+
+// inspectingAll is inspecting for references that can mean several objects.
+func inspectingAll(c *cli, format *string, view func(ctx context.Context, d *daemon, reference string) ([]dockerview.Object, error), facts ...fact) action {
 	return func(ctx context.Context, d *daemon, args []string) error {
 		var found []dockerview.Object
 		err := c.each(args, func(ref string) (string, error) {
 			o, err := view(ctx, d, ref)
 			if err == nil {
-				found = append(found, o)
+				found = append(found, o...)
 			}
 			return "", err
 		})
-		if printErr := writeObjects(c.stdout, found, *format); printErr != nil {
+		if printErr := writeObjects(c.stdout, found, *format, facts...); printErr != nil {
 			return printErr
 		}
 		return err
@@ -36,8 +44,12 @@ func formatFlag(cmd *cobra.Command, format *string) {
 	cmd.Flags().StringVarP(format, "format", "f", "", "format the output with a Go `TEMPLATE`, such as \"{{.ID}}\", or as \"json\"")
 }
 
-// writeObjects prints an indented JSON array, or each object by the template ("json": each on one line). Errors: CodeUsage.
-func writeObjects(w io.Writer, objects []dockerview.Object, format string) error {
+// writeObjects prints an indented JSON array, or each object by the template ("json": each on one line; "pretty": the facts, where the kind
+// has some). Errors: CodeUsage.
+func writeObjects(w io.Writer, objects []dockerview.Object, format string, facts ...fact) error {
+	if format == prettyFormat && len(facts) > 0 {
+		return writeFacts(w, objects, facts)
+	}
 	if format == "" {
 		if objects == nil {
 			objects = []dockerview.Object{}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"iter"
@@ -24,6 +25,7 @@ type row map[string]any
 type listing struct {
 	fields []string
 	shown  []string
+	key    string // the placeholder that --quiet prints; "": ID
 	rows   iter.Seq2[[]row, error]
 }
 
@@ -37,6 +39,7 @@ type listFlags struct {
 	format  string
 	quiet   bool
 	noTrunc bool
+	ids     bool // of services and nodes, not their names: only lists of tasks have the flag
 	local   bool
 	filters []string
 }
@@ -46,7 +49,7 @@ func (f *listFlags) add(cmd *cobra.Command, filterKeys ...string) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.format, "format", "", "format the output with a Go `TEMPLATE`, such as \"table {{.ID}}\\t{{.Name}}\" or \"{{.Name}}\", or as \"json\"")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only IDs")
-	flags.BoolVar(&f.noTrunc, "no-trunc", false, "do not shorten IDs")
+	flags.BoolVar(&f.noTrunc, "no-trunc", false, "do not shorten IDs and names of images")
 	flags.BoolVar(&f.local, "local", false, "read from the replica of this manager, without asking the leader")
 	if len(filterKeys) > 0 {
 		flags.StringArrayVarP(&f.filters, "filter", "f", nil, "show only entries that match `KEY=VALUE` (repeatable); keys: "+strings.Join(filterKeys, ", "))
@@ -68,7 +71,8 @@ func (f *listFlags) print(c *cli, l listing) error {
 		fmt.Fprintln(c.stderr, "wardenctl: note: read from this manager's replica, which may be behind the leader")
 	}
 	if f.quiet {
-		l.fields, f.format = []string{"ID"}, "{{.ID}}"
+		l.fields = []string{cmp.Or(l.key, "ID")}
+		f.format = "{{." + l.fields[0] + "}}"
 	}
 	return l.write(c.stdout, f.format)
 }
@@ -81,6 +85,9 @@ func (f *listFlags) request(kind api.Kind) (*api.BrowseRequest, error) {
 	}
 	if err == nil && kind == api.Kind_KIND_NODE {
 		err = wanted.oneOf("role", "manager", "worker")
+	}
+	if err == nil && kind == api.Kind_KIND_SERVICE {
+		err = wanted.oneOf("mode", "replicated", "global", "replicated-job", "global-job")
 	}
 	r := &api.BrowseRequest{Kind: kind, Local: f.local}
 	for key, values := range wanted {

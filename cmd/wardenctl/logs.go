@@ -46,6 +46,8 @@ tasks have ended and are not restarted.`,
 	flags.BoolVarP(&show.timestamps, "timestamps", "t", false, "show the time of each line")
 	flags.BoolVar(&show.details, "details", false, "show the labels of the task that wrote a line (--container-label)")
 	flags.BoolVar(&show.raw, "raw", false, "print the output of the tasks unchanged, without task names")
+	flags.BoolVar(&show.noResolve, "no-resolve", false, "show the IDs of services and nodes, not their names")
+	flags.BoolVar(&show.noTrunc, "no-trunc", false, "show IDs in full")
 	return cmd
 }
 
@@ -64,7 +66,7 @@ func parseSince(s string, now time.Time) (int64, error) {
 }
 
 // logFlags are how lines are shown.
-type logFlags struct{ timestamps, details, raw bool }
+type logFlags struct{ timestamps, details, raw, noResolve, noTrunc bool }
 
 // copyLogs prints lines until the stream ends.
 func copyLogs(c *cli, ctx context.Context, d *daemon, request *api.ControlLogsRequest, show logFlags) error {
@@ -72,7 +74,7 @@ func copyLogs(c *cli, ctx context.Context, d *daemon, request *api.ControlLogsRe
 	if err != nil {
 		return err
 	}
-	p := logPrinter{logFlags: show, stdout: c.stdout, stderr: c.stderr, origin: (&origins{d: d, known: map[string]origin{}}).of}
+	p := logPrinter{logFlags: show, stdout: c.stdout, stderr: c.stderr, origin: (&origins{logFlags: show, d: d, known: map[string]origin{}}).of}
 	for {
 		chunk, err := stream.Recv()
 		if err != nil {
@@ -161,6 +163,7 @@ func (p *logPrinter) head(ctx context.Context, chunk *api.LogChunk) (head []byte
 
 // origins names the tasks that write lines. Not safe for concurrent use.
 type origins struct {
+	logFlags
 	d     *daemon
 	known map[string]origin
 }
@@ -176,14 +179,33 @@ func (o *origins) of(ctx context.Context, chunk *api.LogChunk) origin {
 	if known, ok := o.known[id]; ok {
 		return known
 	}
-	name, labels := shortID(id), ""
+	var task *api.Task
 	if tasks, err := listed(ctx, o.d, api.Kind_KIND_TASK, true, (*api.Object).GetTask, id); err == nil && len(tasks) == 1 {
-		name, labels = tasks[0].Name()+"."+name, clean(labelText(tasks[0].GetSpec().GetLabels()))
+		task = tasks[0]
 	}
-	host := shortID(chunk.GetNodeId())
+	hostname := ""
 	if nodes, err := listed(ctx, o.d, api.Kind_KIND_NODE, true, (*api.Object).GetNode, chunk.GetNodeId()); err == nil && len(nodes) == 1 {
-		host = cmp.Or(nodes[0].GetHostname(), host)
+		hostname = nodes[0].GetHostname()
 	}
-	o.known[id] = origin{clean(fmt.Sprintf("%s@%s", name, host)), labels}
+	o.known[id] = origin{clean(o.writer(chunk, task, hostname)), clean(labelText(task.GetSpec().GetLabels()))}
 	return o.known[id]
+}
+
+// writer names the task and the node of a line. task is nil and hostname empty where the record is gone. Pure.
+func (f logFlags) writer(chunk *api.LogChunk, task *api.Task, hostname string) string {
+	id := shortID
+	if f.noTrunc {
+		id = func(whole string) string { return whole }
+	}
+	if f.noResolve || hostname == "" {
+		hostname = id(chunk.GetNodeId())
+	}
+	name := id(chunk.GetTaskId()) + "@" + hostname
+	switch {
+	case task == nil:
+		return name
+	case f.noResolve:
+		return fmt.Sprintf("%s.%d.%s", id(task.GetServiceId()), task.GetSlot(), name)
+	}
+	return task.Name() + "." + name
 }

@@ -83,7 +83,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 { // the flag is one of a command that does not exist
 			return cmd.Args(cmd, words)
 		}
-		return usage(cmd, "%w", err)
+		return usage(cmd, "%w", plainNumber(err))
 	})
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
@@ -96,7 +96,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 	root.PersistentFlags().StringVarP(&c.host, "host", "H", "", "`ADDRESS` of the daemon's socket, unix:///path (default WARDEN_HOST or unix://"+warden.DefaultSocket+")")
 	root.PersistentFlags().DurationVar(&c.timeout, "timeout", time.Minute, "stop waiting after this time, 0 for never; events and logs --follow end only if it is given")
 	root.PersistentFlags().StringVar(&c.requestID, "request-id", "", "repeat a command safely: with the same `ID`, a change is made only once (default: a random ID for each run)")
-	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), secretCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
+	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), secretCommand(c), configCommand(c), volumeCommand(c), registryCommand(c), imageCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
 		eventsCommand(c), statusCommand(c), versionCommand(c), manpage.Command("wardenctl", version))
 	completes(c, root)
 	wrapLong(root)

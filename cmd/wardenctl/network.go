@@ -42,7 +42,7 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 		Example: "  wardenctl network create backend\n  wardenctl network create --internal --zone pci db\n  wardenctl network create --zone default --zone pci front",
 		Args:    takes(1, 1),
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
-			if err := d.needs(ctx, networksVersion, "network create"); err != nil {
+			if err := d.needs(ctx, warden.NetworksVersion, "network create"); err != nil {
 				return err
 			}
 			request.Name, request.Labels = args[0], labels
@@ -121,7 +121,7 @@ func networkListCommand(c *cli) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := d.needs(ctx, networksVersion, "network ls"); err != nil {
+			if err := d.needs(ctx, warden.NetworksVersion, "network ls"); err != nil {
 				return err
 			}
 			reply, err := d.list(ctx, api.Kind_KIND_NETWORK, flags.local)
@@ -241,7 +241,7 @@ func rotateTunnelKeysCommand(c *cli) *cobra.Command {
 		Example: "  wardenctl network rotate-keys",
 		Args:    takes(0, 0),
 		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
-			if err := d.needs(ctx, networksVersion, "network rotate-keys"); err != nil {
+			if err := d.needs(ctx, warden.NetworksVersion, "network rotate-keys"); err != nil {
 				return err
 			}
 			reply, err := d.control.RotateTunnelKeys(ctx, &api.RotateTunnelKeysRequest{})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -20,7 +21,7 @@ func networkCheckCommand(c *cli) *cobra.Command {
 Without arguments, it checks the network of all nodes. With one service, it finds out why nobody can call this service. With two, it finds out why the
 first cannot call the second: for example, they share no network, no task is ready, or a firewall closes a UDP port between two nodes.
 
-The exit code is 1 if something is wrong.`,
+Notes at the end name addresses that only a node itself reports. The exit code is 1 if something is wrong.`,
 		Example: "  wardenctl network check\n  wardenctl network check web db",
 		Args:    takes(0, 2),
 		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -30,7 +31,7 @@ The exit code is 1 if something is wrong.`,
 			return names(c, api.Kind_KIND_SERVICE)(cmd, given, begun)
 		},
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
-			if err := d.needs(ctx, networksVersion, "network check"); err != nil {
+			if err := d.needs(ctx, warden.NetworksVersion, "network check"); err != nil {
 				return err
 			}
 			reply, err := d.control.DiagnoseNetwork(ctx, &api.DiagnoseNetworkRequest{Services: args})
@@ -47,19 +48,27 @@ func writeFindings(w io.Writer, reply *api.DiagnoseNetworkReply) error {
 	found := reply.GetFindings()
 	if len(found) == 0 {
 		_, err := fmt.Fprintf(w, "No problems found. Checked %s.\n", plural(int(reply.GetNodes()), "node", "nodes"))
-		return writeFailed(err)
+		return cmp.Or(writeFailed(err), writeAll(w, reply.GetNotes(), "note: "))
 	}
-	for _, f := range found {
+	if err := cmp.Or(writeAll(w, found, ""), writeAll(w, reply.GetNotes(), "note: ")); err != nil {
+		return err
+	}
+	return exitError{warden.Errorf(warden.CodeUnavailable, "checking the network", "%s", plural(len(found), "problem", "problems")), exitFailed}
+}
+
+// writeAll prints findings, each after the prefix.
+func writeAll(w io.Writer, all []*api.NodeFinding, prefix string) error {
+	for _, f := range all {
 		text := f.GetFinding().GetText()
 		if f.GetNodeId() != "" {
 			text = "node " + f.GetHostname() + ": " + text
 		}
-		if _, err := fmt.Fprintln(w, clean(text)); err != nil {
+		if _, err := fmt.Fprintln(w, prefix+clean(text)); err != nil {
 			return writeFailed(err)
 		}
 		if hint := f.GetFinding().GetHint(); hint != "" {
 			fmt.Fprintf(w, "  %s\n", clean(hint))
 		}
 	}
-	return exitError{warden.Errorf(warden.CodeUnavailable, "checking the network", "%s", plural(len(found), "problem", "problems")), exitFailed}
+	return nil
 }

@@ -15,7 +15,7 @@ import (
 func nodeCommand(c *cli) *cobra.Command {
 	return group("node", "Manage nodes", "  wardenctl node ls\n  wardenctl node update --availability drain worker-1",
 		nodeListCommand(c), nodeInspectCommand(c), nodeTasksCommand(c), nodeUpdateCommand(c),
-		nodeRoleCommand(c, api.Role_ROLE_MANAGER), nodeRoleCommand(c, api.Role_ROLE_WORKER), nodeRemoveCommand(c))
+		nodeRoleCommand(c, api.Role_ROLE_MANAGER), nodeRoleCommand(c, api.Role_ROLE_WORKER), nodeApproveCommand(c), nodeRemoveCommand(c))
 }
 
 func nodeListCommand(c *cli) *cobra.Command {
@@ -39,17 +39,26 @@ func nodeListCommand(c *cli) *cobra.Command {
 			if info, err := d.local.Info(ctx, &api.InfoRequest{}); err == nil {
 				self = info.GetNodeId()
 			}
-			return flags.print(c, nodeListing(nodes, self, flags.quiet || flags.format != ""))
+			bare := flags.quiet || flags.format != ""
+			var waiting []string
+			err = flags.print(c, nodeListing(nodes.only(func(l *api.Line) bool {
+				if l.GetNode().GetWaitsAt() != "" && !bare {
+					waiting = append(waiting, l.GetNode().GetNodeId())
+				}
+				return true
+			}), self, bare))
+			c.noteWaiting(waiting)
+			return err
 		}),
 	}
 	flags.add(cmd, api.FilterKeys(api.Kind_KIND_NODE)...)
 	return cmd
 }
 
-// nodeListing marks the node that was asked, unless it is to be bare.
+// nodeListing marks the node that was asked, and shows where nodes move beside their zone, unless it is to be bare.
 func nodeListing(nodes *lines, self string, bare bool) listing {
 	return listing{
-		fields: []string{"ID", "Self", "Hostname", "Status", "Availability", "ManagerStatus", "Role", "Zone", "Address", "Labels", "EngineVersion", "Message"},
+		fields: []string{"ID", "Self", "Hostname", "Status", "Availability", "ManagerStatus", "Role", "Zone", "Moving", "Address", "Labels", "EngineVersion", "Message"},
 		shown:  []string{"ID", "Hostname", "Status", "Availability", "ManagerStatus", "Zone", "EngineVersion"},
 		rows:   nodes.rows(func(line *api.Line) row { return nodeRow(line, self, bare) }),
 	}
@@ -61,10 +70,18 @@ func nodeRow(line *api.Line, self string, bare bool) row {
 	if !bare && id == self {
 		id += " *"
 	}
+	zone, moving := n.GetZone(), n.Moving(st)
+	if !bare && moving != "" {
+		zone += " (" + moving + ")"
+	}
+	status := title(st.GetLiveness().Word())
+	if st.GetWaitsAt() != "" {
+		status = "Waiting"
+	}
 	return row{
-		"ID": id, "Self": n.GetId() == self, "Hostname": n.GetHostname(), "Status": title(st.GetLiveness().Word()),
+		"ID": id, "Self": n.GetId() == self, "Hostname": n.GetHostname(), "Status": status,
 		"Availability": title(n.GetAvailability().Word()), "ManagerStatus": managerStatus(n, st), "Role": n.EffectiveRole().Word(),
-		"Zone": n.GetZone(), "Address": cmp.Or(n.GetAddress(), n.GetIp()), "Labels": labelText(n.GetLabels()),
+		"Zone": zone, "Moving": moving, "Address": cmp.Or(n.GetAddress(), n.GetIp()), "Labels": labelText(n.GetLabels()),
 		"EngineVersion": n.GetDescription().GetVersion(), "Message": st.GetMessage(),
 	}
 }
@@ -86,9 +103,9 @@ func nodeInspectCommand(c *cli) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
 		Use:               "inspect NODE...",
-		Short:             "Show nodes as JSON",
+		Short:             "Show nodes as JSON or text",
 		Long:              `Show all details of one or more nodes as JSON. "self" is the node that wardenctl is connected to.`,
-		Example:           "  wardenctl node inspect self\n  wardenctl node inspect --format '{{.Certificate.NotAfter}}' worker-1",
+		Example:           "  wardenctl node inspect --pretty self\n  wardenctl node inspect --format '{{.Certificate.NotAfter}}' worker-1",
 		Args:              takes(1, -1),
 		ValidArgsFunction: names(c, api.Kind_KIND_NODE),
 		RunE: c.reading(inspecting(c, &format, func(ctx context.Context, d *daemon, ref string) (dockerview.Object, error) {
@@ -103,9 +120,10 @@ func nodeInspectCommand(c *cli) *cobra.Command {
 				}
 			}
 			return dockerview.Node(n, st, blocks), nil
-		})),
+		}, nodeFacts...)),
 	}
 	formatFlag(cmd, &format)
+	prettyFlag(cmd, &format, "show what matters most as text")
 	return cmd
 }
 
@@ -136,7 +154,7 @@ func nodeTasksCommand(c *cli) *cobra.Command {
 			return printTasks(c, ctx, d, &flags, r)
 		}),
 	}
-	flags.add(cmd, api.FilterKeys(api.Kind_KIND_TASK)...)
+	flags.addForTasks(cmd)
 	return cmd
 }
 
@@ -144,19 +162,31 @@ func nodeUpdateCommand(c *cli) *cobra.Command {
 	var (
 		request api.UpdateNodeRequest
 		add     = pairs{}
+		wait    awaiting
 	)
 	cmd := &cobra.Command{
 		Use:   "update [flags] NODE",
-		Short: "Change a node's availability, labels or zone",
-		Long: `Change a node's availability, labels or zone.
+		Short: "Change a node's availability, labels, zone or addresses",
+		Long: `Change a node's availability, labels, zone or addresses.
 
-A node with availability "pause" keeps its tasks and gets no new ones. With "drain" its tasks move to other nodes. When a node
-changes its zone, it gets a new certificate and stops the tasks of its old zone.`,
-		Example: "  wardenctl node update --availability drain worker-1\n  wardenctl node update --label-add disk=ssd --label-rm tier worker-1\n  wardenctl node update --zone pci worker-2",
+A node with availability "pause" keeps its tasks and gets no new ones. With "drain" its tasks move to other nodes.
+
+With --zone, the node moves to another zone in four steps. Its tasks move to other nodes; it removes all that they had, but volumes and images; it gets its
+certificate for the new zone; and it takes tasks of that zone, unless it is paused or drained. "node ls" shows how far it is. The move waits for a node that
+is down. To take it back before the second step is done, give the old zone again.
+
+Tasks with a network of their own cannot call programs of nodes at the addresses that managers see. --address-add refuses them another address of the
+node's host, such as that of a second network card. "wardenctl network check" names addresses that nodes report and nobody has added.`,
+		Example: "  wardenctl node update --availability drain worker-1\n  wardenctl node update --label-add disk=ssd --label-rm tier worker-1\n  wardenctl node update --zone pci worker-2\n  wardenctl node update --address-add 192.0.2.7 worker-1",
 		Args:    takes(1, 1), ValidArgsFunction: name(c, api.Kind_KIND_NODE, noFiles),
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
-			if request.GetAvailability() == 0 && len(add) == 0 && len(request.GetLabelsRemove()) == 0 && request.GetZone() == "" {
-				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --availability, --label-add, --label-rm or --zone")
+			if request.GetAvailability() == 0 && len(add) == 0 && len(request.GetLabelsRemove()) == 0 && request.GetZone() == "" && len(request.GetAddressesAdd())+len(request.GetAddressesRemove()) == 0 {
+				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --availability, --label-add, --label-rm, --zone, --address-add or --address-rm")
+			}
+			if len(request.GetAddressesAdd())+len(request.GetAddressesRemove()) > 0 {
+				if err := d.needs(ctx, warden.AddressesVersion, "changing the addresses of a node"); err != nil {
+					return err
+				}
 			}
 			ref, err := d.self(ctx, args[0])
 			if err != nil {
@@ -169,13 +199,20 @@ changes its zone, it gets a new certificate and stops the tasks of its old zone.
 			}
 			c.changed(reply)
 			fmt.Fprintln(c.stdout, args[0])
-			return nil
+			if request.GetZone() == "" {
+				return nil
+			}
+			return wait.node(ctx, d, reply.GetId(), args[0], request.GetZone())
 		}),
 	}
+	wait.add(c, cmd)
+	cmd.Flags().Lookup("detach").Usage = "with --zone, return at once; this is the default without a terminal. --detach=false waits until the node has moved"
 	flagOf(cmd.Flags(), &request.Availability, "availability", "active|pause|drain", "whether the node runs tasks", parseAvailability)
 	cmd.Flags().Var(add, "label-add", "set a label (repeatable)")
 	cmd.Flags().StringArrayVar(&request.LabelsRemove, "label-rm", nil, "remove the label `KEY` (repeatable)")
 	cmd.Flags().StringVar(&request.Zone, "zone", "", "move the node to this `ZONE`")
+	cmd.Flags().StringArrayVar(&request.AddressesAdd, "address-add", nil, "refuse tasks this IPv4 `ADDRESS` of the node's host, too (repeatable)")
+	cmd.Flags().StringArrayVar(&request.AddressesRemove, "address-rm", nil, "forget an `ADDRESS` that was added (repeatable)")
 	return cmd
 }
 

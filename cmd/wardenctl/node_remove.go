@@ -101,7 +101,11 @@ func writeRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates 
 		if err := tw.Flush(); err != nil {
 			return writeFailed(err)
 		}
-		if n := int(reply.GetOlderExposures()); n > 0 {
+		n := int(reply.GetOlderExposures())
+		for _, e := range reply.GetExposures() {
+			n += int(e.GetOlder())
+		}
+		if n > 0 {
 			fmt.Fprintf(w, "  and %s of the secrets above\n", plural(n, "older version", "older versions"))
 		}
 	}

@@ -22,6 +22,7 @@ type seenSecret struct {
 	secret   *api.Secret
 	upTo     uint64   // all versions until this one
 	versions []uint64 // and these
+	earlier  bool     // only one of its name, which was removed
 }
 
 func (s *seenSecret) had(version uint64) bool {
@@ -33,7 +34,7 @@ func (s *seenSecret) current() bool { return s.had(s.secret.GetCurrentVersion())
 // seenBy returns the secrets, still there, of which evicted nodes had a version, by name. Pure.
 func seenBy(evicted []*api.RemoveNodeReply, secrets []*api.Secret) []*seenSecret {
 	all := slices.ContainsFunc(evicted, (*api.RemoveNodeReply).GetAllSecrets)
-	had := map[string]*seenSecret{}
+	had, names := map[string]*seenSecret{}, map[string]bool{}
 	for _, r := range evicted {
 		for _, e := range r.GetExposures() {
 			x := had[e.GetSecretId()]
@@ -41,6 +42,7 @@ func seenBy(evicted []*api.RemoveNodeReply, secrets []*api.Secret) []*seenSecret
 				x = &seenSecret{}
 				had[e.GetSecretId()] = x
 			}
+			names[e.GetSecretName()] = true
 			x.versions = append(x.versions, e.GetVersion())
 			if r.GetOlderExposures() > 0 { // which ones is not said
 				x.upTo = max(x.upTo, e.GetVersion())
@@ -50,6 +52,9 @@ func seenBy(evicted []*api.RemoveNodeReply, secrets []*api.Secret) []*seenSecret
 	var seen []*seenSecret
 	for _, s := range slices.SortedFunc(slices.Values(secrets), func(a, b *api.Secret) int { return cmp.Compare(a.GetName(), b.GetName()) }) {
 		x := had[s.GetId()]
+		if x == nil && names[s.GetName()] {
+			x = &seenSecret{earlier: true}
+		}
 		if all {
 			x = &seenSecret{upTo: math.MaxUint64}
 		}
@@ -88,9 +93,23 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 	var failed several
 	made := false
 	for _, s := range seen {
-		name := s.secret.GetName()
+		name, login := s.secret.GetName(), s.secret.GetLogin()
+		if login != nil && !s.current() { // which password it was, nobody can tell: it is gone
+			fmt.Fprintf(c.stdout, "  %s: the node had an earlier password for this registry; if it is still valid, change it at the registry\n", clean(login.GetRegistry()))
+			continue
+		}
+		if s.earlier {
+			failed = append(failed, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the node had a secret %s that was removed since, and the present one may have the same value", name),
+				fmt.Sprintf("if it has, run `wardenctl secret rotate %s FILE`", name)))
+			continue
+		}
 		if !s.current() {
 			fmt.Fprintf(c.stdout, "  %s: not needed, the node did not have the current version %d\n", clean(name), s.secret.GetCurrentVersion())
+			continue
+		}
+		if login != nil {
+			failed = append(failed, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the node had the password of user %s for registry %s", login.GetUser(), login.GetRegistry()),
+				fmt.Sprintf("change it at the registry, then run `wardenctl registry login --username %s %s`", login.GetUser(), login.GetRegistry())))
 			continue
 		}
 		value, random, err := newValue(c, cmd.Context(), name, generate)

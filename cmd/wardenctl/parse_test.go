@@ -83,13 +83,13 @@ func TestParseSince(t *testing.T) {
 
 func TestParseSecretReference(t *testing.T) {
 	for text, want := range map[string]*api.SecretReference{
-		"db":                      {SecretName: "db", Mode: 0o400},
-		"source=db":               {SecretName: "db", Mode: 0o400},
-		"src=db,target=password":  {SecretName: "db", Target: "password", Mode: 0o400},
-		"source=db,uid=5,gid=6":   {SecretName: "db", Uid: 5, Gid: 6, Mode: 0o400},
+		"db":                      {SecretName: "db"},
+		"source=db":               {SecretName: "db"},
+		"src=db,target=password":  {SecretName: "db", Target: "password"},
+		"source=db,uid=5,gid=6":   {SecretName: "db", Uid: 5, Gid: 6},
 		"mode=0440,source=db":     {SecretName: "db", Mode: 0o440},
-		"db@3":                    {SecretName: "db", Version: 3, Mode: 0o400},
-		"source=db@12,target=x":   {SecretName: "db", Version: 12, Target: "x", Mode: 0o400},
+		"db@3":                    {SecretName: "db", Version: 3},
+		"source=db@12,target=x":   {SecretName: "db", Version: 12, Target: "x"},
 		"db@":                     nil,
 		"db@0":                    nil,
 		"db@03":                   nil,
@@ -110,6 +110,18 @@ func TestParseSecretReference(t *testing.T) {
 		"source=a,mode=0":         nil,
 		"source=a,mode=4755":      nil,
 		"source=a,colour=red":     nil,
+
+		"source=a,on-change=restart":        {SecretName: "a", OnChange: api.OnChange_ON_CHANGE_RESTART},
+		"source=a,on-change=none":           {SecretName: "a", OnChange: api.OnChange_ON_CHANGE_NONE},
+		"source=a,on-change=signal:HUP":     {SecretName: "a", OnChange: api.OnChange_ON_CHANGE_SIGNAL, Signal: "SIGHUP"},
+		"source=a,on-change=Signal:sigusr1": {SecretName: "a", OnChange: api.OnChange_ON_CHANGE_SIGNAL, Signal: "SIGUSR1"},
+		"source=a,on-change=signal:1":       {SecretName: "a", OnChange: api.OnChange_ON_CHANGE_SIGNAL, Signal: "SIGHUP"},
+		"source=a,on-change=signal":         nil,
+		"source=a,on-change=signal:":        nil,
+		"source=a,on-change=signal:NONE":    nil,
+		"source=a,on-change=none:HUP":       nil,
+		"source=a,on-change=reload":         nil,
+		"source=a@2,on-change=none":         nil,
 	} {
 		got, err := parseSecretReference(text)
 		if (err == nil) != (want != nil) || want != nil && !proto.Equal(got, want) {
@@ -129,13 +141,13 @@ func TestFollowingIsTheInverse(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ref.Target = cmp.Or(ref.Target, ref.SecretName) // as the daemon does
+		ref.Target, ref.Mode = cmp.Or(ref.Target, ref.SecretName), cmp.Or(ref.Mode, defaultSecretMode) // as the daemon does
 		got := following(ref)
 		again, err := parseSecretReference(got)
 		if got != want || err != nil {
 			t.Errorf("following(%s) = %s, %v, want %s", text, got, err, want)
 		}
-		ref.Version, again.Target = 0, cmp.Or(again.Target, again.SecretName)
+		ref.Version, again.Target, again.Mode = 0, cmp.Or(again.Target, again.SecretName), cmp.Or(again.Mode, defaultSecretMode)
 		if !proto.Equal(ref, again) {
 			t.Errorf("following(%s) means %v", text, again)
 		}

@@ -130,6 +130,7 @@ func TestInspectOutput(t *testing.T) {
 	task.Spec.Secrets = []*api.SecretReference{{SecretId: "sid", SecretName: "db", Version: 2, Target: "password", Mode: 0o400}}
 	task.Spec.StopGraceNs = int64(10 * time.Second)
 	task.Spec.Restart = api.RestartCondition_RESTART_ON_FAILURE
+	task.States = []*api.StateTime{{State: api.TaskState_TASK_PENDING, TimeNs: before(time.Minute)}, {State: api.TaskState_TASK_RUNNING, TimeNs: before(59 * time.Second)}}
 	var out bytes.Buffer
 	if err := writeObjects(&out, []dockerview.Object{dockerview.Node(nodes[1], states[0], nil), dockerview.Task(task)}, ""); err != nil {
 		t.Fatal(err)

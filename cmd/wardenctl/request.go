@@ -63,10 +63,14 @@ func target(request any) string {
 	switch r := request.(type) {
 	case interface{ GetUnlockRecipient() []byte }: // a run that makes another unlock key makes another change: it shows that key
 		return string(r.GetUnlockRecipient())
+	case interface{ GetRootCert() []byte }: // … or another root: it has written that key to a file
+		return string(r.GetRootCert())
 	case interface{ GetReference() string }:
 		return r.GetReference()
 	case interface{ GetName() string }:
 		return r.GetName()
+	case interface{ GetRegistry() string }:
+		return r.GetRegistry()
 	case interface{ GetSpec() *api.ServiceSpec }:
 		return r.GetSpec().GetName()
 	}
@@ -102,7 +106,8 @@ func lost(err error) bool {
 // isChange reports whether a method of one answer changes the cluster.
 func isChange(method string) bool {
 	switch method {
-	case api.Control_List_FullMethodName, api.Control_Status_FullMethodName, api.Control_DiagnoseNetwork_FullMethodName:
+	case api.Control_List_FullMethodName, api.Control_Status_FullMethodName, api.Control_DiagnoseNetwork_FullMethodName, api.Control_ResolveImage_FullMethodName, api.Control_Images_FullMethodName,
+		api.Control_ExplainPlacement_FullMethodName:
 		return false
 	}
 	return strings.HasPrefix(method, "/"+api.Control_ServiceDesc.ServiceName+"/")

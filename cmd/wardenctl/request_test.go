@@ -86,3 +86,13 @@ func TestNewUnlockKeysAreNewChanges(t *testing.T) {
 		t.Errorf("changeID = %q and %q for two keys, %q for the first again", a, b, again)
 	}
 }
+
+// A script may give all its runs one --request-id: logins for two registries are two changes.
+func TestLoginsAreChangesOfTheirOwn(t *testing.T) {
+	id := func(registry string) string {
+		return changeID("x", api.Control_LogIn_FullMethodName, &api.LogInRequest{Registry: registry, User: "ci"}, 0)
+	}
+	if a, b := id("a.example"), id("b.example"); a == b || a != id("a.example") {
+		t.Errorf("changeID = %q and %q for two registries", a, b)
+	}
+}

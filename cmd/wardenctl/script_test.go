@@ -67,7 +67,11 @@ func startDaemon(ts *testscript.TestScript, neg bool, args []string) {
 	switch args[0] {
 	case "manager":
 	case "old-rules": // an upgrade is under way
-		f.cluster().ApplyVersion = networksVersion - 1
+		f.cluster().ApplyVersion = warden.NetworksVersion - 1
+	case "waits":
+		f.states[1].Liveness, f.states[1].WaitsAt = api.Liveness_LIVENESS_DOWN, "192.0.2.2"
+	case "waiting": // is a worker itself
+		f.info.Role, f.info.NeedsApproval = api.Role_ROLE_WORKER, true
 	case "silent":
 		f.silent = []string{"m3eeeeeeeeeeeeeeeeeeeeeee"}
 	case "hostile": // its nodes call themselves what a shell would run, and what looks like a flag

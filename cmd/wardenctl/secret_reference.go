@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -8,13 +9,17 @@ import (
 	"strings"
 
 	"warden/api"
+	"warden/taskspec"
 )
 
-// defaultSecretMode is the mode of a secret's file where none is asked for.
+// defaultSecretMode is the mode of a secret's file where none is asked for and the confinement is strict.
 const defaultSecretMode = 0o400
 
 // secretForm is what the hints say of a reference to a secret.
-const secretForm = "write NAME or NAME@VERSION, or source=NAME,target=FILE,uid=N,gid=N,mode=0400; only source is required"
+const secretForm = "write NAME or NAME@VERSION, or source=NAME,target=FILE,uid=N,gid=N,mode=0400,on-change=restart|signal:HUP|none; only source is required"
+
+// configForm is the same of a config.
+const configForm = "write NAME or NAME@VERSION, or source=NAME,target=/PATH,uid=N,gid=N,mode=0444,on-change=restart|signal:HUP|none; only source is required"
 
 // cutVersion parses NAME or NAME@VERSION; version 0 is none.
 func cutVersion(s string) (name string, version uint64, err error) {
@@ -29,13 +34,13 @@ func cutVersion(s string) (name string, version uint64, err error) {
 	return name, version, nil
 }
 
-// parseSecretReference parses NAME or source=S[,target=T][,uid=N][,gid=N][,mode=OCTAL]; NAME and S may be pinned to a version, as
-// db@3. The name goes into secret_name; the daemon resolves it and, where no target is given, uses the secret's name.
+// parseSecretReference parses NAME or source=S[,target=T][,uid=N][,gid=N][,mode=OCTAL][,on-change=restart|signal:SIGNAL|none]; NAME and S may be pinned to a version, as
+// db@3. S is a secret or a config. Its name goes into secret_name; the daemon resolves it and, where no target is given, uses the name.
 func parseSecretReference(s string) (*api.SecretReference, error) {
-	ref := &api.SecretReference{Mode: defaultSecretMode}
+	ref := &api.SecretReference{}
 	if !strings.ContainsAny(s, "=,") {
 		if s == "" {
-			return nil, errors.New("want the name of a secret")
+			return nil, errors.New("the name is missing")
 		}
 		var err error
 		ref.SecretName, ref.Version, err = cutVersion(s)
@@ -58,18 +63,22 @@ func parseSecretReference(s string) (*api.SecretReference, error) {
 			return nil, err
 		}
 	}
-	if ref.SecretName == "" {
-		return nil, errors.New("source=SECRET is missing")
+	switch {
+	case ref.SecretName == "":
+		return nil, errors.New("source=NAME is missing")
+	case ref.Version != 0 && seen["on-change"]:
+		return nil, fmt.Errorf("on-change has no meaning for %s@%d: a pinned version never changes", ref.SecretName, ref.Version)
 	}
 	return ref, nil
 }
 
 // following returns the text of a reference that is like r, and follows the secret. parseSecretReference is its inverse.
 func following(r *api.SecretReference) string {
-	if r.GetTarget() == r.GetSecretName() && r.GetUid() == 0 && r.GetGid() == 0 && r.GetMode() == defaultSecretMode {
+	mode := cmp.Or(r.GetMode(), defaultSecretMode)
+	if r.GetTarget() == r.GetSecretName() && r.GetUid() == 0 && r.GetGid() == 0 && mode == defaultSecretMode {
 		return r.GetSecretName()
 	}
-	return fmt.Sprintf("source=%s,target=%s,uid=%d,gid=%d,mode=%04o", r.GetSecretName(), r.GetTarget(), r.GetUid(), r.GetGid(), r.GetMode())
+	return fmt.Sprintf("source=%s,target=%s,uid=%d,gid=%d,mode=%04o", r.GetSecretName(), r.GetTarget(), r.GetUid(), r.GetGid(), mode)
 }
 
 func setSecretField(ref *api.SecretReference, key, value string) error {
@@ -96,8 +105,31 @@ func setSecretField(ref *api.SecretReference, key, value string) error {
 			return fmt.Errorf("mode=%s is not an octal file mode such as 0400", value)
 		}
 		ref.Mode = uint32(n)
+	case "on-change":
+		return setOnChange(ref, value)
 	default:
-		return fmt.Errorf("%q is not one of source, target, uid, gid, mode", key)
+		return fmt.Errorf("%q is not one of source, target, uid, gid, mode, on-change", key)
+	}
+	return nil
+}
+
+// setOnChange parses restart, signal:SIGNAL or none.
+func setOnChange(ref *api.SecretReference, value string) error {
+	word, signal, named := strings.Cut(value, ":")
+	switch word = strings.ToLower(strings.TrimSpace(word)); {
+	case word == "restart" && !named:
+		ref.OnChange = api.OnChange_ON_CHANGE_RESTART
+	case word == "none" && !named:
+		ref.OnChange = api.OnChange_ON_CHANGE_NONE
+	case word == "signal" && strings.TrimSpace(signal) != "":
+		ref.OnChange, ref.Signal = api.OnChange_ON_CHANGE_SIGNAL, taskspec.SignalName(signal)
+		if taskspec.SignalNumber(ref.Signal) == 0 {
+			return fmt.Errorf("on-change=%s: the signal %q does not exist", value, signal)
+		}
+	case word == "signal":
+		return fmt.Errorf("on-change=%s names no signal: write on-change=signal:HUP", value)
+	default:
+		return fmt.Errorf("on-change=%s is not one of restart, signal:SIGNAL and none", value)
 	}
 	return nil
 }

@@ -18,8 +18,8 @@ import (
 
 func serviceCommand(c *cli) *cobra.Command {
 	return group("service", "Manage services", "  wardenctl service create --name web --replicas 3 host python3 -m http.server\n  wardenctl service ps web",
-		serviceCreateCommand(c), serviceListCommand(c), serviceTasksCommand(c), serviceInspectCommand(c), serviceUpdateCommand(c), serviceScaleCommand(c),
-		serviceRemoveCommand(c), serviceLogsCommand(c))
+		serviceCreateCommand(c), serviceListCommand(c), serviceTasksCommand(c), serviceInspectCommand(c), serviceUpdateCommand(c), serviceRollbackCommand(c), serviceRebalanceCommand(c), serviceScaleCommand(c),
+		serviceExplainCommand(c), serviceRemoveCommand(c), serviceLogsCommand(c))
 }
 
 func serviceListCommand(c *cli) *cobra.Command {
@@ -62,9 +62,9 @@ func serviceListing(services *lines, flags *listFlags, now time.Time) listing {
 			ports = spec.GetPorts()
 		}
 		return row{
-			"ID": flags.id(s.GetId()), "Name": spec.GetName(), "Mode": "replicated", "Replicas": fmt.Sprintf("%d/%d", r.GetRunning(), r.GetTotal()),
+			"ID": flags.id(s.GetId()), "Name": spec.GetName(), "Mode": dockerview.ModeText(spec), "Replicas": dockerview.ReplicasText(s, r),
 			"UpToDate": fmt.Sprintf("%d/%d", r.GetUpdated(), r.GetTotal()), "Update": dockerview.UpdateState(s, r),
-			"Image": spec.GetTask().GetImage(), "Zone": spec.GetTask().GetZone(), "Ports": dockerview.PortsText(ports), "Labels": labelText(spec.GetLabels()),
+			"Image": flags.image(spec.GetTask().GetImage()), "Zone": spec.GetTask().GetZone(), "Ports": dockerview.PortsText(ports), "Labels": labelText(spec.GetLabels()),
 			"CreatedAt": ago(s.GetMeta().GetCreatedNs(), now), "UpdatedAt": ago(s.GetMeta().GetUpdatedNs(), now),
 		}
 	})
@@ -95,14 +95,16 @@ func serviceTasksCommand(c *cli) *cobra.Command {
 			return printTasks(c, ctx, d, &flags, r)
 		}),
 	}
-	flags.add(cmd, api.FilterKeys(api.Kind_KIND_TASK)...)
+	flags.addForTasks(cmd)
 	return cmd
 }
 
 // sayPaused tells of an update of the service that is paused.
 func sayPaused(c *cli, s *api.Service) {
-	if st := s.GetUpdateStatus(); st.GetState() == api.UpdateState_UPDATE_PAUSED {
+	if st := s.GetUpdateStatus(); st.GetState().Paused() {
 		c.warn("the update of service %s is paused: %s; continue it with `wardenctl service update %s`", s.GetSpec().GetName(), st.GetMessage(), s.GetSpec().GetName())
+	} else if st.GetMessage() != "" {
+		c.warn("the last update of service %s failed and was rolled back: %s", s.GetSpec().GetName(), st.GetMessage())
 	}
 }
 
@@ -110,8 +112,8 @@ func serviceInspectCommand(c *cli) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
 		Use:               "inspect SERVICE...",
-		Short:             "Show services as JSON",
-		Example:           "  wardenctl service inspect web\n  wardenctl service inspect --format '{{.Spec.Mode.Replicated.Replicas}}' web",
+		Short:             "Show services as JSON or text",
+		Example:           "  wardenctl service inspect --pretty web\n  wardenctl service inspect --format '{{.Spec.Mode.Replicated.Replicas}}' web",
 		Args:              takes(1, -1),
 		ValidArgsFunction: names(c, api.Kind_KIND_SERVICE),
 		RunE: c.reading(inspecting(c, &format, func(ctx context.Context, d *daemon, ref string) (dockerview.Object, error) {
@@ -124,9 +126,10 @@ func serviceInspectCommand(c *cli) *cobra.Command {
 				return nil, err
 			}
 			return dockerview.Service(s, r), nil
-		})),
+		}, serviceFacts...)),
 	}
 	formatFlag(cmd, &format)
+	prettyFlag(cmd, &format, "show what matters most as text")
 	return cmd
 }
 
@@ -178,6 +181,39 @@ func serviceScaleCommand(c *cli) *cobra.Command {
 	}
 	wait.add(c, cmd)
 	return cmd
+}
+
+func serviceRollbackCommand(c *cli) *cobra.Command {
+	var wait awaiting
+	cmd := &cobra.Command{
+		Use:   "rollback SERVICE",
+		Short: "Undo the last update of a service",
+		Long: `Undo the last update of a service: its spec is again what worked before. The number of tasks stays. A secret or config that was rotated since is pinned to the
+version that the tasks had then; "service update --secret-add NAME" lets the service follow it again.
+
+The --rollback flags of "service create" and "service update" say how tasks are replaced meanwhile.`,
+		Example:           "  wardenctl service rollback web",
+		Args:              takes(1, 1),
+		ValidArgsFunction: name(c, api.Kind_KIND_SERVICE, noFiles),
+		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
+			return rollBack(c, ctx, d, args[0], &wait)
+		}),
+	}
+	wait.add(c, cmd)
+	return cmd
+}
+
+func rollBack(c *cli, ctx context.Context, d *daemon, ref string, wait *awaiting) error {
+	if err := d.needs(ctx, warden.ContainersVersion, "the rollback of services"); err != nil {
+		return err
+	}
+	reply, err := d.control.RollBackService(ctx, &api.ReferenceRequest{Reference: ref})
+	if err != nil {
+		return err
+	}
+	c.changed(reply)
+	fmt.Fprintln(c.stdout, clean(ref))
+	return wait.service(ctx, d, reply.GetId(), ref, "rolled back")
 }
 
 func serviceRemoveCommand(c *cli) *cobra.Command {

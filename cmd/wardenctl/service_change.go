@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 // defaultParallelism is how many tasks of a service are replaced at once where it has no update policy.
@@ -27,10 +28,12 @@ type serviceChange struct {
 	create                       bool
 	name                         string // of a new service
 	image, args, zone            string
-	command                      []string // nil: it stays
-	replicas                     uint64
+	command                      []string        // nil: it stays
+	mode                         api.ServiceMode // of a new service
+	replicas, maxConcurrent      uint64
 	envAdd, envRemove            []string
 	secretAdd, secretRemove      []string
+	configAdd, configRemove      []string
 	constraintAdd                []string
 	constraintRemove             []string
 	labelAdd, taskLabelAdd       pairs
@@ -40,11 +43,19 @@ type serviceChange struct {
 	restart                      api.RestartCondition
 	restartDelay, stopGrace      time.Duration
 	restartAttempts              uint32
-	updateParallelism            uint32
-	updateDelay                  time.Duration
+	restartWindow                time.Duration
+	update, rollback             policyChange
 	force                        bool
+	asIs                         bool // the image gets no digest
+	withLogin                    bool // --with-registry-auth
 	nothing                      bool // no flag names a change: continue a paused update
 	network                      networkChange
+	container                    containerChange
+	mounts                       mountChange
+	placement                    placementChange
+	platforms                    *api.ImagePlatforms // of the image, as its registry names them
+	health                       healthChange
+	envFiles                     []string
 	wait                         awaiting
 	given                        func(flag string) bool
 }
@@ -56,12 +67,17 @@ func newServiceChange(c *cli, cmd *cobra.Command, create bool) *serviceChange {
 	if create {
 		flags.StringVar(&u.name, "name", "", "`NAME` of the service")
 		cmd.MarkFlagRequired("name")
+		flagOf(flags, &u.mode, "mode", "replicated|global|replicated-job|global-job", `run a number of tasks, or one on each node that fits; those of a job end with success once (default "`+taskspec.ModeReplicated+`")`,
+			parseOne("want replicated, global, replicated-job or global-job", api.ServiceMode.Word, api.ServiceMode_SERVICE_MODE_REPLICATED, api.ServiceMode_SERVICE_MODE_GLOBAL, api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, api.ServiceMode_SERVICE_MODE_GLOBAL_JOB))
 	} else {
 		u.addRemovals(flags)
 	}
 	u.addLists(flags)
 	u.addScalars(flags)
 	u.addNetwork(flags)
+	u.addContainer(c, flags)
+	u.addPlacement(flags)
+	u.addHealth(flags)
 	u.wait.add(c, cmd)
 	return u
 }
@@ -82,8 +98,11 @@ func (u *serviceChange) addLists(flags *pflag.FlagSet) {
 		return ""
 	}
 	flags.StringArrayVar(&u.constraintAdd, u.adds("constraint"), nil, "run only on nodes that match `KEY==VALUE` or KEY!=VALUE, such as node.labels.disk==ssd (repeatable)")
-	flags.StringArrayVar(&u.secretAdd, u.adds("secret"), nil, "secret to provide: `NAME`[@VERSION] or source=NAME[@VERSION][,target=FILE][,uid=N][,gid=N][,mode=0400] (repeatable)")
+	flags.StringArrayVar(&u.secretAdd, u.adds("secret"), nil, "secret to provide: `NAME`[@VERSION] or source=NAME[@VERSION][,target=FILE][,uid=N][,gid=N][,mode=0400][,on-change=restart|signal:HUP|none] (repeatable)")
+	flags.StringArrayVar(&u.configAdd, u.adds("config"), nil, "config to provide: `NAME`[@VERSION] or source=NAME[@VERSION][,target=/PATH][,uid=N][,gid=N][,mode=0444][,on-change=restart|signal:HUP|none] (repeatable)")
+	flags.Var(&eachOf{kind: "mount", take: u.mounts.take}, u.adds("mount"), "mount a volume, a path of the node or memory: type=volume,source=NAME,target=/PATH (repeatable)")
 	flags.StringArrayVarP(&u.envAdd, u.adds("env"), short("e"), nil, "set an environment variable: `KEY=VALUE`, or KEY to copy the value from the environment of wardenctl (repeatable)")
+	flags.StringArrayVar(&u.envFiles, "env-file", nil, "set the environment variables of `FILE`: a line for each, as for --"+u.adds("env")+" (repeatable)")
 	flags.VarP(u.labelAdd, u.adds("label"), short("l"), "set a label of the service (repeatable)")
 	flags.Var(u.taskLabelAdd, u.adds("container-label"), "set a label of its tasks (repeatable)")
 }
@@ -95,6 +114,8 @@ func (u *serviceChange) addRemovals(flags *pflag.FlagSet) {
 	flags.BoolVar(&u.force, "force", false, "replace all tasks, even if nothing else changes")
 	flags.StringArrayVar(&u.envRemove, "env-rm", nil, "remove the environment variable `KEY` (repeatable)")
 	flags.StringArrayVar(&u.secretRemove, "secret-rm", nil, "remove a secret: `NAME` or NAME@VERSION (repeatable)")
+	flags.StringArrayVar(&u.configRemove, "config-rm", nil, "remove a config: `NAME` or NAME@VERSION (repeatable)")
+	flags.StringArrayVar(&u.mounts.remove, "mount-rm", nil, "remove the mount at `TARGET` (repeatable)")
 	flags.StringArrayVar(&u.constraintRemove, "constraint-rm", nil, "remove the constraint `KEY==VALUE` or KEY!=VALUE (repeatable)")
 	flags.StringArrayVar(&u.labelRemove, "label-rm", nil, "remove the service label `KEY` (repeatable)")
 	flags.StringArrayVar(&u.taskLabelRemove, "container-label-rm", nil, "remove the task label `KEY` (repeatable)")
@@ -102,12 +123,13 @@ func (u *serviceChange) addRemovals(flags *pflag.FlagSet) {
 
 func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 	preset, byDefault := &api.ServiceSpec{}, func(string) string { return "" } // an update keeps what is not given
-	parallelism := uint32(0)
 	if u.create {
 		preset, byDefault = emptyService(), func(value string) string { return " (default " + value + ")" }
-		parallelism = defaultParallelism
 	}
+	flags.BoolVar(&u.withLogin, "with-registry-auth", false, "refuse the service if there is no login for its registry; nodes always use the one of \"registry login\"")
+	flags.BoolVar(&u.asIs, "no-resolve-image", false, "store the image as it is, without the digest of what its tag names at present")
 	flags.Uint64Var(&u.replicas, "replicas", preset.GetReplicas(), "run `N` tasks")
+	flags.Uint64Var(&u.maxConcurrent, "max-concurrent", 0, "run at most `N` tasks of a replicated job at the same time (0: all)")
 	flags.StringVar(&u.zone, "zone", "", "`ZONE` to run in"+byDefault(`"`+warden.DefaultZone+`"`))
 	flagOf(flags, &u.reserveCPU, "reserve-cpu", "cpus", "processors to reserve for each task", zeroOr(parseCPUs))
 	flagOf(flags, &u.reserveMemory, "reserve-memory", "bytes", "memory to reserve for each task", zeroOr(parseMemory))
@@ -117,14 +139,17 @@ func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 	flagOf(flags, &u.restartDelay, "restart-delay", "duration", "wait this long before replacing a task that has ended; repeated failures lengthen the wait"+byDefault(warden.RestartDelayMin.String()), zeroOr(parseDuration))
 	flags.Uint32Var(&u.restartAttempts, "restart-max-attempts", 0, "stop replacing a task after `N` consecutive failures (0: never stop)")
 	flagOf(flags, &u.stopGrace, "stop-grace-period", "duration", "time that a task gets to stop before it is killed"+byDefault(warden.StopGraceDefault.String()), parseDuration)
-	flags.Uint32Var(&u.updateParallelism, "update-parallelism", parallelism, "replace `N` tasks at once when the service is updated or a secret is rotated (0: all)")
-	flagOf(flags, &u.updateDelay, "update-delay", "duration", "when a new task runs, wait this long before stopping the next old task", zeroOr(parseDuration))
+	flagOf(flags, &u.restartWindow, "restart-window", "duration", "count the restarts of this much time against --restart-max-attempts, not those in a row", zeroOr(parseDuration))
+	u.update.add(flags, "update", "updated, or a secret or config is rotated", u.create)
+	u.rollback.add(flags, "rollback", "rolled back", u.create)
 }
 
 // check refuses what is wrong whatever the service is. Errors: CodeUsage.
 func (u *serviceChange) check(cmd *cobra.Command) error {
 	something := u.command != nil
-	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) { something = something || f.Changed && f.Name != "detach" && f.Name != "help" })
+	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
+		something = something || f.Changed && !slices.Contains([]string{"detach", "help", "no-resolve-image", "with-registry-auth"}, f.Name)
+	})
 	u.nothing = !something
 	if u.given("args") {
 		if u.command != nil {
@@ -136,29 +161,51 @@ func (u *serviceChange) check(cmd *cobra.Command) error {
 		}
 		u.command = words
 	}
-	for _, s := range u.secretAdd {
-		if _, err := parseSecretReference(s); err != nil {
-			return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+u.adds("secret"), "%w", err), secretForm)
-		}
+	if err := u.checkFiles("secret", secretForm, u.secretAdd, u.secretRemove); err != nil {
+		return err
 	}
-	for _, s := range u.secretRemove {
-		if _, _, err := cutVersion(s); err != nil || s == "" {
-			return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --secret-rm", "%q does not name a secret", s), "write NAME or NAME@VERSION")
-		}
+	if err := u.checkFiles("config", configForm, u.configAdd, u.configRemove); err != nil {
+		return err
+	}
+	if err := u.checkContainer(); err != nil {
+		return err
+	}
+	if err := u.checkHealth(); err != nil {
+		return err
 	}
 	return u.checkNetwork()
 }
 
-// apply makes the change in spec, and returns what it should have removed and did not find. secrets are those to add, by the
-// reference as it was typed; the manager resolves those that are not in it. Pure.
-func (u *serviceChange) apply(spec *api.ServiceSpec, secrets map[string]*api.Secret) (missing []string) {
+// checkFiles refuses what names no secrets, or configs.
+func (u *serviceChange) checkFiles(noun, form string, add, remove []string) error {
+	for _, s := range add {
+		if _, err := parseSecretReference(s); err != nil {
+			return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+u.adds(noun), "%w", err), form)
+		}
+	}
+	for _, s := range remove {
+		if _, _, err := cutVersion(s); err != nil || s == "" {
+			return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+noun+"-rm", "%q does not name a %s", s, noun), "write NAME or NAME@VERSION")
+		}
+	}
+	return nil
+}
+
+// apply makes the change in spec, and returns what it should have removed and did not find. secrets and configs are those to add, by the
+// reference as it was typed; the manager resolves those that are not in them. Pure.
+func (u *serviceChange) apply(spec *api.ServiceSpec, secrets, configs map[string]*api.Secret) (missing []string) {
 	t := spec.GetTask()
 	if t.Resources == nil && slices.ContainsFunc([]string{"reserve-cpu", "reserve-memory", "limit-cpu", "limit-memory"}, u.given) {
 		t.Resources = &api.Resources{}
 	}
 	set(u, "image", &t.Image, u.image)
 	set(u, "zone", &t.Zone, u.zone)
+	set(u, "mode", &spec.Mode, unlessFirst(u.mode))
 	set(u, "replicas", &spec.Replicas, u.replicas)
+	set(u, "max-concurrent", &spec.MaxConcurrent, u.maxConcurrent)
+	if spec.GetMode().Global() && !u.given("replicas") {
+		spec.Replicas = 0
+	}
 	if r := t.Resources; r != nil {
 		set(u, "reserve-cpu", &r.ReserveNanoCpus, u.reserveCPU)
 		set(u, "reserve-memory", &r.ReserveMemoryBytes, u.reserveMemory)
@@ -168,6 +215,7 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secrets map[string]*api.Sec
 	set(u, "restart-condition", &t.Restart, u.restart)
 	set(u, "restart-delay", &t.RestartDelayNs, int64(u.restartDelay))
 	set(u, "restart-max-attempts", &t.RestartAttemptsMax, u.restartAttempts)
+	set(u, "restart-window", &t.RestartWindowNs, int64(u.restartWindow))
 	set(u, "stop-grace-period", &t.StopGraceNs, int64(u.stopGrace))
 	if u.command != nil {
 		t.Command = u.command
@@ -175,10 +223,15 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secrets map[string]*api.Sec
 	if u.force {
 		t.Force++
 	}
-	u.policy(spec)
+	spec.Update, spec.Rollback = u.update.change(u, spec.Update), u.rollback.change(u, spec.Rollback)
 	missing = append(missing, u.env(t)...)
-	missing = append(missing, u.secrets(t, secrets)...)
+	missing = append(missing, changeFiles(&t.Secrets, "secret", u.secretRemove, u.secretAdd, secrets)...)
+	missing = append(missing, changeFiles(&t.Configs, "config", u.configRemove, u.configAdd, configs)...)
+	missing = append(missing, u.mounts.change(t)...)
 	missing = append(missing, u.constraints(t)...)
+	missing = append(missing, u.contain(t)...)
+	missing = append(missing, u.place(spec)...)
+	u.watch(t)
 	missing = append(missing, relabel(&spec.Labels, "label", u.labelRemove, u.labelAdd)...)
 	return append(missing, relabel(&t.Labels, "container label", u.taskLabelRemove, u.taskLabelAdd)...)
 }
@@ -186,21 +239,6 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secrets map[string]*api.Sec
 func set[T any](u *serviceChange, flag string, field *T, value T) {
 	if u.given(flag) {
 		*field = value
-	}
-}
-
-func (u *serviceChange) policy(spec *api.ServiceSpec) {
-	if !u.given("update-parallelism") && !u.given("update-delay") {
-		return
-	}
-	policy := spec.GetUpdate()
-	if policy == nil {
-		policy = &api.UpdatePolicy{Parallelism: defaultParallelism}
-	}
-	set(u, "update-parallelism", &policy.Parallelism, u.updateParallelism)
-	set(u, "update-delay", &policy.DelayNs, int64(u.updateDelay))
-	if spec.Update = policy; policy.GetParallelism() == defaultParallelism && policy.GetDelayNs() == 0 {
-		spec.Update = nil
 	}
 }
 
@@ -225,33 +263,37 @@ func (u *serviceChange) env(t *api.TaskSpec) (missing []string) {
 	return missing
 }
 
-func (u *serviceChange) secrets(t *api.TaskSpec, found map[string]*api.Secret) (missing []string) {
-	for _, s := range u.secretRemove {
+// changeFiles changes the references to secrets, or to configs.
+func changeFiles(refs *[]*api.SecretReference, noun string, remove, add []string, found map[string]*api.Secret) (missing []string) {
+	for _, s := range remove {
 		name, version, _ := cutVersion(s) // checked before
 		fits := func(r *api.SecretReference) bool {
 			return (r.GetSecretName() == name || r.GetSecretId() == name) && (version == 0 || r.GetVersion() == version)
 		}
-		if !slices.ContainsFunc(t.Secrets, fits) {
-			missing = append(missing, "secret "+s)
+		if !slices.ContainsFunc(*refs, fits) {
+			missing = append(missing, noun+" "+s)
 		}
-		t.Secrets = slices.DeleteFunc(t.Secrets, fits)
+		*refs = slices.DeleteFunc(*refs, fits)
 	}
-	for _, s := range u.secretAdd {
+	for _, s := range add {
 		ref, _ := parseSecretReference(s) // checked before
-		secret := found[ref.GetSecretName()]
-		if secret == nil {
-			t.Secrets = append(t.Secrets, ref)
+		file := found[ref.GetSecretName()]
+		if file == nil {
+			*refs = append(*refs, ref)
 			continue
 		}
-		ref.SecretId, ref.SecretName = secret.GetId(), secret.GetName()
+		ref.SecretId, ref.SecretName = file.GetId(), file.GetName()
 		if ref.Target == "" {
-			ref.Target = secret.GetName()
+			ref.Target = file.GetName()
+			if file.GetConfig() {
+				ref.Target = "/" + file.GetName()
+			}
 		}
-		if i := slices.IndexFunc(t.Secrets, func(r *api.SecretReference) bool { return r.GetTarget() == ref.GetTarget() }); i >= 0 {
-			t.Secrets[i] = ref
+		if i := slices.IndexFunc(*refs, func(r *api.SecretReference) bool { return r.GetTarget() == ref.GetTarget() }); i >= 0 {
+			(*refs)[i] = ref
 			continue
 		}
-		t.Secrets = append(t.Secrets, ref)
+		*refs = append(*refs, ref)
 	}
 	return missing
 }
@@ -294,7 +336,7 @@ func plainConstraint(c string) string {
 	return c
 }
 
-func relabel(labels *map[string]string, what string, remove []string, add pairs) (missing []string) {
+func relabel[V any](labels *map[string]V, what string, remove []string, add map[string]V) (missing []string) {
 	for _, key := range remove {
 		if _, ok := (*labels)[key]; !ok {
 			missing = append(missing, what+" "+key)
@@ -302,7 +344,7 @@ func relabel(labels *map[string]string, what string, remove []string, add pairs)
 		delete(*labels, key)
 	}
 	if *labels == nil && len(add) > 0 {
-		*labels = map[string]string{}
+		*labels = map[string]V{}
 	}
 	maps.Copy(*labels, add)
 	return missing

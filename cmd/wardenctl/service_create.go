@@ -18,21 +18,20 @@ func serviceCreateCommand(c *cli) *cobra.Command {
 		Short: "Create a service",
 		Long: `Create a service: a number of tasks that run one image in one zone. Tasks that end are replaced.
 
-IMAGE is an image for the Docker Engine of a node, or "host". "host" runs a program of the node itself, without an engine and with the node's
-files read-only.
+IMAGE is an image of a registry, or "host". "host" runs a program of the node itself, with the node's files read-only.
 
 Each task finds its secrets as files in ` + warden.SecretsDir + `. A service follows its secrets: "secret rotate" replaces its tasks, one at a time
-unless --update-parallelism says otherwise. NAME@3 pins version 3 instead. "service inspect" shows the values of --env and --label: put no secret there.
+unless --update-parallelism says otherwise. NAME@3 pins version 3 instead. --config does the same for files that are no secret; they can be at any path. "service inspect" shows the values of --env and --label: put no secret there.
 
 At a terminal the command waits until the tasks have run for ` + warden.UpdateMonitor.String() + ` and shows their progress. If no node can run them, or they keep failing,
 it prints the reason and ends; the service remains. Ctrl-C stops only the waiting. In a script the command returns the ID at once; with
---detach=false it waits for up to --timeout.
+--detach=false it waits, too, until a minute passes without progress. Grace periods, update delays and --update-monitor do not count. --timeout limits the whole wait.
 
 With --publish 80:8080, every node of the zone answers on port 80, wherever the tasks run. Services that share a --network reach each other by name.
 Without these flags, tasks of the image "host" use the network of their node. Tasks of other images reach only the outside world and published ports.
 
 A constraint compares node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.KEY or
-engine.labels.KEY with a value, by == or !=. A node must match all constraints.`,
+engine.labels.KEY with a value, by == or !=. A node must match all constraints.` + mountHelp,
 		Example: `  wardenctl service create --name web --replicas 3 -p 80:8080 host python3 -m http.server 8080
   wardenctl service create --name db --zone pci --network backend --secret source=db-password,target=password,mode=0440 host redis-server
   wardenctl service create --name backup --restart-delay 1h host /usr/local/bin/backup
@@ -42,16 +41,18 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 	}
 	cmd.Flags().SetInterspersed(false) // what follows IMAGE belongs to the command
 	u := newServiceChange(c, cmd, true)
+	dry := false
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "create nothing: say which nodes would take a task, as \"service explain\" does")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if err := u.check(cmd); err != nil {
 			return err
 		}
-		if u.envAdd, err = c.environment("env", u.envAdd); err != nil {
+		if u.envAdd, err = c.variables("env", u); err != nil {
 			return err
 		}
 		spec := emptyService()
 		spec.Name, spec.Task.Image, spec.Task.Command = u.name, args[0], args[1:]
-		u.apply(spec, nil)
+		u.apply(spec, nil, nil)
 		return c.with(func(ctx context.Context, d *daemon, _ []string) error {
 			known, err := u.knowsNetworks(ctx, d)
 			if err != nil {
@@ -64,11 +65,30 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 					c.warn("%s, so the tasks of service %s use the default network of their Docker Engine, where others reach them", why, spec.GetName())
 				}
 			}
+			if known, err = u.knowsContainers(ctx, d); err != nil {
+				return err
+			}
+			if known && args[0] != hostImage && !u.given("confinement") {
+				if spec.Task.Container == nil {
+					spec.Task.Container = &api.Container{}
+				}
+				spec.Task.Container.Confinement = api.Confinement_CONFINEMENT_ORDINARY
+			}
+			if err := u.checkLogin(ctx, d, args[0]); err != nil {
+				return err
+			}
+			if err := u.pin(c, ctx, d, spec.GetTask()); err != nil {
+				return err
+			}
+			if dry {
+				return explainPlacement(c, ctx, d, &listFlags{}, explainShown, &api.ExplainPlacementRequest{Spec: spec})
+			}
 			reply, err := d.control.CreateService(ctx, &api.CreateServiceRequest{Spec: spec})
 			if err != nil {
 				return err
 			}
 			c.changed(reply)
+			u.strangers(c, ctx, d, spec.GetName())
 			fmt.Fprintln(c.stdout, reply.GetId())
 			return u.wait.service(ctx, d, reply.GetId(), spec.GetName(), "created")
 		})(cmd, args)

@@ -14,9 +14,6 @@ import (
 	"warden/api"
 )
 
-// networksVersion is the apply version from which on a service has a network field and ports.
-const networksVersion = 3
-
 // networkChange is what flags change in how a service is connected.
 type networkChange struct {
 	add, remove               []string
@@ -220,11 +217,11 @@ func (u *serviceChange) knowsNetworks(ctx context.Context, d *daemon) (bool, err
 	}
 	for _, flag := range networkFlags {
 		if u.given(flag) {
-			return true, d.needs(ctx, networksVersion, "--"+flag)
+			return true, d.needs(ctx, warden.NetworksVersion, "--"+flag)
 		}
 	}
 	cluster, err := d.cluster(ctx)
-	return cluster.GetApplyVersion() >= networksVersion, err
+	return cluster.GetApplyVersion() >= warden.NetworksVersion, err
 }
 
 // unconnected says why no node can give tasks of a new service a network of their own; "" where one may, or where a flag asks for the network.
@@ -252,7 +249,7 @@ func (u *serviceChange) unconnected(ctx context.Context, d *daemon, spec *api.Se
 // mayConnect reports whether an active node connects tasks, or has not said yet that it cannot. Pure.
 func mayConnect(n *api.Node) bool {
 	d := n.GetDescription()
-	return n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE && (n.Connects() || d.GetApplyVersion() >= networksVersion && d.GetNetwork().GetTrouble() == "")
+	return n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE && (n.Connects() || d.GetApplyVersion() >= warden.NetworksVersion && d.GetNetwork().GetTrouble() == "")
 }
 
 // whyUnconnected says why none of these nodes can connect tasks; "" where none is active, and others are to come. Pure.

@@ -18,16 +18,17 @@ func serviceUpdateCommand(c *cli) *cobra.Command {
 		Use:   "update [flags] SERVICE [-- COMMAND...]",
 		Short: "Change a service",
 		Long: `Change a service. Settings that you do not name stay as they are. Removals are made before additions. An addition replaces the entry with
-the same key; for a secret the key is its target file: "--secret-add db@4" pins version 4, "--secret-add db" follows the current version again.
+the same key; for a secret or config the key is its target file: "--secret-add db@4" pins version 4, "--secret-add db" follows the current version again.
 
-Tasks are replaced if the image, command, environment, container labels, zone, secrets, networks or resources change, or with --force. Tasks
+Tasks are replaced if the image, command, environment, container labels, zone, secrets, configs, networks or resources change, or with --force. Tasks
 are replaced one at a time: the new task must run before the next old one stops. --update-parallelism and --update-delay change that. A new constraint
 replaces only tasks on nodes that do not match it. Changes of replicas, labels, ports, restart settings, the grace period and the update settings
 replace no task. "service ls" and "service inspect" show the progress.
 
-The first new tasks must run for ` + warden.UpdateMonitor.String() + ` before others follow. If a new task ends or fails within ` + warden.UpdateMonitor.String() + `, the update is paused: no more tasks
-are replaced, and a task that starts during the pause runs the last version that worked. The same applies after a secret is rotated. "service ls",
-"service ps" and "status" show a paused update. Any "service update" continues it, even one without flags.
+The first new tasks must run for ` + warden.UpdateMonitor.String() + ` (--update-monitor) before others follow. If a new task ends or fails sooner, or takes no connections within
+` + warden.UpdateDeadline.String() + `, the update is paused: no more tasks are replaced, and a task that starts during the pause runs the last version that worked. With
+--update-failure-action rollback, all tasks go back to that version. The same applies after a secret or config is rotated. "service ls", "service ps" and
+"status" show a paused update. Any "service update" continues it, even one without flags.
 
 0 removes a reservation, a limit or a delay.`,
 		Example: `  wardenctl service update --env-add MODE=fast --secret-add db-password@4 web
@@ -46,7 +47,7 @@ are replaced, and a task that starts during the pause runs the last version that
 			return err
 		}
 		var err error
-		if u.envAdd, err = c.environment("env-add", u.envAdd); err != nil {
+		if u.envAdd, err = c.variables("env-add", u); err != nil {
 			return err
 		}
 		return c.with(func(ctx context.Context, d *daemon, args []string) error { return updateService(c, ctx, d, args[0], u) })(cmd, args)
@@ -62,24 +63,45 @@ func updateArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// updateService makes the change from a fresh look at the service, again where somebody else was faster.
-func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *serviceChange) error {
-	secrets := map[string]*api.Secret{} // by the reference as it was typed
-	for _, s := range u.secretAdd {
+// files returns the secrets or configs that the references mean, by the reference as it was typed.
+func (d *daemon) files(ctx context.Context, k fileKind, references []string) (map[string]*api.Secret, error) {
+	all := map[string]*api.Secret{}
+	for _, s := range references {
 		r, err := parseSecretReference(s)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		found, err := listed(ctx, d, api.Kind_KIND_SECRET, false, (*api.Object).GetSecret, r.GetSecretName())
+		found, err := listed(ctx, d, k.kind, false, k.get, r.GetSecretName())
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if len(found) != 1 {
-			return noObject("secret", r.GetSecretName())
+			return nil, noObject(k.noun, r.GetSecretName())
 		}
-		secrets[r.GetSecretName()] = found[0]
+		all[r.GetSecretName()] = found[0]
+	}
+	return all, nil
+}
+
+// updateService makes the change from a fresh look at the service, again where somebody else was faster.
+func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *serviceChange) error {
+	secrets, err := d.files(ctx, secretFiles, u.secretAdd)
+	if err != nil {
+		return err
+	}
+	if len(u.configAdd) > 0 {
+		if err := d.needs(ctx, warden.ContainersVersion, "--config-add"); err != nil {
+			return err
+		}
+	}
+	configs, err := d.files(ctx, configFiles, u.configAdd)
+	if err != nil {
+		return err
 	}
 	if _, err := u.knowsNetworks(ctx, d); err != nil {
+		return err
+	}
+	if _, err := u.knowsContainers(ctx, d); err != nil {
 		return err
 	}
 	for try := 1; ; try++ {
@@ -87,15 +109,23 @@ func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *servic
 		if err != nil {
 			return err
 		}
-		if u.nothing && s.GetUpdateStatus().GetState() != api.UpdateState_UPDATE_PAUSED {
+		if u.nothing && !s.GetUpdateStatus().GetState().Paused() {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change, and no paused update to continue"),
 				"name a change such as --image, --env-add or --replicas, or use --force to replace all tasks")
 		}
 		spec := api.Clone(s.GetSpec())
 		u.network.has = s.GetPorts()
-		missing := append(u.apply(spec, secrets), u.connect(spec)...)
+		missing := append(u.apply(spec, secrets, configs), u.connect(spec)...)
 		if err := checkConnected(spec); err != nil {
 			return err
+		}
+		if err := u.checkLogin(ctx, d, spec.GetTask().GetImage()); err != nil {
+			return err
+		}
+		if u.given("image") {
+			if err := u.pin(c, ctx, d, spec.GetTask()); err != nil {
+				return err
+			}
 		}
 		reply, err := d.control.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.GetId(), Version: s.GetMeta().GetVersion(), Spec: spec})
 		if err != nil && warden.CodeOf(api.FromError(err)) == warden.CodeConflict && try < updateTries {
@@ -115,6 +145,7 @@ func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *servic
 			c.warn("service %s publishes ports, so its tasks leave the host network and get their own network namespace", s.GetSpec().GetName())
 		}
 		c.changed(reply)
+		u.strangers(c, ctx, d, s.GetSpec().GetName())
 		if reply.GetVersion() == s.GetMeta().GetVersion() {
 			fmt.Fprintf(c.stdout, "%s: nothing changed\n", clean(ref))
 		} else {

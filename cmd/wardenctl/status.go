@@ -138,6 +138,9 @@ func (h *health) unwell(now time.Time) []string {
 		if h.info.GetSessionManager() == "" && h.info.GetRole() == api.Role_ROLE_WORKER {
 			reasons = append(reasons, "this node is not connected to any manager")
 		}
+		if h.info.GetNeedsApproval() {
+			reasons = append(reasons, "this node waits for approval, since its certificate expired more than 90 days ago or the root CA was replaced: run `wardenctl node approve "+h.info.GetNodeId()+"` on a manager")
+		}
 		if begin := h.info.GetLeafNotBeforeNs(); begin > now.UnixNano() {
 			reasons = append(reasons, "this node's certificate is valid from "+moment(begin)+", but this host's clock says "+moment(now.UnixNano())+": correct the clock")
 		}
@@ -157,7 +160,9 @@ func (h *health) verdict(now time.Time) error {
 	code, hint := warden.CodeUnavailable, "see the reasons under Unwell"
 	switch h.info.GetState() {
 	case "running":
-		if h.info.GetSessionManager() == "" && h.info.GetRole() == api.Role_ROLE_WORKER {
+		if h.info.GetNeedsApproval() {
+			hint = "on a manager, run `wardenctl node approve " + h.info.GetNodeId() + "`"
+		} else if h.info.GetSessionManager() == "" && h.info.GetRole() == api.Role_ROLE_WORKER {
 			hint = "start a manager; if all managers have new addresses, give this node one of them with `wardenctl swarm reconnect`"
 		}
 	case "locked":
@@ -273,7 +278,7 @@ func networkCounts(st *api.StatusReply) string {
 		counts = append(counts, fmt.Sprintf("%d on the host network", n))
 	}
 	if n := st.GetServicesNetworkUnset(); n > 0 {
-		counts = append(counts, fmt.Sprintf("%d not yet updated for networks", n))
+		counts = append(counts, fmt.Sprintf("%d on the Docker Engine's default bridge", n))
 	}
 	if len(counts) == 0 {
 		return ""

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/pem"
 	"fmt"
 	"time"
 
@@ -23,6 +22,7 @@ func swarmUpdateCommand(c *cli) *cobra.Command {
 		expiry time.Duration
 		lock   bool
 		pools  []string
+		place  api.PlacementStrategy
 	)
 	cmd := &cobra.Command{
 		Use:   "update",
@@ -34,22 +34,30 @@ be read without it. ` + rotationReach + `
 
 --autolock=false turns the lock off: managers store their keys unencrypted.
 
---addr-pool-add gives the cluster more addresses for tasks and virtual IPs. Existing addresses stay.`,
+--addr-pool-add gives the cluster more addresses for tasks and virtual IPs. Existing addresses stay.
+
+--placement-strategy says which node gets a task where several fit, for services that choose no strategy themselves: "spread" takes the one with the
+fewest tasks of the service, "binpack" the one with the most tasks, so that others stay empty, and "random" any. Tasks that run stay where they are.`,
 		Example: "  wardenctl swarm update --cert-expiry 30d\n  wardenctl swarm update --autolock=true",
 		Args:    takes(0, 0),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
-				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools}
+				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place}
 				if len(pools) > 0 {
-					if err := d.needs(ctx, networksVersion, "--addr-pool-add"); err != nil {
+					if err := d.needs(ctx, warden.NetworksVersion, "--addr-pool-add"); err != nil {
+						return err
+					}
+				}
+				if place != 0 {
+					if err := d.needs(ctx, warden.ContainersVersion, "--placement-strategy"); err != nil {
 						return err
 					}
 				}
 				if cmd.Flags().Changed("autolock") {
 					return updateAutolock(c, ctx, d, request, lock)
 				}
-				if expiry == 0 && len(pools) == 0 {
-					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock or --addr-pool-add")
+				if expiry == 0 && len(pools) == 0 && place == 0 {
+					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --addr-pool-add or --placement-strategy")
 				}
 				reply, err := d.control.UpdateCluster(ctx, request)
 				if err != nil {
@@ -63,39 +71,7 @@ be read without it. ` + rotationReach + `
 	}
 	flagOf(cmd.Flags(), &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d", parseDuration)
 	cmd.Flags().BoolVar(&lock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
+	flagOf(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", parseStrategy)
 	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil, "`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")
-	return cmd
-}
-
-func caCommand(c *cli) *cobra.Command {
-	var rotate bool
-	cmd := &cobra.Command{
-		Use:   "ca",
-		Short: "Print the root certificate, or rotate the issuing CA",
-		Long: `Print the root certificate of the cluster in PEM format.
-
---rotate-issuing creates a new issuing CA under the same root. Every node then gets a new certificate for a new key. Sessions and tasks
-continue, and join tokens stay valid. A certificate of the old issuing CA is accepted only with a key that the cluster has on record, so a
-stolen key of the old CA cannot create nodes. The root key does not change: whoever has it can create another issuing CA.`,
-		Example: "  wardenctl swarm ca > root.pem\n  wardenctl swarm ca --rotate-issuing",
-		Args:    takes(0, 0),
-		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
-			if rotate {
-				if _, err := d.control.RotateIssuing(ctx, &api.RotateIssuingRequest{}); err != nil {
-					return err
-				}
-			}
-			now, err := d.cluster(ctx)
-			if err != nil {
-				return err
-			}
-			if rotate {
-				_, err = fmt.Fprintf(c.stdout, "The issuing CA has generation %d. Every node gets a new certificate; \"wardenctl status\" counts the nodes that still have the old one.\n", now.GetIssuingGeneration())
-				return writeFailed(err)
-			}
-			return writeFailed(pem.Encode(c.stdout, &pem.Block{Type: "CERTIFICATE", Bytes: now.GetRootCert()}))
-		}),
-	}
-	cmd.Flags().BoolVar(&rotate, "rotate-issuing", false, "create a new issuing CA; every node then gets a new certificate")
 	return cmd
 }

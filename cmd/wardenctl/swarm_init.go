@@ -16,6 +16,7 @@ func swarmInitCommand(c *cli) *cobra.Command {
 	var (
 		request api.InitRequest
 		expiry  time.Duration
+		root    = keyFiles{c: c}
 	)
 	takesTasks := func() bool { return request.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE }
 	cmd := &cobra.Command{
@@ -29,14 +30,23 @@ or one that is translated to it (NAT), or a host name, which other nodes resolve
 --autolock prints an unlock key once and stores it nowhere: a manager that restarts stays locked until it gets this key. Managers run tasks
 only with --availability active. The command that is printed for workers contains a join token: keep it secret.
 
+The key of the root CA is in the replicated state, unless --root-out writes it to a file or --root-kms keeps it in an HSM. "swarm ca" changes that later.
+
 Tasks and virtual IPs get their addresses from --default-addr-pool. The pool must not contain addresses that nodes or tasks have to reach outside the
 cluster. By default, the command chooses a pool that overlaps no route of this host. "swarm update --addr-pool-add" adds more later.`,
 		Example: "  wardenctl swarm init --autolock --advertise-addr 192.0.2.1:2377\n  wardenctl swarm init --cert-expiry 30d --advertise-addr eth0",
 		Args:    takes(0, 0),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			if root.passphraseFile != "" && root.rootOut == "" {
+				return usage(cmd, "--passphrase-file needs --root-out")
+			}
+			return root.prepare(cmd)
+		},
 		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
+			defer root.wipe()
 			request.LeafTtlNs = int64(expiry)
 			if !request.Autolock {
-				reply, err := d.local.Init(ctx, &request)
+				reply, err := root.init(ctx, d, &request)
 				if err != nil {
 					return err
 				}
@@ -48,7 +58,7 @@ cluster. By default, the command chooses a pool that overlaps no route of this h
 			var reply *api.InitReply
 			return withNewKey(c, ctx, d, func(recipient []byte) (err error) {
 				request.UnlockRecipient = recipient
-				reply, err = d.local.Init(ctx, &request)
+				reply, err = root.init(ctx, d, &request)
 				return err
 			}, nil, func(id string, key []byte) error {
 				if reply == nil {
@@ -65,6 +75,8 @@ cluster. By default, the command chooses a pool that overlaps no route of this h
 	flagOf(flags, &request.Availability, "availability", "active|pause|drain", "whether this node runs tasks (default drain)", parseAvailability)
 	flags.StringArrayVar(&request.AddressPools, "default-addr-pool", nil, "`PREFIX` for the addresses of tasks and virtual IPs, such as 10.192.0.0/12 (repeatable; default: detected)")
 	flags.Uint32Var(&request.AddressMaskLength, "default-addr-pool-mask-length", 0, "prefix `LENGTH` of the blocks that nodes and networks get from the pool (default 26)")
+	root.add(cmd)
+	cmd.MarkFlagsMutuallyExclusive("root-out", "root-kms")
 	return cmd
 }
 

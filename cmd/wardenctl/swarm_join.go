@@ -23,7 +23,7 @@ func swarmJoinCommand(c *cli) *cobra.Command {
 		Short: "Join this node to a cluster",
 		Long: `Join this node to a cluster. ADDR is the address of a manager, HOST[:PORT]. If you give several, the node joins through the first one that answers.
 The token decides the node's role and zone. The node joins only a cluster with the root certificate that the token names, and the token's secret
-is never sent over the network.
+is never sent over the network. On a node that waits for approval, a token of its role and zone gives that approval.
 
 Other users of this host can read command lines. --token-file reads the token from a file instead, or from standard input if FILE is "-"; a
 terminal does not show it.`,
@@ -56,6 +56,10 @@ terminal does not show it.`,
 				reply, err := d.local.Join(ctx, &request)
 				if err != nil {
 					return err
+				}
+				if reply.GetApproved() {
+					fmt.Fprintf(c.stdout, "The token has approved this node. It renews its certificate and stays node %s in zone %s.\n", clean(reply.GetNodeId()), clean(reply.GetZone()))
+					return nil
 				}
 				fmt.Fprintf(c.stdout, "This node joined a swarm as a %s.\nNode ID: %s, zone: %s\n", reply.GetRole().Word(), reply.GetNodeId(), clean(reply.GetZone()))
 				return nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,6 +42,12 @@ func taskInspectCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
+// addForTasks declares the flags of a list of tasks.
+func (f *listFlags) addForTasks(cmd *cobra.Command) {
+	f.add(cmd, api.FilterKeys(api.Kind_KIND_TASK)...)
+	cmd.Flags().BoolVar(&f.ids, "no-resolve", false, "show the IDs of services and nodes, not their names")
+}
+
 // printTasks lists the tasks that are asked for.
 func printTasks(c *cli, ctx context.Context, d *daemon, flags *listFlags, r *api.BrowseRequest) error {
 	tasks, err := d.browse(ctx, r)
@@ -67,7 +74,10 @@ func taskListing(tasks *lines, flags *listFlags, now time.Time) listing {
 	above := ""
 	l.rows = tasks.rows(func(line *api.Line) row {
 		t := line.GetObject().GetTask()
-		shown := t.Name()
+		shown, service, node := t.Name(), t.GetServiceName(), cmp.Or(line.GetHostname(), shortID(t.GetNodeId()))
+		if flags.ids {
+			shown, service, node = t.GetServiceId()+strings.TrimPrefix(shown, service), t.GetServiceId(), t.GetNodeId()
+		}
 		if slot := t.GetServiceId() + shown; slot == above && flags.format == "" {
 			shown = ` \_ ` + shown
 		} else {
@@ -78,8 +88,8 @@ func taskListing(tasks *lines, flags *listFlags, now time.Time) listing {
 			fresh = map[bool]string{true: "yes", false: "no"}[line.GetCurrent()]
 		}
 		return row{
-			"ID": flags.id(t.GetId()), "Name": shown, "Image": t.GetSpec().GetImage(), "Node": cmp.Or(line.GetHostname(), shortID(t.GetNodeId())), "NodeID": t.GetNodeId(),
-			"Service": t.GetServiceName(), "Slot": fmt.Sprint(t.GetSlot()), "Zone": t.GetSpec().GetZone(),
+			"ID": flags.id(t.GetId()), "Name": shown, "Image": flags.image(t.GetSpec().GetImage()), "Node": node, "NodeID": t.GetNodeId(),
+			"Service": service, "Slot": fmt.Sprint(t.GetSlot()), "Zone": t.GetSpec().GetZone(),
 			"DesiredState": title(t.GetDesiredState().Word()), "CurrentState": currentState(t, now), "UpToDate": fresh, "Address": t.GetAddress(), "Error": t.Reason(),
 		}
 	})

@@ -98,7 +98,9 @@ func TestSeenBy(t *testing.T) {
 	show := func(evicted ...*api.RemoveNodeReply) (out string) {
 		for _, s := range seenBy(evicted, secrets) {
 			out += s.secret.GetName()
-			if !s.current() {
+			if s.earlier {
+				out += "?"
+			} else if !s.current() {
 				out += "-"
 			}
 		}
@@ -108,6 +110,7 @@ func TestSeenBy(t *testing.T) {
 	other := &api.RemoveNodeReply{Exposures: []*api.Exposure{{SecretId: "2", Version: 2}}}
 	for want, evicted := range map[string][]*api.RemoveNodeReply{
 		"ab-": {worker}, "ab": {worker, other}, "b": {other}, "abc": {{AllSecrets: true}}, "": {{}},
+		"c?": {{Exposures: []*api.Exposure{{SecretId: "gone", SecretName: "c", Version: 1}}}}, // it was created again since
 		"a-": {{OlderExposures: 1, Exposures: []*api.Exposure{{SecretId: "1", Version: 2}}}},
 	} {
 		if got := show(evicted...); got != want {

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -24,24 +26,39 @@ func zoneCommand(c *cli) *cobra.Command {
 
 func zoneCreateCommand(c *cli) *cobra.Command {
 	var (
-		forbid bool
-		ports  []*api.HostPort
+		forbid  bool
+		ports   []*api.HostPort
+		policy  api.TaskPolicy
+		offline time.Duration
 	)
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
 		Short: "Create a zone",
 		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.
 
-` + hostNetworkHelp,
-		Example: "  wardenctl zone create pci\n  wardenctl zone create --host-network forbid --host-port 53/udp pci",
+` + hostNetworkHelp + taskPolicyHelp + offlineHelp,
+		Example: "  wardenctl zone create pci\n  wardenctl zone create --host-network forbid --host-port 53/udp pci\n  wardenctl zone create --confinement strict --image registry.example/pci/* pci\n  wardenctl zone create --offline-limit 12h shops",
 		Args:    takes(1, 1),
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
 			if forbid || len(ports) > 0 {
-				if err := d.needs(ctx, networksVersion, "--host-network or --host-port"); err != nil {
+				if err := d.needs(ctx, warden.NetworksVersion, "--host-network or --host-port"); err != nil {
 					return err
 				}
 			}
-			reply, err := d.control.CreateZone(ctx, &api.CreateZoneRequest{Name: args[0], HostNetworkForbidden: forbid, HostPorts: ports})
+			request := &api.CreateZoneRequest{Name: args[0], HostNetworkForbidden: forbid, HostPorts: ports}
+			if proto.Size(&policy) > 0 {
+				if err := d.needs(ctx, warden.ContainersVersion, "a zone's choice of what may run there"); err != nil {
+					return err
+				}
+				request.TaskPolicy = &policy
+			}
+			if offline != 0 {
+				if err := d.needs(ctx, warden.OfflineVersion, "--offline-limit"); err != nil {
+					return err
+				}
+				request.OfflineLimitNs = int64(offline)
+			}
+			reply, err := d.control.CreateZone(ctx, request)
 			if err != nil {
 				return err
 			}
@@ -52,8 +69,40 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 	}
 	flagOf(cmd.Flags(), &forbid, "host-network", "allow|forbid", "whether tasks can use the host network (default allow)", parseHostNetwork)
 	cmd.Flags().Var((*hostPorts)(&ports), "host-port", "open this port of the nodes to tasks, such as 53/udp (repeatable)")
+	taskPolicyFlags(cmd.Flags(), &policy.Confinement, &policy.CapabilityAdd, &policy.CapabilityDrop)
+	cmd.Flags().StringArrayVar(&policy.BindMounts, "bind-mount", nil, "allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
+	cmd.Flags().StringArrayVar(&policy.Images, "image", nil, "allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")
+	offlineFlag(cmd.Flags(), &offline)
 	return cmd
 }
+
+// taskPolicyFlags are the flags that create and update have in common.
+func taskPolicyFlags(flags *pflag.FlagSet, confinement *api.Confinement, add, drop *[]string) {
+	flagOf(flags, confinement, "confinement", "ordinary|strict", "the least confinement of tasks (default ordinary)", parseConfinement)
+	flags.StringArrayVar(add, "cap-add", nil, "allow tasks to have `CAPABILITY`, such as NET_ADMIN, or ALL (repeatable)")
+	flags.StringArrayVar(drop, "cap-drop", nil, "forbid tasks to have `CAPABILITY`, or ALL (repeatable)")
+}
+
+func offlineFlag(flags *pflag.FlagSet, limit *time.Duration) {
+	flagOf(flags, limit, "offline-limit", "duration", "stop the tasks of a node that has heard no manager for this long, such as 12h; 0 for no limit", zeroOr(parseDuration))
+}
+
+const offlineHelp = `
+
+--offline-limit is for hosts that may be stolen, or taken off the network by an intruder. A node of the zone that has heard no manager for this long
+stops its tasks and wipes their secrets. It takes tasks again when it is back.
+If all managers are down or locked for longer than this, the tasks of the zone stop on all its nodes. Choose a longer time than you may need to notice
+this and to restore and unlock the managers. By default, there is no limit.`
+
+const taskPolicyHelp = `
+
+--confinement, --cap-add, --cap-drop and the flags for images say what may run in the zone. By default, it allows ordinary confinement with its
+standard capabilities, and any image. With --confinement strict, tasks have only the capabilities that --cap-add allows.
+An image is allowed by its repository (nginx is docker.io/library/nginx), by all repositories below a folder (registry.example/shop/*) or by its digest
+(sha256:…). The word host allows programs of the nodes. A tag allows nothing, because it can be moved to another image.
+
+Tasks can mount paths of their nodes only if the zone allows them. Links on a node never lead a task out of these paths. What would give a task the
+rights of its node, Warden's own state folder and socket and the Docker Engine's socket, is not a part of other paths: it must be allowed by itself.`
 
 const hostNetworkHelp = `--host-network forbid keeps tasks off the host network, which is the network of their node. All other tasks cannot connect to programs on the nodes,
 except at the ports that the zone opens to them.`
@@ -61,27 +110,41 @@ except at the ports that the zone opens to them.`
 func zoneUpdateCommand(c *cli) *cobra.Command {
 	var (
 		forbid  bool
+		offline time.Duration
 		request api.UpdateZoneRequest
 	)
 	cmd := &cobra.Command{
 		Use:   "update [flags] ZONE",
-		Short: "Change what tasks can reach on their nodes",
-		Long: `Change what the tasks of a zone can reach on their nodes.
+		Short: "Change what may run in a zone, what tasks can reach on their nodes, and how long they run without a manager",
+		Long: `Change what may run in a zone, what its tasks can reach on their nodes, and how long they run without a manager.
 
-` + hostNetworkHelp + `
+` + hostNetworkHelp + taskPolicyHelp + `
 
-Tasks that already run on the host network continue, but these services cannot start new ones.`,
-		Example: "  wardenctl zone update --host-network forbid pci\n  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci",
+Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + offlineHelp,
+		Example: "  wardenctl zone update --host-network forbid pci\n  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci\n  wardenctl zone update --cap-add NET_ADMIN default\n  wardenctl zone update --offline-limit 12h shops",
 		Args:    takes(1, 1), ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
 	}
 	cmd.RunE = c.with(func(ctx context.Context, d *daemon, args []string) error {
 		if cmd.Flags().Changed("host-network") {
 			request.HostNetworkForbidden = &forbid
 		}
-		if request.HostNetworkForbidden == nil && len(request.GetHostPortsAdd())+len(request.GetHostPortsRemove()) == 0 {
-			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --host-network, --host-port-add or --host-port-rm")
+		if cmd.Flags().Changed("offline-limit") {
+			request.OfflineLimitNs = new(int64(offline))
 		}
-		if err := d.needs(ctx, networksVersion, "zone update"); err != nil {
+		if proto.Size(&request) == 0 {
+			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "`wardenctl zone update --help` lists the flags")
+		}
+		if request.GetConfinement() != 0 || len(request.GetCapabilityAdd())+len(request.GetCapabilityDrop())+len(request.GetImagesAdd())+len(request.GetImagesRemove())+len(request.GetBindMountsAdd())+len(request.GetBindMountsRemove()) > 0 {
+			if err := d.needs(ctx, warden.ContainersVersion, "a zone's choice of what may run there"); err != nil {
+				return err
+			}
+		}
+		if request.OfflineLimitNs != nil {
+			if err := d.needs(ctx, warden.OfflineVersion, "--offline-limit"); err != nil {
+				return err
+			}
+		}
+		if err := d.needs(ctx, warden.NetworksVersion, "zone update"); err != nil {
 			return err
 		}
 		request.Reference = args[0]
@@ -96,6 +159,12 @@ Tasks that already run on the host network continue, but these services cannot s
 	flagOf(cmd.Flags(), &forbid, "host-network", "allow|forbid", "whether tasks can use the host network", parseHostNetwork)
 	cmd.Flags().Var((*hostPorts)(&request.HostPortsAdd), "host-port-add", "open this port of the nodes to tasks, such as 53/udp (repeatable)")
 	cmd.Flags().Var((*hostPorts)(&request.HostPortsRemove), "host-port-rm", "close this port of the nodes to tasks (repeatable)")
+	taskPolicyFlags(cmd.Flags(), &request.Confinement, &request.CapabilityAdd, &request.CapabilityDrop)
+	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil, "allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")
+	cmd.Flags().StringArrayVar(&request.BindMountsRemove, "bind-mount-rm", nil, "remove `PATH` from those that tasks may mount (repeatable)")
+	cmd.Flags().StringArrayVar(&request.ImagesAdd, "image-add", nil, "allow `IMAGE` and others that are named so; '*' allows any (repeatable)")
+	cmd.Flags().StringArrayVar(&request.ImagesRemove, "image-rm", nil, "remove `IMAGE` from the images that the zone allows (repeatable)")
+	offlineFlag(cmd.Flags(), &offline)
 	return cmd
 }
 
@@ -151,7 +220,7 @@ func zoneListCommand(c *cli) *cobra.Command {
 
 // zoneListing sorts by name. Pure.
 func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
-	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "CreatedAt"}, shown: []string{"ID", "Name", "CreatedAt"}}
+	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt"}}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	var rows []row
 	for _, z := range zones {
@@ -160,7 +229,9 @@ func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
 			for _, p := range z.GetHostPorts() {
 				ports = append(ports, p.Text())
 			}
-			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "CreatedAt": ago(z.GetMeta().GetCreatedNs(), now)})
+			policy := z.GetTaskPolicy().Values()
+			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","),
+				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","), "Images": strings.Join(policy.AllowedImages(), ","), "BindMounts": strings.Join(policy.BindMounts, ","), "OfflineLimit": dockerview.OfflineLimit(z), "CreatedAt": ago(z.GetMeta().GetCreatedNs(), now)})
 		}
 	}
 	l.rows = rowsOf(rows)

@@ -17,7 +17,7 @@ make -s install BIN="$BIN" DESTDIR="$D" PREFIX=/usr ZSHDIR=/usr/share/zsh/vendor
 mkdir -p "$D/usr/share/doc/warden/docs" "$D/DEBIAN"
 install -m 644 README.md "$D/usr/share/doc/warden/"
 install -m 644 docs/*.* "$D/usr/share/doc/warden/docs/"
-install -m 755 dist/debian/{postinst,prerm,postrm} "$D/DEBIAN/"
+install -m 755 dist/debian/{preinst,postinst,prerm,postrm} "$D/DEBIAN/"
 (cd "$D" && find usr -type f | sort | xargs md5sum >DEBIAN/md5sums)
 cat >"$D/DEBIAN/control" <<END
 Package: warden
@@ -25,7 +25,7 @@ Version: $VERSION
 Architecture: $ARCH
 Maintainer: ${MAINTAINER:-Warden <warden@localhost>}
 Installed-Size: $(find "$D/usr" -type f -printf '%s\n' | awk '{ s += int(($1+1023)/1024) } END { print s }')
-Depends: passwd
+Depends: passwd$(test ! -e "$BIN/warden-kms" || echo ", libc6")
 Suggests: docker.io | docker-ce
 Section: admin
 Priority: optional
@@ -37,5 +37,5 @@ Description: PKI and secrets orchestrator for a cluster of hosts
 END
 find "$D" -exec touch -hd "@$SOURCE_DATE_EPOCH" {} +
 # gzip: the bytes of xz depend on the number of processors.
-dpkg-deb --root-owner-group -Zgzip --build "$D" "$OUT/warden_${VERSION}_$ARCH.deb" >/dev/null
+dpkg-deb --root-owner-group -Zgzip -z"${PACKAGE_COMPRESSION:-9}" --build "$D" "$OUT/warden_${VERSION}_$ARCH.deb" >/dev/null
 echo "$OUT/warden_${VERSION}_$ARCH.deb"

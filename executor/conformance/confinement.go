@@ -296,14 +296,33 @@ func search(t *testing.T, root, canary, when string) {
 		if err != nil || !d.Type().IsRegular() {
 			return nil // gone meanwhile, or not a file
 		}
-		b, err := os.ReadFile(path)
-		if err == nil && bytes.Contains(b, []byte(canary)) {
+		if has(path, canary) {
 			t.Errorf("%s: the secret is in %s", when, path)
 		}
 		return nil
 	})
 	if err != nil {
 		t.Errorf("searching %s: %v", root, err)
+	}
+}
+
+// has tells whether a file has the text in it. The file may be larger than the memory, as disks of tests are.
+func has(path, text string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	b, kept := make([]byte, 1<<20), 0 // the end of the last piece, where the text may begin
+	for {
+		n, err := f.Read(b[kept:])
+		if n += kept; bytes.Contains(b[:n], []byte(text)) {
+			return true
+		}
+		if err != nil {
+			return false
+		}
+		kept = copy(b, b[max(0, n-len(text)):n])
 	}
 }
 

@@ -35,6 +35,10 @@ type Host struct {
 	Memory   bool // memory limits are enforced on this machine
 	Pids     int  // processes that a task may have; 0: not enforced on this machine
 	OwnNetns bool // a task that names no network has a network namespace of its own
+	// Bridgeless: a task that names no network is refused.
+	Bridgeless bool
+	// Named returns what the executor calls an image of Images; nil where it has them under their names.
+	Named func(t *testing.T, image string) string
 }
 
 // Run runs the suite. open returns an executor with a state of its own, which lives until the end of t.
@@ -47,9 +51,11 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		test func(*testing.T, suite)
 	}{
 		{"Exit", testExit}, {"Refusals", testRefusals}, {"Wait", testWait}, {"Stop", testStop}, {"StopKillsAll", testStopKillsAll},
-		{"StopSooner", testStopSooner}, {"Reaps", testReaps}, {"Environment", testEnvironment}, {"Logs", testLogs}, {"LogsByPath", testLogsByPath}, {"LogsExact", testLogsExact}, {"LogsSince", testLogsSince}, {"LogsFollow", testLogsFollow},
+		{"StopSooner", testStopSooner}, {"OwnGrace", testOwnGrace}, {"Reaps", testReaps}, {"Environment", testEnvironment}, {"Logs", testLogs}, {"LogsByPath", testLogsByPath}, {"LogsExact", testLogsExact}, {"LogsSince", testLogsSince}, {"LogsFollow", testLogsFollow},
 		{"LogsBounded", testLogsBounded}, {"Secrets", testSecrets}, {"SecretsNowhereElse", testSecretsNowhereElse},
-		{"SecretsOfOthers", testSecretsOfOthers}, {"Isolation", testIsolation}, {"SystemCalls", testSystemCalls},
+		{"SecretsOfOthers", testSecretsOfOthers}, {"Configs", testConfigs}, {"Refresh", testRefresh},
+		{"Health", testHealth}, {"HealthFails", testHealthFails}, {"HealthLeavesNothing", testHealthLeavesNothing}, {"HealthAdopt", testHealthAdopt},
+		{"Volumes", testVolumes}, {"MountOverSecrets", testMountOverSecrets}, {"VolumeFill", testVolumeFill}, {"VolumeOwners", testVolumeOwners}, {"BindMounts", testBindMounts}, {"Tmpfs", testTmpfs}, {"Isolation", testIsolation}, {"SystemCalls", testSystemCalls},
 		{"MemoryLimit", testMemoryLimit}, {"PidsLimit", testPidsLimit}, {"Adopt", testAdopt}, {"Remove", testRemove}, {"Many", testMany},
 		{"NetworkHost", testNetworkHost}, {"NetworkNone", testNetworkNone}, {"NetworkOwn", testNetworkOwn}, {"NetworkFails", testNetworkFails},
 	} {
@@ -67,7 +73,11 @@ type suite struct {
 }
 
 func (s suite) spec(script string) executor.Spec {
-	return executor.Spec{TaskID: warden.NewID(), ServiceName: "conformance", Program: taskspec.Program{Image: s.Image, Command: []string{"/bin/sh", "-c", script}}}
+	network := ""
+	if s.Bridgeless {
+		network = taskspec.NetworkNone
+	}
+	return executor.Spec{TaskID: warden.NewID(), ServiceName: "conformance", Program: taskspec.Program{Image: s.Image, Command: []string{"/bin/sh", "-c", script}, Network: network}}
 }
 
 // secret returns a secret file with a value that is found nowhere by chance.

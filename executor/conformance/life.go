@@ -181,6 +181,33 @@ func testStopSooner(t *testing.T, s suite) {
 	}
 }
 
+// testOwnGrace: a daemon that knows nothing of a task but that it exists stops it in the task's own time.
+func testOwnGrace(t *testing.T, s suite) {
+	spec := s.spec("trap '' TERM; echo ready; while :; do sleep 0.01; done")
+	spec.StopGrace = 50 * time.Millisecond
+	started := s.start(t, spec)
+	line, _ := follow(t, started, -1)
+	line()
+	tasks, err := s.Reopen(t, s.e).Adopt(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, task := range tasks {
+		if task.ID() != started.ID() {
+			continue
+		}
+		start := time.Now()
+		if err := task.Stop(t.Context(), executor.OwnGrace); err != nil {
+			t.Errorf("Stop() = %v", err)
+		}
+		if took := time.Since(start); took < spec.StopGrace || took >= warden.StopGraceDefault {
+			t.Errorf("Stop() of an adopted task took %s, want its own %s", took, spec.StopGrace)
+		}
+		return
+	}
+	t.Errorf("Adopt() does not return the task")
+}
+
 // testReaps: orphans of the task do not stay as zombies.
 func testReaps(t *testing.T, s suite) {
 	s.sh(t, `for i in 1 2 3 4 5; do (sh -c 'true' &); done

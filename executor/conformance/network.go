@@ -133,7 +133,7 @@ const netScript = `use strict; use Socket; $| = 1;
 // netTask starts a task that runs netScript and then waits; it returns what the script printed.
 func (s suite) netTask(t *testing.T, network string, connect func(context.Context, string) error) (executor.Task, map[string]string) {
 	t.Helper()
-	name := "warden-conformance-" + warden.NewID()
+	name := "conformance-" + warden.NewID() // without our name: test/adversary takes an open socket that has it for the product's
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", "@"+name)
 	if err != nil {
 		t.Fatal(err)
@@ -180,6 +180,14 @@ const ourNetns = "/proc/self/ns/net"
 // testNetworkHost: such a task shares the host's network, and one that names no network does if the executor does so by itself.
 func testNetworkHost(t *testing.T, s suite) {
 	for _, network := range []string{taskspec.NetworkHost, ""} {
+		if network == "" && s.Bridgeless {
+			spec := s.spec("exit 0")
+			spec.Network = ""
+			if _, err := s.e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeInvalid {
+				t.Errorf("Start(no network) = %v, want code %s", err, warden.CodeInvalid)
+			}
+			continue
+		}
 		task, said := s.netTask(t, network, nil)
 		want := "reached"
 		if network == "" && s.OwnNetns {
@@ -295,6 +303,9 @@ func testNetworkFails(t *testing.T, s suite) {
 		}
 	}
 	for _, network := range []string{"", taskspec.NetworkHost, taskspec.NetworkNone} {
+		if network == "" && s.Bridgeless {
+			continue
+		}
 		spec := s.spec("exit 0")
 		spec.Network, spec.Connect = network, func(context.Context, string) error { return failed }
 		if exit := wait(t, s.start(t, spec)); exit.Code != 0 {

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -31,7 +32,6 @@ const (
 
 // Bounds of a container.
 const (
-	PidsMax     = 512                             // processes and threads, init's own included
 	oomAdjust   = 500                             // oom_score_adj of what a task runs
 	tmpBytes    = 256 << 20                       // /tmp and /var/tmp, each; they count towards the memory limit
 	shmBytes    = 64 << 20                        // /dev/shm
@@ -64,9 +64,9 @@ func check(spec executor.Spec) (plan, error) {
 	if err := spec.Check(); err != nil {
 		return plan{}, err
 	}
-	for _, s := range spec.Secrets {
+	for _, s := range slices.Concat(spec.Secrets, spec.Configs) {
 		if s.UID >= 1<<16 || s.GID >= 1<<16 {
-			return refuse("use a uid and gid below 65536", "secret %q is for uid %d, gid %d", s.Target, s.UID, s.GID)
+			return refuse("use a uid and gid below 65536", "%q is for uid %d, gid %d", s.Target, s.UID, s.GID)
 		}
 	}
 	p := plan{files: spec.Secrets}
@@ -86,8 +86,17 @@ type owner struct {
 // mount returns what is mounted for the task, which can read all of it. An owner 0, which no container runs as on the host, means the task itself. Errors:
 // CodeInvalid for an id that the task's user namespace does not have.
 func (p plan) mount(o owner) (tmpfsmount.Plan, error) {
-	files := make([]tmpfsmount.File, 0, len(p.files))
-	for _, s := range p.files {
+	files, err := o.own(p.files)
+	if err != nil {
+		return tmpfsmount.Plan{}, err
+	}
+	return tmpfsmount.NewPlan(files)
+}
+
+// own returns the files as the host sees them.
+func (o owner) own(of []executor.SecretFile) ([]tmpfsmount.File, error) {
+	files := make([]tmpfsmount.File, 0, len(of))
+	for _, s := range of {
 		f := tmpfsmount.File{Name: s.Target, UID: o.uid, GID: o.gid, Mode: s.Mode, Data: s.Data}
 		okUID, okGID := true, true
 		if s.UID != 0 {
@@ -97,11 +106,11 @@ func (p plan) mount(o owner) (tmpfsmount.Plan, error) {
 			f.GID, okGID = o.gids.host(s.GID)
 		}
 		if !okUID || !okGID {
-			return tmpfsmount.Plan{}, warden.Errorf(warden.CodeInvalid, "planning a secrets mount", "containers of this engine cannot have uid %d or gid %d", s.UID, s.GID)
+			return nil, warden.Errorf(warden.CodeInvalid, "finding the owner of a file", "containers of this engine cannot have uid %d or gid %d", s.UID, s.GID)
 		}
 		files = append(files, f.For(o.uid, o.gid))
 	}
-	return tmpfsmount.NewPlan(files)
+	return files, nil
 }
 
 // idMap is a user namespace's map of ids (user_namespaces(7)).
@@ -140,11 +149,9 @@ func (m idMap) host(id uint32) (uint32, bool) {
 // CodeInvalid where image and task together name no program, or the image has a volume in the way.
 func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) (client.ContainerCreateOptions, error) {
 	const op = "checking the task"
-	command := spec.Command
-	if len(command) == 0 {
-		command = img.command
-	}
-	if command = append(slices.Clone(img.entrypoint), command...); len(command) == 0 || command[0] == "" {
+	k := spec.Container
+	command := spec.CommandLine(img.entrypoint, img.command)
+	if len(command) == 0 || command[0] == "" {
 		return client.ContainerCreateOptions{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it has no command, and the image %s has no entrypoint or default command", spec.Image),
 			"give a command after the image")
 	}
@@ -154,7 +161,7 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		}
 	}
 	cfg := &container.Config{
-		Hostname: spec.TaskID[:12], Image: spec.Image, Env: slices.Clone(spec.Env), Entrypoint: []string{gatePath, gateVerb}, Cmd: command,
+		Hostname: cmp.Or(k.Hostname, spec.TaskID[:12]), User: k.User, WorkingDir: k.Workdir, Tty: k.TTY, StopSignal: k.StopSignal, Image: spec.Image, Env: slices.Clone(spec.Env), Entrypoint: []string{gatePath, gateVerb}, Cmd: command,
 		Labels: maps.Clone(spec.Labels), Healthcheck: &container.HealthConfig{Test: []string{"NONE"}},
 	}
 	if cfg.Labels == nil {
@@ -170,30 +177,64 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 	if grace := int((spec.StopGrace + time.Second - 1) / time.Second); grace > 0 {
 		cfg.StopTimeout = &grace // for an engine that stops
 	}
-	none, pids := false, int64(PidsMax)
+	none, pids := false, spec.PidsLimit()
 	host := &container.HostConfig{
 		OomScoreAdj: oomAdjust, NetworkMode: networkMode(spec.Network), IpcMode: container.IPCModeNone, CgroupnsMode: container.CgroupnsModePrivate,
 		RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyDisabled},
-		CapDrop:       []string{"ALL"}, SecurityOpt: []string{"no-new-privileges"}, ReadonlyRootfs: true, Init: &none,
-		Tmpfs: tmpfs(len(spec.Secrets) > 0, img),
-		Mounts: []mount.Mount{
-			{Type: mount.TypeBind, Source: filepath.Join(e.dir, gateFile), Target: gatePath, ReadOnly: true},
-			{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), socketFile), Target: gateSocket, ReadOnly: true},
-		},
+		CapDrop:       []string{"ALL"}, CapAdd: k.Capabilities(), SecurityOpt: []string{"no-new-privileges"}, ReadonlyRootfs: k.IsStrict() || k.ReadOnly, Init: &none,
+		Tmpfs: tmpfs(spec, img), GroupAdd: k.Groups, Sysctls: maps.Clone(k.Sysctls), DNSSearch: k.DNSSearches, DNSOptions: k.DNSOptions,
+		Mounts: append(e.configMounts(spec),
+			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.dir, gateFile), Target: gatePath, ReadOnly: true},
+			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), socketFile), Target: gateSocket, ReadOnly: true}),
 		// Two files of half the bound; compressed ones would be larger when they are read.
 		LogConfig: container.LogConfig{Type: "local", Config: map[string]string{"max-size": strconv.Itoa(warden.TaskLogMax / 2), "max-file": "2", "compress": "false"}},
 		Resources: container.Resources{
 			NanoCPUs: can.nanoCPUs(spec.LimitNanoCPUs), Memory: spec.LimitMemoryBytes, MemorySwap: can.swapLimit(spec.LimitMemoryBytes), PidsLimit: &pids,
-			Ulimits: []*container.Ulimit{{Name: "core"}},
+			Ulimits: ulimits(k.Ulimits),
 		},
 	}
-	if host.NetworkMode.IsNone() {
-		host.Sysctls = map[string]string{"net.ipv4.ip_unprivileged_port_start": "0"} // the task has no capability
+	if host.Sysctls == nil {
+		host.Sysctls = map[string]string{}
+	}
+	if _, asked := host.Sysctls[lowPorts]; !asked && host.NetworkMode.IsNone() {
+		host.Sysctls[lowPorts] = "0" // the task may have no capability, or be another user by then
+	}
+	for _, h := range k.Hosts {
+		host.ExtraHosts = append(host.ExtraHosts, h.Name+":"+h.Address)
 	}
 	if spec.Network == taskspec.NetworkOwn {
-		host.DNS, host.DNSSearch, host.DNSOptions = []netip.Addr{netip.MustParseAddr(executor.Nameserver)}, []string{"."}, []string{"ndots:0"}
+		host.DNS = []netip.Addr{netip.MustParseAddr(executor.Nameserver)} // which asks those of the spec
+		host.DNSOptions = append([]string{"ndots:0"}, k.DNSOptions...)
+		if len(host.DNSSearch) == 0 {
+			host.DNSSearch = []string{"."}
+		}
+	} else {
+		for _, s := range k.DNSServers {
+			address, err := netip.ParseAddr(s)
+			if err != nil {
+				return client.ContainerCreateOptions{}, warden.Recode(warden.CodeInvalid, op, err)
+			}
+			host.DNS = append(host.DNS, address)
+		}
 	}
 	return client.ContainerCreateOptions{Name: "warden-" + spec.TaskID, Config: cfg, HostConfig: host}, nil
+}
+
+// lowPorts is the sysctl for the lowest port that a program without rights can listen on.
+const lowPorts = "net.ipv4.ip_unprivileged_port_start"
+
+// ulimits returns the limits, and that of core dumps, which would put memory on the disk.
+func ulimits(all []taskspec.Ulimit) []*container.Ulimit {
+	limits := []*container.Ulimit{{Name: "core"}}
+	for _, u := range all {
+		limit := &container.Ulimit{Name: u.Name, Soft: u.Soft, Hard: u.Hard}
+		if u.Name == "core" {
+			limits[0] = limit
+			continue
+		}
+		limits = append(limits, limit)
+	}
+	return limits
 }
 
 // networkMode returns the engine's name of a way to connect a task. A network of its own is not the engine's business: Spec.Connect makes it.
@@ -207,20 +248,24 @@ func networkMode(network string) container.NetworkMode {
 	return "default"
 }
 
-// tmpfs returns the writable places of a container: its root is read-only, so that what a program makes of a secret stays in
+// tmpfs returns what is mounted in memory. A strict container can write nowhere else, so that what a program makes of a secret stays in
 // memory and no task fills the disk. A volume of the image goes first.
-func tmpfs(secrets bool, img image) map[string]string {
+func tmpfs(spec executor.Spec, img image) map[string]string {
 	options := func(flags string, bytes int) string {
 		return fmt.Sprintf("%s,mode=1777,size=%d,nr_inodes=%d", flags, bytes, filesMax)
 	}
-	all := map[string]string{
-		"/tmp": options("exec", tmpBytes), "/var/tmp": options("exec", tmpBytes), "/run": options("noexec", runBytes), "/dev/shm": options("noexec", shmBytes),
+	all := map[string]string{"/dev/shm": options("noexec", shmBytes)}
+	if spec.Container.IsStrict() {
+		all["/tmp"], all["/var/tmp"], all["/run"] = options("exec", tmpBytes), options("exec", tmpBytes), options("noexec", runBytes)
 	}
-	if secrets {
+	if len(spec.Secrets) > 0 {
 		all[warden.SecretsDir] = placeholder
 	}
 	for _, v := range img.volumes {
 		delete(all, filepath.Clean(v))
+	}
+	for _, m := range spec.Mounts {
+		delete(all, m.Target)
 	}
 	return all
 }

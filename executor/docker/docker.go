@@ -10,18 +10,20 @@
 // The gate stays as init because a program that is process 1 itself ignores signals that it does not handle, and reaps nothing; not every
 // engine has an init of its own.
 //
-// It deliberately does not build images, log in to registries, publish ports or connect networks, and keeps no container that the
+// It deliberately does not build images, keep logins, publish ports or connect networks, and keeps no container that the
 // engine could restart. Whoever may use the engine's API is root on this machine: nothing here defends against that.
 //
-// Invariants: nothing of a secret reaches the engine, a file, an argument or an environment; no program runs before its secrets
-// are in place, or as uid 0 of the host; no capability, no_new_privs, our filter of system calls on top of the engine's, a read-only root; no call waits for an engine without
-// bound, and what the engine did not say is not reported: a task ends when its process has, which the kernel says.
+// Invariants: nothing of a task's secret reaches the engine, a file, an argument or an environment; no program runs before its secrets are in place;
+// no_new_privs, and our filter of system calls on top of the engine's; no call waits for an engine without bound, and what the engine did not
+// say is not reported: a task ends when its process has, which the kernel says. Strict confinement adds: no uid 0 of the host, no capability, a
+// read-only root. With ordinary confinement, root of an image is uid 0 of the host, unless the engine remaps users.
 //
 // It needs Linux 5.12, an engine with API 1.41 (20.10) or later whose processes this one can see and which sees the state directory under the same path, and root. It trusts the kernel,
 // the engine, root on this host, and the state directory. References: the Docker Engine API, unix(7), pidfd_open(2), setns(2).
 package docker
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -31,12 +33,15 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
+	"warden/executor/mounts"
+	"warden/internal/netns"
 	"warden/taskspec"
 	"warden/tmpfsmount"
 )
@@ -50,6 +55,7 @@ type Executor struct {
 	mounts    string
 	engine    *engine
 	gate      gateCopy
+	node      mounts.Node
 	foreign   []confine.Range
 	logger    *slog.Logger
 
@@ -89,6 +95,9 @@ func New(stateDir, self, host string, logger *slog.Logger, options ...Option) (*
 		logger: logger, tasks: map[string]*task{}, busy: map[string]bool{}, claimed: map[uint32]bool{}}
 	for _, option := range options {
 		option(e)
+	}
+	if e.node.Volumes == "" {
+		e.node.Volumes = filepath.Join(dir, ".volumes")
 	}
 	if !e.gate.late {
 		err = e.placeGate()
@@ -138,15 +147,19 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	img, err := e.engine.image(ctx, spec.Image)
+	img, err := e.engine.image(ctx, spec.Image, spec.Login)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	if img.pulled {
+		e.brought(img)
+	}
+	img.user = cmp.Or(spec.Container.User, img.user)
 	if err := e.makeDir(ctx, spec.TaskID); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	uid := uint32(0)
-	if !facts.remapped && img.root() {
+	if !facts.remapped && img.root() && spec.Container.IsStrict() {
 		uid = e.claimUID()
 		defer e.unclaimUID(uid)
 	}
@@ -220,8 +233,21 @@ func (e *Executor) launch(ctx context.Context, spec executor.Spec, plan plan, im
 		return nil, err
 	}
 	defer l.Close()
+	sources, err := e.node.Open(ctx, spec.Mounts, e.taskDir(spec.TaskID))
+	if err != nil {
+		return nil, err
+	}
+	defer sources.Close()
+	img.volumes = slices.DeleteFunc(slices.Clone(img.volumes), func(v string) bool { return isMounted(spec, v) }) // as in Docker
 	cfg, err := e.config(spec, img, uid, can)
 	if err != nil {
+		return nil, err
+	}
+	if err := os.WriteFile(filepath.Join(e.taskDir(spec.TaskID), emptyFile), nil, 0o600); err != nil {
+		return nil, warden.Recode(warden.CodeInternal, "writing the task's directory", err)
+	}
+	cfg.HostConfig.Mounts = append(cfg.HostConfig.Mounts, e.targets(spec, sources)...)
+	if err := e.writeConfigs(spec); err != nil {
 		return nil, err
 	}
 	id, err := e.engine.create(ctx, cfg)
@@ -229,24 +255,25 @@ func (e *Executor) launch(ctx context.Context, spec executor.Spec, plan plan, im
 		return nil, err
 	}
 	if err := e.engine.start(ctx, id); err != nil {
-		return nil, err
+		return nil, misplaced(spec, err)
 	}
 	g, err := l.accept(ctx, func() error { return e.early(ctx, id) })
 	if err != nil {
 		return nil, err
 	}
 	defer g.Close()
+	g.hasOwnUID = uid != 0
 	t := &task{e: e, id: spec.TaskID, pidfd: g.pidfd, done: make(chan struct{})}
-	if err := e.release(ctx, g, t, id, img, plan, spec); err != nil {
+	if err := e.release(ctx, g, t, id, img, plan, spec, sources); err != nil {
 		return nil, err
 	}
 	g.pidfd = nil // the task's now
 	return t, nil
 }
 
-// release checks that the gate is the container's process 1, gives it its folders, secrets and connection, and returns when the program runs and the
+// release checks that the gate is the container's process 1, gives it its folders, configs, secrets and connection, and returns when the program runs and the
 // task is on record.
-func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string, img image, plan plan, spec executor.Spec) error {
+func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string, img image, plan plan, spec executor.Spec, sources mounts.Sources) error {
 	const op = "releasing the task"
 	c, err := e.engine.inspect(ctx, id)
 	if err != nil {
@@ -258,29 +285,46 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	case !c.State.Running || c.State.Pid != g.pid:
 		return warden.Hint(warden.Errorf(warden.CodeInternal, op, "process %d asked for the secrets, but the engine says that the container is process %d", g.pid, c.State.Pid),
 			"the daemon and the engine must run on the same machine and in the same pid namespace")
-	case g.uid == 0:
+	case g.uid == 0 && spec.Container.IsStrict():
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the image's user %.100q is root on the host", img.user),
 			"give the image a user other than root, or none: then the task gets a user of its own")
 	}
-	t.record = record{Container: id, PID: g.pid, Boot: bootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost()}
+	t.record = record{Container: id, PID: g.pid, Boot: bootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty, StopGrace: spec.StopGrace}
 	if t.record.Ticks, err = startTicks(g.pid); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	if err := g.alive(); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	if err := g.makeWritable(ctx, img.volumes, tmpfs(false, img)); err != nil {
+	volumes := img.volumes
+	if !spec.Container.IsStrict() {
+		volumes = nil // its root gives them away, if anybody
+	}
+	if err := g.makeWritable(ctx, volumes, tmpfs(spec, img)); err != nil {
+		return err
+	}
+	if err := e.giveConfigs(g, spec); err != nil {
+		return err
+	}
+	if err := g.attach(spec, sources); err != nil {
 		return err
 	}
 	if err := plan.inject(g); err != nil {
 		return err
 	}
 	if spec.Network == taskspec.NetworkOwn && spec.Connect != nil {
-		if err := spec.Connect(ctx, netnsPath(g.pid)); err != nil {
+		if err := spec.Connect(ctx, netns.Of(g.pid)); err != nil {
 			return warden.Wrap("connecting the task's network", err)
 		}
 	}
-	if err := g.run(ctx); err != nil {
+	if err := e.giveChecks(g, spec, img); err != nil {
+		return err
+	}
+	err = g.run(ctx, spec.Container.IsStrict())
+	if warden.CodeOf(err) == warden.CodeInvalid && img.platform != nodePlatform { // some name another one and run all the same
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the image is for %s; this node runs %s: %w", img.platform, nodePlatform, err), "build the image for "+nodePlatform)
+	}
+	if err != nil {
 		return err
 	}
 	t.protectInit()

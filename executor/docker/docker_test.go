@@ -23,6 +23,11 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
+	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
@@ -37,12 +42,16 @@ import (
 
 func TestConformance(t *testing.T) {
 	l := engineLab(t)
-	conformance.Run(t, func(t *testing.T) executor.Executor { return l.executor(t, tasksDir(t)) }, conformance.Host{
-		Image: l.base, NoImage: registry(t, http.StatusNotFound, unknownManifest) + "/none", OwnFiles: true, OwnNetns: true, IDs: true, Memory: true, Pids: docker.PidsMax,
+	conformance.Run(t, func(t *testing.T) executor.Executor { return l.executor(t, tasksDir(t)) }, l.conforms(t))
+}
+
+func (l *lab) conforms(t *testing.T) conformance.Host {
+	return conformance.Host{
+		Image: l.base, NoImage: registry(t, http.StatusNotFound, unknownManifest) + "/none", OwnFiles: true, OwnNetns: true, IDs: true, Memory: true, Pids: taskspec.PidsStrict,
 		Reopen:  func(t *testing.T, e executor.Executor) executor.Executor { return l.executor(t, e.(opened).dir) },
 		Residue: func(t *testing.T, e executor.Executor, id string) []string { return l.residue(t, e.(opened).dir, id) },
 		Paths:   func(e executor.Executor) []string { return []string{e.(opened).dir, "/dev/shm", "/run"} },
-	})
+	}
 }
 
 // unknownManifest is how a registry says that it has no such image.
@@ -241,7 +250,7 @@ func TestContainerIsConfined(t *testing.T) {
 	case h.Privileged, h.PublishAllPorts, h.AutoRemove, len(h.CapAdd) > 0, len(h.Binds) > 0, len(h.PortBindings) > 0, h.PidMode != "", h.UTSMode != "", h.UsernsMode != "":
 		t.Errorf("the container has rights: %+v", h)
 	case !slices.Equal(h.CapDrop, []string{"ALL"}), !slices.Equal(h.SecurityOpt, []string{"no-new-privileges"}), !h.ReadonlyRootfs, h.RestartPolicy.Name != "no",
-		h.IpcMode != "none", h.CgroupnsMode != "private", *h.PidsLimit != docker.PidsMax, *h.Init, h.LogConfig.Type != "local":
+		h.IpcMode != "none", h.CgroupnsMode != "private", *h.PidsLimit != taskspec.PidsStrict, *h.Init, h.LogConfig.Type != "local":
 		t.Errorf("the container is not confined: %+v", h)
 	case h.NanoCPUs != 250_000_000, h.Memory != 64<<20, h.MemorySwap != 64<<20, *c.Config.StopTimeout != 2:
 		t.Errorf("limits = %d, %d, %d, %d s", h.NanoCPUs, h.Memory, h.MemorySwap, *c.Config.StopTimeout)
@@ -444,11 +453,43 @@ func TestForeignProgram(t *testing.T) {
 	l := engineLab(t)
 	e := l.executor(t, tasksDir(t))
 	spec := executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: l.build(t, "FROM "+l.base+"\nADD root.tar /\n", tarOf(t, "program", program32(t))), Command: []string{"/program"}}}
-	if _, err := e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(warden.HintOf(err), runtime.GOARCH) {
-		t.Errorf("Start(32-bit program) = %v (hint: %s)", err, warden.HintOf(err))
+	if _, err := e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), "no program for linux/"+runtime.GOARCH) {
+		t.Errorf("Start(32-bit program) = %v", err)
 	}
 	if left := l.residue(t, e.dir, spec.TaskID); len(left) > 0 {
 		t.Errorf("Start(32-bit program) left %q", left)
+	}
+}
+
+// TestForeignImage: an image for another platform, which the engine has, is refused as such.
+func TestForeignImage(t *testing.T) {
+	l := engineLab(t)
+	files := tarOf(t, "program", []byte("\x7fELF of another machine"))
+	content, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files)), nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: "s390x", Config: v1.Config{Cmd: []string{"/program"}}})
+	if err == nil {
+		img, err = mutate.AppendLayers(img, content)
+	}
+	tag, err2 := name.NewTag("127.0.0.1:5999/foreign-" + warden.NewID() + ":1")
+	var b bytes.Buffer
+	if err := errors.Join(err, err2, tarball.Write(tag, img, &b)); err != nil {
+		t.Fatal(err)
+	}
+	loaded, err := l.cli.ImageLoad(t.Context(), &b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = io.Copy(io.Discard, loaded)
+	if err := errors.Join(err, loaded.Close()); err != nil {
+		t.Fatal(err)
+	}
+	defer l.cli.ImageRemove(context.Background(), tag.String(), client.ImageRemoveOptions{})
+	_, err = l.realGate(t).Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: tag.String()}})
+	if want := "the image is for linux/s390x; this node runs linux/" + runtime.GOARCH; warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), want) {
+		t.Errorf("Start() = %v, want %q", err, want)
 	}
 }
 

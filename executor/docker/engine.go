@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor/health"
+	"warden/taskspec"
 )
 
 // engine is the Docker Engine as this package uses it: every call is bounded in time, and every error has a code. Safe for
@@ -141,10 +144,18 @@ func codeOf(err error) warden.Code {
 	return warden.CodeInternal
 }
 
+// nodePlatform is what programs of this node are for.
+const nodePlatform = "linux/" + runtime.GOARCH
+
 // image is one that the engine has.
 type image struct {
+	platform                          string // "linux/amd64"
 	ID, user                          string
 	entrypoint, command, env, volumes []string
+	tags, digests                     []string // its names: "nginx:1.27", "nginx@sha256:…"
+	pulled                            bool     // for this call
+	health                            taskspec.Health
+	shell                             []string // that a line of the health check is for
 }
 
 // root reports whether the image names no user, or uid 0 by number or by its usual name.
@@ -159,12 +170,13 @@ func (e *engine) lookUp(ctx context.Context, ref string) (img image, err error) 
 		if err != nil {
 			return err
 		}
-		img.ID = r.ID
+		img.ID, img.platform, img.tags, img.digests = r.ID, r.Os+"/"+r.Architecture, r.RepoTags, r.RepoDigests
 		if c := r.Config; c != nil {
 			img.user, img.entrypoint, img.command, img.env = c.User, c.Entrypoint, c.Cmd, c.Env
 			for v := range c.Volumes {
 				img.volumes = append(img.volumes, v)
 			}
+			img.shell, img.health = c.Shell, health.OfImage(c.Healthcheck)
 		}
 		return nil
 	})

@@ -24,6 +24,7 @@ import (
 	"warden/executor"
 	"warden/executor/conformance"
 	"warden/executor/docker"
+	"warden/internal/sensitive"
 	"warden/taskspec"
 )
 
@@ -346,6 +347,85 @@ func TestEngineRestartsUnderTasks(t *testing.T) {
 	}
 }
 
+// TestRefreshWhileTheEngineRestarts: with live-restore, a task gets each new version of its secret in place and one signal for it, while the engine
+// runs, is stopped or killed, starts, and where the daemon starts without it.
+func TestRefreshWhileTheEngineRestarts(t *testing.T) {
+	t.Parallel()
+	own := newEngine(t, true)
+	own.run(t)
+	e := own.executor(t, tasksDir(t))
+	version := 1
+	key := func() []executor.SecretFile {
+		return []executor.SecretFile{{Target: "key", Mode: 0o400, Signal: "SIGHUP", Data: sensitive.New(fmt.Appendln(nil, version))}}
+	}
+	task := start(t, e, executor.Spec{Secrets: key(), Program: taskspec.Program{Command: script(
+		`trap 'cat /run/secrets/key >>/dev/shm/seen' HUP; cat /run/secrets/key >/dev/shm/seen; echo ready; while :; do sleep 0.02; done`)}})
+	if got := firstLine(t, task); got != "ready" {
+		t.Fatalf("first line = %q", got)
+	}
+	seen, want := fmt.Sprintf("/proc/%d/root/dev/shm/seen", own.inspect(t, task.ID()).State.Pid), "1\n"
+	turn := func(of executor.Task) error {
+		version++
+		want += fmt.Sprintln(version)
+		if err := of.Refresh(t.Context(), key(), nil); err != nil {
+			return fmt.Errorf("Refresh() to version %d = %w (hint: %s)", version, err, warden.HintOf(err))
+		}
+		for deadline := time.Now().Add(time.Minute); ; {
+			b, err := os.ReadFile(seen)
+			if err == nil && string(b) == want {
+				return nil
+			}
+			if time.Now().After(deadline) || err != nil {
+				return fmt.Errorf("the program has seen %q, %v, want %q", b, err, want)
+			}
+			warden.Sleep(t.Context(), 10*time.Millisecond)
+		}
+	}
+	rotate := func(of executor.Task) {
+		t.Helper()
+		if err := turn(of); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, s := range []syscall.Signal{unix.SIGTERM, unix.SIGKILL} {
+		rotate(task)
+		own.halt(t, s)
+		rotate(task)
+		tasks, err := own.executor(t, e.dir).Adopt(t.Context())
+		if err != nil || len(tasks) != 1 {
+			t.Fatalf("%v: Adopt() without an engine = %d tasks, %v", s, len(tasks), err)
+		}
+		rotate(tasks[0])
+		up, turned := make(chan struct{}), make(chan error, 1)
+		go func() { // ends when the engine has started
+			for {
+				err := turn(tasks[0])
+				select {
+				case <-up:
+				default:
+					if err == nil {
+						continue
+					}
+				}
+				turned <- err
+				return
+			}
+		}()
+		own.run(t)
+		close(up)
+		if err := <-turned; err != nil {
+			t.Fatalf("%v: while the engine starts: %v", s, err)
+		}
+		if err := task.Refresh(t.Context(), key(), nil); err != nil { // the same again
+			t.Errorf("Refresh() without a change = %v", err)
+		}
+	}
+	if err := task.Stop(t.Context(), 0); err != nil {
+		t.Fatal(err)
+	}
+	wait(t, task)
+}
+
 // TestEngineTakesTasksWithIt: without live-restore an engine that ends takes its containers with it; the tasks have failed, and their
 // end is known whether or not the engine comes back.
 func TestEngineTakesTasksWithIt(t *testing.T) {
@@ -476,7 +556,7 @@ func TestEngineRemapsUsers(t *testing.T) {
 }
 
 // calling prints again and again what the neighbour of the task's network answers.
-const calling = `use Socket; $| = 1; $SIG{ALRM} = sub { die "no answer\n" }; while (1) { alarm 5; socket(my $s, PF_INET, SOCK_STREAM, 0);
+const calling = `use Socket; $| = 1; while (1) { socket(my $s, PF_INET, SOCK_STREAM, 0);
 	print connect($s, pack_sockaddr_in(7, inet_aton("` + conformance.NeighbourAddress + `"))) ? <$s> : "no neighbour: $!\n"; select(undef, undef, undef, 0.05) }`
 
 // TestEngineKeepsNetworks: a network that is not the engine's stays with its task when the engine is stopped or killed and started again, and the

@@ -18,6 +18,7 @@ import (
 
 	"warden"
 	"warden/executor/confine"
+	"warden/executor/health"
 )
 
 // gateVerb makes this binary a gate.
@@ -31,7 +32,9 @@ const gateFailed = 125
 const (
 	wordHello   = "hello"   // daemon: are you there?
 	wordHere    = "here"    // gate, which proves that it lived when its pidfd was opened
+	wordChecks  = "checks"  // daemon, for a task with a health check: its command, with a zero byte before each word, and the socket; see health.Runner
 	wordRun     = "run"     // daemon: the secrets are in place
+	wordRunOpen = "open"    // daemon: the same, and the program may look at the gate: images log to /proc/1/fd/1
 	wordRunning = "running" // gate: the program runs
 	wordKeep    = "keep"    // daemon: the task is on record, go on without me
 	packetMax   = 4 << 10
@@ -69,9 +72,11 @@ func Main(args []string) (handled bool) {
 // connection ends with the process.
 func gate(command []string) (code int, err error) {
 	runtime.GOMAXPROCS(1)
+	mark := health.NewMark()                                             // while its own folder in /proc is its own
 	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil { // what it has open is not the program's to look at
 		return gateFailed, err
 	}
+	dir, _ := os.Getwd()
 	conn, err := net.Dial("unixpacket", gateSocket)
 	if err != nil {
 		return gateFailed, errors.New("this container belongs to a task of Warden and cannot be started by hand")
@@ -85,16 +90,29 @@ func gate(command []string) (code int, err error) {
 	if _, err := conn.Write([]byte(wordHere)); err != nil {
 		return gateFailed, err
 	}
-	if err := await(conn, wordRun); err != nil {
+	checks, word, err := receiveChecks(conn)
+	if err == nil && checks != nil {
+		word, err = receive(conn)
+	}
+	if err != nil {
 		return gateFailed, err
+	}
+	if word != wordRun && word != wordRunOpen {
+		return gateFailed, errAnswer
 	}
 	refuse := func(r refusal) (int, error) { // the daemon tells
 		b, _ := json.Marshal(r)
 		_, _ = conn.Write(b)
 		return gateFailed, nil
 	}
+	_ = os.Chdir(dir)                       // what the task has mounted there has come since
 	if err := confine.Apply(); err != nil { // the gate itself needs none of these calls any more
 		return refuse(refusal{warden.CodeInternal, "installing the seccomp filter: " + err.Error(), "the kernel and the engine must allow seccomp(2)"})
+	}
+	if word == wordRunOpen {
+		if err := unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0); err != nil {
+			return gateFailed, err
+		}
 	}
 	signals := make(chan os.Signal, 64)
 	signal.Notify(signals) // all
@@ -119,26 +137,52 @@ func gate(command []string) (code int, err error) {
 			}
 		}
 	}()
-	return reap(pid), nil
+	reaper := &confine.Reaper{}
+	if checks != nil {
+		reaper = confine.NewReaper()
+		runner := &health.Runner{Start: checks.start, Reaper: reaper, Mark: mark}
+		go runner.Serve(checks.socket) // ends with the process
+	}
+	return reap(reaper, pid), nil
 }
+
+// errAnswer refuses a packet out of order.
+var errAnswer = errors.New("the daemon sent an unexpected answer")
 
 // await reads one packet and wants it to be word.
 func await(conn net.Conn, word string) error {
+	got, err := receive(conn)
+	if err == nil && got != word {
+		err = errAnswer
+	}
+	return err
+}
+
+// receive reads one packet.
+func receive(conn net.Conn) (string, error) {
 	b := make([]byte, packetMax)
 	n, err := conn.Read(b)
+	return string(b[:n]), received(n, err)
+}
+
+// received says what it means that a read of n bytes ended with err.
+func received(n int, err error) error {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("the daemon did not release the task within %s", gateTime)
 	case err != nil || n == 0:
 		return errors.New("the daemon ended before it had recorded the task")
-	case string(b[:n]) != word:
-		return errors.New("the daemon sent an unexpected answer")
 	}
 	return nil
 }
 
 // begin starts the program with this process's environment, directory and output.
 func begin(command []string) (pid int, err error) {
+	return fork(command, 0, 1, 2)
+}
+
+// fork starts a program with this process's environment and directory, and these files.
+func fork(command []string, files ...uintptr) (pid int, err error) {
 	path, err := exec.LookPath(command[0])
 	if err != nil {
 		return 0, err
@@ -146,7 +190,7 @@ func begin(command []string) (pid int, err error) {
 	if confine.Foreign(path) {
 		return 0, unix.ENOEXEC
 	}
-	return syscall.ForkExec(path, command, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setsid: true}})
+	return syscall.ForkExec(path, command, &syscall.ProcAttr{Env: os.Environ(), Files: files, Sys: &syscall.SysProcAttr{Setsid: true}})
 }
 
 // refused says why begin failed. Code is CodeInvalid where the program can never run.
@@ -159,7 +203,7 @@ func refused(name string, err error) refusal {
 		return refusal{warden.CodeInvalid, name + ": the task's user may not run this program",
 			"the file and its directories need the x permission for the image's user, or for others if the image has no user"}
 	case errors.Is(err, unix.ENOEXEC):
-		return refusal{warden.CodeInvalid, name + ": this machine cannot run this program", "this node runs programs for " + runtime.GOARCH + " only"}
+		return refusal{warden.CodeInvalid, name + ": it or its interpreter is no program for " + nodePlatform, "a script begins with #! and its interpreter"}
 	case errors.Is(err, unix.E2BIG):
 		return refusal{warden.CodeInvalid, "the arguments and the environment are too long", ""}
 	}
@@ -167,8 +211,8 @@ func refused(name string, err error) refusal {
 }
 
 // reap waits for all children until the program ends, and returns its exit code, 128 + number for a signal.
-func reap(program int) int {
-	status, err := confine.Reap(program)
+func reap(reaper *confine.Reaper, program int) int {
+	status, err := reaper.Until(program)
 	switch {
 	case err != nil:
 		return gateFailed

@@ -129,19 +129,11 @@ func (r *logReader) read(ctx context.Context) (lines int, err error) {
 // frames reads what the engine sends: "<1 or 2> 0 0 0 <length, 4 bytes>", then "<time> <piece of a line>".
 func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 	in := bufio.NewReaderSize(stream, 64<<10)
-	var head [frameHead]byte
 	for {
-		if _, err := io.ReadFull(in, head[:]); errors.Is(err, io.EOF) {
+		text, output, err := r.next(in)
+		if errors.Is(err, io.EOF) {
 			return lines, nil
 		} else if err != nil {
-			return lines, err
-		}
-		size := binary.BigEndian.Uint32(head[4:])
-		if size > frameMax || head[0] != 1 && head[0] != 2 {
-			return lines, errors.New("the engine's log is not in the format of its API")
-		}
-		text := make([]byte, size)
-		if _, err := io.ReadFull(in, text); err != nil {
 			return lines, err
 		}
 		stamp, data, _ := bytes.Cut(text, []byte(" "))
@@ -164,11 +156,11 @@ func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 			case n < len(data):
 			case whole:
 				end = executor.EndNewline
-			case r.goesOn[head[0]-1] && len(data) < pieceSize:
+			case r.goesOn[output-1] && len(data) < pieceSize:
 				end = executor.EndUnknown
 			}
-			r.goesOn[head[0]-1] = end == executor.EndNone
-			if err := r.f(executor.Line{Time: at.UTC(), Stderr: head[0] == 2, Data: data[:n:n], End: end}); err != nil {
+			r.goesOn[output-1] = end == executor.EndNone
+			if err := r.f(executor.Line{Time: at.UTC(), Stderr: output == 2, Data: data[:n:n], End: end}); err != nil {
 				r.stopped = err
 				return lines, err
 			}
@@ -176,6 +168,41 @@ func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 		}
 	}
 }
+
+// next returns a piece, and whether it is of standard output, 1, or of standard error, 2. A terminal has one output, and no frames around it.
+func (r *logReader) next(in *bufio.Reader) (text []byte, output byte, err error) {
+	if r.t.record.TTY {
+		for len(text) < frameMax {
+			part, err := in.ReadSlice('\n')
+			if text = append(text, part...); err == nil {
+				return append(bytes.TrimRight(text, "\r\n"), '\n'), 1, nil
+			}
+			if !errors.Is(err, bufio.ErrBufferFull) {
+				if errors.Is(err, io.EOF) && len(text) > 0 {
+					err = nil
+				}
+				return text, 1, err
+			}
+		}
+		return text, 1, nil
+	}
+	var head [frameHead]byte
+	if _, err := io.ReadFull(in, head[:]); err != nil {
+		return nil, 0, err
+	}
+	size := binary.BigEndian.Uint32(head[4:])
+	if size > frameMax || head[0] != 1 && head[0] != 2 {
+		return nil, 0, errors.New("the engine's log is not in the format of its API")
+	}
+	text = make([]byte, size)
+	if _, err := io.ReadFull(in, text); err != nil {
+		return nil, 0, errShort
+	}
+	return text, head[0], nil
+}
+
+// errShort is a piece that ends early. It hides that the stream has ended.
+var errShort = errors.New("the engine's log ends within a line")
 
 // had reports whether f got this line from an earlier stream, and counts it where not. Lines of both outputs may come a little out of
 // order.

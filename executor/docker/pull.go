@@ -5,9 +5,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/pkg/authconfig"
+	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/client"
 
 	"warden"
+	"warden/internal/sensitive"
 )
 
 // A pull that failed for what passes by itself is tried again after a pause, which doubles.
@@ -18,15 +21,17 @@ const (
 
 // image returns the image of a name, which is pulled where the engine has none. Errors: CodeInvalid where it is not to be had;
 // CodeUnavailable where its registry cannot give it at present.
-func (e *engine) image(ctx context.Context, ref string) (image, error) {
+func (e *engine) image(ctx context.Context, ref string, login sensitive.Login) (image, error) {
 	img, err := e.lookUp(ctx, ref)
 	if warden.CodeOf(err) != warden.CodeNotFound {
 		return img, err
 	}
 	for try, wait := 1, pullPause; ; try, wait = try+1, 2*wait {
-		err := e.pull(ctx, ref)
+		err := e.pull(ctx, ref, login)
 		if err == nil {
-			return e.lookUp(ctx, ref)
+			img, err = e.lookUp(ctx, ref)
+			img.pulled = err == nil
+			return img, err
 		}
 		if warden.CodeOf(err) != warden.CodeUnavailable || try == pullTries || !warden.Sleep(ctx, wait) {
 			return image{}, err
@@ -34,11 +39,15 @@ func (e *engine) image(ctx context.Context, ref string) (image, error) {
 	}
 }
 
-// pull has the engine get an image of its registry. Errors: those of image.
-func (e *engine) pull(ctx context.Context, ref string) error {
+// pull has the engine get an image of its registry. The engine does not keep the login. Errors: those of image.
+func (e *engine) pull(ctx context.Context, ref string, login sensitive.Login) error {
 	op, answered := "pulling image "+ref, false
-	err := e.call(ctx, pullTime, op, func(ctx context.Context, cli *client.Client) error {
-		r, err := cli.ImagePull(ctx, ref, client.ImagePullOptions{})
+	auth, err := authOf(login)
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
+	err = e.call(ctx, pullTime, op, func(ctx context.Context, cli *client.Client) error {
+		r, err := cli.ImagePull(ctx, ref, client.ImagePullOptions{RegistryAuth: auth})
 		if err == nil {
 			err = r.Wait(ctx)
 		}
@@ -49,7 +58,22 @@ func (e *engine) pull(ctx context.Context, ref string) error {
 		return err
 	}
 	why := registryError(err.Error())
+	if login.Password.Len() > 0 { // some registries repeat what they were sent
+		return warden.Hint(warden.Errorf(why.code, "looking for the image", "the engine does not have it, and %s", why.text), why.hint)
+	}
 	return warden.Hint(warden.Errorf(why.code, "looking for the image", "the engine does not have it, and %s: %w", why.text, err), why.hint)
+}
+
+// authOf returns the login as the engine takes it; "" for none.
+func authOf(login sensitive.Login) (auth string, err error) {
+	if login.Password.Len() == 0 {
+		return "", nil
+	}
+	err = login.Password.Use(func(b []byte) (err error) {
+		auth, err = authconfig.Encode(registry.AuthConfig{Username: login.User, Password: string(b)})
+		return err
+	})
+	return auth, err
 }
 
 // refusalOf is what an engine's words about a registry come down to.
@@ -61,6 +85,8 @@ type refusalOf struct {
 
 // refusals are in the order in which they are looked for: a limit on pulls speaks of logging in, too.
 var refusals = []refusalOf{
+	{[]string{"verification failed for digest", "unexpected commit digest", "invalid tar header", "gzip: invalid", "don't match image configuration"}, warden.CodeCorrupt,
+		"what its registry sent is damaged", "Warden tries again; if that does not help, push the image again"},
 	{[]string{"toomanyrequests: ", "too many requests", " rate limit", "http 429", "status: 429"}, warden.CodeUnavailable, "its registry limits the number of pulls",
 		"Warden tries again; you can also load the image on the node (docker load)"},
 	{[]string{"internal server error", "service unavailable", "bad gateway", "gateway time", "http 50", "status: 50"}, warden.CodeUnavailable, "its registry has an internal error",
@@ -70,11 +96,11 @@ var refusals = []refusalOf{
 	{[]string{"connection refused", "connection reset", "broken pipe", ": eof", "unexpected eof", "i/o timeout", "handshake timeout", "timed out", "timeout exceeded", "deadline exceeded",
 		" canceled", "no route to host", "is unreachable", "closed network connection"},
 		warden.CodeUnavailable, "its registry cannot be reached", "Warden tries again; check that the registry runs and that the node can reach it"},
-	{[]string{"may require", "unauthorized: ", " unauthorized", "authentication required", "no basic auth", "access denied", "denied: ", " forbidden"}, warden.CodeInvalid,
-		"its registry does not have the image or requires a login", "check the name. Warden does not log in to registries: run docker login and docker pull on the node"},
+	{[]string{"may require", "unauthorized: ", " unauthorized", "authentication required", "no basic auth", "access denied", "denied: ", " forbidden", "to an https server"}, warden.CodeInvalid,
+		"its registry does not have the image or requires a login", "check the name; or log in, on a manager: `wardenctl registry login --username USER REGISTRY`"},
 	{[]string{"manifest unknown", "name unknown", " not found", "does not exist"}, warden.CodeInvalid, "its registry does not have the image",
 		"check the name and the tag; or load the image on the node (docker load)"},
-	{[]string{"no matching manifest", "no match for platform"}, warden.CodeInvalid, "its registry has the image for other architectures only", "build the image for this node's architecture"},
+	{[]string{"no matching manifest", "no match for platform", "cannot be used on this platform"}, warden.CodeInvalid, "its registry has the image for other architectures only", "build the image for this node's architecture"},
 	{[]string{"x509: ", "http response to https client"}, warden.CodeInvalid, "the engine does not trust its registry",
 		"install the registry's CA in /etc/docker/certs.d, or list the registry under insecure-registries"},
 	{[]string{"no space left"}, warden.CodeUnavailable, "the node's disk is full", "free disk space on the node: see docker system df"},

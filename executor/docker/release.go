@@ -169,9 +169,10 @@ func (l *gateListener) accept(ctx context.Context, alive func() error) (*gateCon
 // gateConn is the connection to a gate: pid, uid and gid are what the kernel says of it, as this process sees them.
 type gateConn struct {
 	*net.UnixConn
-	pid      int
-	uid, gid uint32
-	pidfd    *os.File // certainly the gate's; nil once somebody else closes it
+	pid       int
+	uid, gid  uint32
+	hasOwnUID bool     // it runs as a uid that no other task has, and finds in volumes the files of those before it
+	pidfd     *os.File // certainly the gate's; nil once somebody else closes it
 }
 
 func newGateConn(conn *net.UnixConn) (*gateConn, error) {
@@ -220,21 +221,27 @@ func (g *gateConn) alive() error {
 	return nil
 }
 
+// owner returns whom the files of the task belong to.
+func (g *gateConn) owner() (o owner, err error) {
+	uids, err := readIDMap(fmt.Sprintf("/proc/%d/uid_map", g.pid))
+	if err != nil {
+		return o, err
+	}
+	gids, err := readIDMap(fmt.Sprintf("/proc/%d/gid_map", g.pid))
+	return owner{g.uid, g.gid, uids, gids}, err
+}
+
 // inject moves the secrets into the gate's mount namespace. It takes less than a millisecond.
 func (p plan) inject(g *gateConn) error {
 	if len(p.files) == 0 {
 		return nil
 	}
 	const op = "giving the task its secrets"
-	uids, err := readIDMap(fmt.Sprintf("/proc/%d/uid_map", g.pid))
+	o, err := g.owner()
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	gids, err := readIDMap(fmt.Sprintf("/proc/%d/gid_map", g.pid))
-	if err != nil {
-		return warden.Recode(warden.CodeInternal, op, err)
-	}
-	files, err := p.mount(owner{g.uid, g.gid, uids, gids})
+	files, err := p.mount(o)
 	if err != nil {
 		return err
 	}
@@ -249,11 +256,15 @@ func (p plan) inject(g *gateConn) error {
 }
 
 // run lets the gate start the program and returns when it runs.
-func (g *gateConn) run(ctx context.Context) error {
+func (g *gateConn) run(ctx context.Context, isStrict bool) error {
 	const op = "starting the command"
 	stop := context.AfterFunc(ctx, func() { _ = g.SetDeadline(time.Now()) })
 	defer stop()
-	if err := g.say(wordRun); err != nil {
+	word := wordRunOpen
+	if isStrict {
+		word = wordRun
+	}
+	if err := g.say(word); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	b := make([]byte, packetMax)

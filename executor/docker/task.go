@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,7 +19,11 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/health"
+	"warden/executor/refresh"
 	"warden/internal/durable"
+	"warden/internal/netns"
+	"warden/taskspec"
 )
 
 // Times of a task's end.
@@ -38,10 +43,12 @@ type record struct {
 	PID         int    // of the container's process 1, on this host
 	Ticks       uint64 // when that started, since the boot: with Boot, who it is
 	Boot        string
-	StartedAt   string // as the engine says: another run of the container is another task
-	UID         uint32 // as the host sees it
-	HostNetwork bool   `json:",omitempty"` // it shares the network of the host
-	StopSignal  string // the image's, or ""
+	StartedAt   string        // as the engine says: another run of the container is another task
+	UID         uint32        // as the host sees it
+	HostNetwork bool          `json:",omitempty"` // it shares the network of the host
+	TTY         bool          `json:",omitempty"` // its output comes from a terminal
+	StopSignal  string        // the image's, or ""
+	StopGrace   time.Duration `json:",omitempty"` // for executor.OwnGrace; 0: the default
 	StopBy      time.Time
 	Exit        *executor.Exit `json:",omitempty"`
 }
@@ -68,11 +75,8 @@ func (t *task) Netns() string {
 	if t.record.HostNetwork || t.pidfd == nil || hasEnded(t.pidfd) { // the process ID is its own until then
 		return ""
 	}
-	return netnsPath(t.record.PID)
+	return netns.Of(t.record.PID)
 }
-
-// netnsPath returns the path that opens the network namespace of a process.
-func netnsPath(pid int) string { return fmt.Sprintf("/proc/%d/ns/net", pid) }
 
 // save writes the record. Called with mu held, or before others see the task.
 func (t *task) save() error {
@@ -253,6 +257,32 @@ func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	return t.exit, nil
 }
 
+// Health has the task checked by its gate. The engine takes no part: older ones know no interval for the start, and leave what hangs behind.
+func (t *task) Health(ctx context.Context, f func(executor.Health)) error {
+	return warden.Wrap("task "+t.id, health.Follow(ctx, t.e.taskDir(t.id), f))
+}
+
+// Refresh gives the container other values of its secrets and configs. The engine takes no part.
+func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFile) error {
+	if t.pidfd == nil || hasEnded(t.pidfd) {
+		return nil
+	}
+	op := "refreshing task " + t.id
+	conn, err := t.pidfd.SyscallConn()
+	if err != nil {
+		return nil // it has ended meanwhile
+	}
+	var fd int
+	if err := conn.Control(func(of uintptr) { fd, err = unix.FcntlInt(of, unix.F_DUPFD_CLOEXEC, 0) }); err != nil {
+		return nil
+	}
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	defer unix.Close(fd)
+	return warden.Wrap(op, refresh.Files(ctx, t.e.taskDir(t.id), refresh.Init{PID: t.record.PID, FD: fd}, secrets, configs))
+}
+
 // Stop ends the task: its image's stop signal to the program, SIGKILL to all after grace. Both go straight to the container's
 // process 1, so that they do not depend on the engine. The order is on record: the next daemon goes on with it.
 func (t *task) Stop(ctx context.Context, grace time.Duration) error {
@@ -260,6 +290,9 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	case <-t.done:
 		return nil
 	default:
+	}
+	if grace == executor.OwnGrace {
+		grace = cmp.Or(t.record.StopGrace, warden.StopGraceDefault)
 	}
 	grace = min(max(grace, 0), warden.StopGraceMax)
 	t.order(time.Now().UTC().Add(grace), grace > 0)
@@ -331,20 +364,7 @@ func (t *task) signal(s unix.Signal) {
 
 // stopSignal returns the signal of an image's STOPSIGNAL, a name or a number; SIGTERM where it is none that a gate passes on.
 func stopSignal(text string) unix.Signal {
-	var n int
-	if _, err := fmt.Sscanf(text, "%d", &n); err == nil && n > 0 && n < 65 {
-		return unix.Signal(n)
-	}
-	name := strings.ToUpper(text)
-	if !strings.HasPrefix(name, "SIG") {
-		name = "SIG" + name
-	}
-	if s, offset, ok := strings.Cut(name, "RTMIN+"); ok && s == "SIG" {
-		if _, err := fmt.Sscanf(offset, "%d", &n); err == nil && n >= 0 && 34+n < 65 {
-			return unix.Signal(34 + n) // SIGRTMIN of libc
-		}
-	}
-	if s := unix.SignalNum(name); s != 0 && s != unix.SIGCHLD && s != unix.SIGURG {
+	if s := unix.Signal(taskspec.SignalNumber(taskspec.SignalName(text))); s != 0 && s != unix.SIGCHLD && s != unix.SIGURG {
 		return s
 	}
 	return unix.SIGTERM

@@ -146,8 +146,8 @@ func TestEngineChangesItsVersion(t *testing.T) {
 	if err := e.Look(t.Context()); warden.CodeOf(err) != warden.CodeUnsupported || warden.HintOf(err) == "" {
 		t.Errorf("Look() at an engine that is too new = %v (hint: %s)", err, warden.HintOf(err))
 	}
-	if a := e.Abilities()[0]; a.Trouble == "" {
-		t.Errorf("Abilities() = %+v, want the trouble", a)
+	if a, _ := e.Ability(warden.KindImage); a.Trouble == "" {
+		t.Errorf("Ability() = %+v, want the trouble", a)
 	}
 }
 
@@ -168,8 +168,8 @@ func TestWatch(t *testing.T) {
 	says := func(trouble string) {
 		t.Helper()
 		await(t, limit, func() error {
-			if a := e.Abilities()[0]; !strings.Contains(a.Trouble, trouble) || (a.Trouble == "") != (trouble == "") {
-				return fmt.Errorf("Abilities() = %+v, want trouble %q", a, trouble)
+			if a, _ := e.Ability(warden.KindImage); !strings.Contains(a.Trouble, trouble) || (a.Trouble == "") != (trouble == "") {
+				return fmt.Errorf("Ability() = %+v, want trouble %q", a, trouble)
 			}
 			return nil
 		})
@@ -242,8 +242,8 @@ func TestPullIsTriedAgain(t *testing.T) {
 	if warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), "its registry does not have the image") {
 		t.Errorf("Start() of an image that is not there = %v", err)
 	}
-	if a := e.Abilities()[0]; a.Trouble != "" {
-		t.Errorf("Abilities() = %+v after errors of a registry", a)
+	if a, _ := e.Ability(warden.KindImage); a.Trouble != "" {
+		t.Errorf("Ability() = %+v after errors of a registry", a)
 	}
 }
 
@@ -263,13 +263,16 @@ func TestRegistryErrors(t *testing.T) {
 		`unexpected EOF`: {warden.CodeUnavailable, "cannot be reached"},
 		`Get "https://no.example/v2/": dial tcp: lookup no.example on 192.0.2.53:53: no such host`:                                   {warden.CodeUnavailable, "does not resolve"},
 		`pull access denied for nginxx, repository does not exist or may require 'docker login': denied: requested access is denied`: {warden.CodeInvalid, "does not have the image or requires a login"},
-		`unauthorized: authentication required`:                                                    {warden.CodeInvalid, "does not have the image or requires a login"},
-		`manifest for nginx:9.99 not found: manifest unknown: manifest unknown`:                    {warden.CodeInvalid, "does not have the image"},
-		`no matching manifest for linux/arm64/v8 in the manifest list entries`:                     {warden.CodeInvalid, "for other architectures only"},
-		`Get "https://registry.example/v2/": x509: certificate signed by unknown authority`:        {warden.CodeInvalid, "does not trust"},
-		`Get "https://registry.example:5000/v2/": http: server gave HTTP response to HTTPS client`: {warden.CodeInvalid, "does not trust"},
-		`failed to register layer: write /usr/lib/x: no space left on device`:                      {warden.CodeUnavailable, "disk is full"},
-		`something that nobody has foreseen`:                                                       {warden.CodeInvalid, "cannot be pulled"},
+		`unauthorized: authentication required`:                                                               {warden.CodeInvalid, "does not have the image or requires a login"},
+		`manifest for nginx:9.99 not found: manifest unknown: manifest unknown`:                               {warden.CodeInvalid, "does not have the image"},
+		`no matching manifest for linux/arm64/v8 in the manifest list entries`:                                {warden.CodeInvalid, "for other architectures only"},
+		`Get "https://registry.example/v2/": x509: certificate signed by unknown authority`:                   {warden.CodeInvalid, "does not trust"},
+		`Get "https://registry.example:5000/v2/": http: server gave HTTP response to HTTPS client`:            {warden.CodeInvalid, "does not trust"},
+		`failed to register layer: write /usr/lib/x: no space left on device`:                                 {warden.CodeUnavailable, "disk is full"},
+		`image operating system "windows" cannot be used on this platform: operating system is not supported`: {warden.CodeInvalid, "for other architectures only"},
+		`filesystem layer verification failed for digest sha256:2b96f`:                                        {warden.CodeCorrupt, "is damaged"},
+		`manifest verification failed for digest sha256:2b96f`:                                                {warden.CodeCorrupt, "is damaged"},
+		`something that nobody has foreseen`:                                                                  {warden.CodeInvalid, "cannot be pulled"},
 	} {
 		if code, says := docker.RegistryError(text); code != want.code || !strings.Contains(says, want.says) {
 			t.Errorf("registryError(%s) = %s, %q, want %s, %q", text, code, says, want.code, want.says)

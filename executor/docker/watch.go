@@ -111,7 +111,7 @@ func (e *Executor) Look(ctx context.Context) error {
 	return e.placeGate()
 }
 
-// Watch keeps what Abilities says true until ctx ends: an engine that comes, goes, or is replaced by another version is noticed within
+// Watch keeps what Ability says true until ctx ends: an engine that comes, goes, or is replaced by another version is noticed within
 // seconds.
 func (e *Executor) Watch(ctx context.Context) {
 	said, next := "nothing yet", watchPause
@@ -120,8 +120,8 @@ func (e *Executor) Watch(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if now := e.Abilities()[0].Trouble; now != said {
-			if said = now; err != nil {
+		if a, _ := e.Ability(warden.KindImage); a.Trouble != said {
+			if said = a.Trouble; err != nil {
 				e.logger.Info("cannot run images", "reason", err)
 			} else {
 				e.logger.Info("found the Docker Engine", "host", e.engine.host)
@@ -140,8 +140,8 @@ func (e *Executor) Watch(ctx context.Context) {
 	}
 }
 
-// Abilities returns what the engine can run, as far as is known since Look, Watch or Start last asked it.
-func (e *Executor) Abilities() []executor.Ability {
+// Ability returns how the engine runs images, as far as is known since Look, Watch or Start last asked it.
+func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 	e.engine.mu.Lock()
 	known, trouble := e.engine.info, cause(e.engine.trouble)
 	e.engine.mu.Unlock()
@@ -157,9 +157,9 @@ func (e *Executor) Abilities() []executor.Ability {
 	case known == nil:
 		a.Trouble = "the daemon has not connected to the Docker Engine yet"
 	default:
-		a.LimitsCPU, a.LimitsMemory = known.cpu, known.limitsMemory()
+		a.LimitsCPU, a.LimitsMemory, a.SharesRoot, a.GrantsAny = known.cpu, known.limitsMemory(), !known.remapped, true
 	}
-	return []executor.Ability{a}
+	return a, kind == warden.KindImage
 }
 
 // cause returns err without what was tried, which differs from call to call.

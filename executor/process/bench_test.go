@@ -1,6 +1,7 @@
 package process_test
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -15,6 +16,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/conformance"
 	"warden/executor/process"
 	"warden/internal/sensitive"
 	"warden/taskspec"
@@ -105,4 +107,89 @@ func cpuOfChildren(b *testing.B) time.Duration {
 func median(d []time.Duration) float64 {
 	slices.Sort(d)
 	return float64(d[len(d)/2]) / 1e6
+}
+
+// BenchmarkImage measures, in turns, from the call to the program's first words: a task of the image host, one of an image, and the same image by
+// docker run on this machine's engine. The program is date(1), as in BenchmarkStart. It reports medians.
+func BenchmarkImage(b *testing.B) {
+	all := images{conformance.NewImages(b)}
+	e, err := process.New(filepath.Join(b.TempDir(), "tasks"), benchSelf(b), slog.New(slog.DiscardHandler), process.WithImages(all))
+	if err != nil {
+		b.Fatal(err)
+	}
+	date := []string{"date", "+%s%N"}
+	task := func(p taskspec.Program) func() string {
+		p.Command, p.Network = date, taskspec.NetworkNone
+		return func() (said string) {
+			task, err := e.Start(b.Context(), executor.Spec{TaskID: warden.NewID(), Program: p})
+			if err != nil {
+				b.Fatal(err)
+			}
+			if _, err := task.Wait(b.Context()); err != nil {
+				b.Fatal(err)
+			}
+			err = task.Logs(b.Context(), executor.LogOptions{Tail: -1}, func(l executor.Line) error { said += string(l.Data); return nil })
+			if err := errors.Join(err, task.Remove(b.Context())); err != nil {
+				b.Fatal(err)
+			}
+			return said
+		}
+	}
+	ways := []struct {
+		name string
+		run  func() string
+	}{
+		{"host", task(taskspec.Program{Image: "host"})},
+		{"image", task(taskspec.Program{Image: "debian", Container: taskspec.Container{Confinement: taskspec.ConfinementOrdinary}})},
+	}
+	if image := engineImage(b, all); image != "" {
+		ways = append(ways, struct {
+			name string
+			run  func() string
+		}{"docker-run", func() string {
+			out, err := exec.CommandContext(b.Context(), "docker", append([]string{"run", "--rm", "--network", "none", image}, date...)...).Output()
+			if err != nil {
+				b.Fatal(err)
+			}
+			return string(out)
+		}})
+	}
+	took := map[string][]time.Duration{}
+	for b.Loop() {
+		for _, way := range ways {
+			<-time.After(pause)
+			begin := time.Now()
+			ns, err := strconv.ParseInt(strings.TrimSpace(way.run()), 10, 64)
+			if err != nil {
+				b.Fatal(err)
+			}
+			took[way.name] = append(took[way.name], time.Unix(0, ns).Sub(begin))
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	for name, all := range took {
+		b.ReportMetric(median(all), name+"-ms")
+	}
+}
+
+// engineImage gives this machine's engine image "debian" until the end of the benchmark, and returns its name there; "" where there is no engine.
+func engineImage(b *testing.B, all images) string {
+	if exec.Command("docker", "version").Run() != nil {
+		b.Log("no Docker Engine to compare with")
+		return ""
+	}
+	img, err := all.Images.Get("debian")
+	if err != nil {
+		b.Fatal(err)
+	}
+	name := "warden-bench-" + warden.NewID()
+	if out, err := exec.Command("sh", "-c", `tar -C "$1" -c . | docker import - "$2"`, "sh", img.Layers[0], name).CombinedOutput(); err != nil {
+		b.Fatalf("docker import: %v: %s", err, out)
+	}
+	b.Cleanup(func() {
+		if out, err := exec.Command("docker", "rmi", name).CombinedOutput(); err != nil {
+			b.Errorf("docker rmi: %v: %s", err, out)
+		}
+	})
+	return name
 }

@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"unsafe"
@@ -17,6 +18,7 @@ import (
 
 	"warden"
 	"warden/executor/confine"
+	"warden/executor/health"
 	"warden/taskspec"
 )
 
@@ -24,7 +26,9 @@ import (
 const (
 	initJobFD    = 3 // initJob, from the supervisor; closes with it
 	initReportFD = 4 // reports, to the supervisor
-	initMountFD  = 5 // the detached mount, where there is one
+	initMountFD  = 5 // the detached mount with the secrets, where there is one; for an image the socket over which mounts come
+	initConfigFD = 6 // the detached mount with the configs, where there is one
+	initChecksFD = 7 // the socket for health checks, where the task has some
 )
 
 // defaultPath is where a command is looked for when the task's environment names no PATH.
@@ -38,7 +42,7 @@ func runInit() int {
 		_ = writeFrame(reports, reportOf(err))
 		return 1
 	}
-	err := hide()
+	err := undumpable() // and without core dumps, as the supervisor
 	if err == nil {
 		err = dieWithParent()
 	}
@@ -50,26 +54,49 @@ func runInit() int {
 	if err := readFrame(lifeline, &j); err != nil {
 		return 1 // the supervisor died
 	}
-	go func() { // ends with the process
-		_, _ = io.Copy(io.Discard, lifeline)
+	noted := make(chan struct{}) // closed when the supervisor has noted that new volumes are full
+	go func() {                  // ends with the process
+		if err := readFrame(lifeline, &struct{}{}); err == nil {
+			close(noted)
+			_, _ = io.Copy(io.Discard, lifeline)
+		}
 		os.Exit(1)
 	}()
+	reaper, checks := &confine.Reaper{}, (*health.Runner)(nil)
+	if len(j.Check) > 0 {
+		reaper = confine.NewReaper()
+		checks = &health.Runner{Start: j.check, Reaper: reaper, Mark: health.NewMark()}
+	}
 	if err := j.enter(); err != nil {
 		return refuse(err)
 	}
 	if j.ProbeOnly {
 		return refuse(nil)
 	}
+	if slices.ContainsFunc(j.Mounted, func(m mounted) bool { return m.Fills }) { // before the program writes to them
+		if err := writeFrame(reports, report{Filled: true}); err != nil {
+			return 1
+		}
+		<-noted
+	}
 	signals := make(chan os.Signal, 32)
 	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2)
 	defaultSignals()
-	pid, err := j.run()
+	pid, drained, err := j.run()
 	if err != nil {
 		return refuse(err)
 	}
+	if err := j.retire(); err != nil {
+		return refuse(warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err))
+	}
+	stop := syscall.Signal(taskspec.SignalNumber(taskspec.SignalName(j.Container.StopSignal)))
 	go func() { // ends with the process
 		for s := range signals {
-			if n, ok := s.(syscall.Signal); ok {
+			n, ok := s.(syscall.Signal)
+			if n == unix.SIGTERM && stop != 0 {
+				n = stop
+			}
+			if ok {
 				_ = unix.Kill(pid, n)
 			}
 		}
@@ -77,16 +104,24 @@ func runInit() int {
 	if err := writeFrame(reports, report{Running: true}); err != nil {
 		return 1
 	}
-	return reap(pid, reports)
+	if checks != nil {
+		go checks.Serve(os.NewFile(initChecksFD, "checks")) // ends with the process
+	}
+	return reap(reaper, pid, reports, drained)
 }
 
-// defaultSignals gives the real-time signals, which Go's runtime leaves as it found them, their default action: a program
-// must not ignore what some ancestor of the daemon ignored. The others Notify has taken over, and the exec resets.
+// defaultSignals gives ignored real-time signals, which Go's runtime leaves as it found them, their default action: a program
+// must not ignore what some ancestor of the daemon ignored. Those that have a handler the exec resets; Go needs one of them to call the kernel on all
+// threads.
 func defaultSignals() {
-	const realTimeMin, realTimeMax, setBytes = 32, 64, 8
-	var action [32]byte // of the kernel: handler (SIG_DFL is 0), flags, restorer, mask
+	const realTimeMin, realTimeMax, setBytes, ignore = 32, 64, 8, 1
+	type action [4]uint64 // of the kernel: handler (SIG_DFL is 0), flags, restorer, mask
 	for n := uintptr(realTimeMin); n <= realTimeMax; n++ {
-		_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, n, uintptr(unsafe.Pointer(&action)), 0, setBytes, 0, 0)
+		var now, usual action
+		_, _, errno := unix.RawSyscall6(unix.SYS_RT_SIGACTION, n, 0, uintptr(unsafe.Pointer(&now)), setBytes, 0, 0)
+		if errno == 0 && now[0] == ignore {
+			_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, n, uintptr(unsafe.Pointer(&usual)), 0, setBytes, 0, 0)
+		}
 	}
 }
 
@@ -95,16 +130,20 @@ func (j initJob) enter() error {
 	if err := unix.Sethostname([]byte(j.Hostname)); err != nil {
 		return warden.Recode(warden.CodeInternal, "naming the task's host", err)
 	}
-	var secrets *os.File
-	if j.SecretsFD {
-		secrets = os.NewFile(initMountFD, "secrets")
-		defer secrets.Close()
-	}
 	_ = unix.Umask(0)
-	if err := enterRoot(j.ID, j.ID, secrets, j.SecretsDir, j.Network == taskspec.NetworkOwn); err != nil {
+	enter := j.enterHost
+	if j.FromImage {
+		enter = j.enterImage
+	}
+	if err := enter(); err != nil {
 		return err
 	}
 	_ = unix.Umask(0o022)
+	if dir := j.Container.Workdir; dir != "" {
+		if err := os.Chdir(dir); err != nil {
+			return warden.Errorf(warden.CodeInvalid, "entering the working directory", "%w", err)
+		}
+	}
 	_ = unix.Unshare(unix.CLONE_NEWCGROUP) // only hides the path; kernels before 4.6 show it
 	if err := j.giveUp(); err != nil {
 		return warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
@@ -112,9 +151,13 @@ func (j initJob) enter() error {
 	return nil
 }
 
+// giveUp gives up all rights that the program does not have. Init keeps some for itself where it has to start the program as another user; see retire.
 func (j initJob) giveUp() error {
-	steps := []func() error{dropBounding, lockSecurebits, j.changeID, dropCapabilities, hide, dieWithParent, confine.Apply, closeOnExec}
-	for _, step := range steps {
+	steps := []func() error{func() error { return dropBounding(0) }, lockSecurebits, j.changeID, func() error { return setCapabilities(0) }}
+	if keep := j.capabilities(); j.privileged() {
+		steps = []func() error{func() error { return dropBounding(keep) }, func() error { return setCapabilities(keep | inits) }}
+	}
+	for _, step := range append(steps, undumpable, j.noCore, dieWithParent, confine.Apply, closeOnExec) {
 		if err := step(); err != nil {
 			return err
 		}
@@ -122,47 +165,131 @@ func (j initJob) giveUp() error {
 	return nil
 }
 
-// changeID takes the uid and gid of the task. In a user namespace init has them, as 0, and no groups.
-func (j initJob) changeID() error {
-	if j.ID == 0 {
+// capabilities returns those that the program can have, as bits.
+func (j initJob) capabilities() (bits uint64) {
+	for _, name := range j.Container.Capabilities() {
+		bits |= 1 << taskspec.CapabilityNumber(name)
+	}
+	return bits
+}
+
+// privileged reports whether init has more rights than the program, until it retires.
+func (j initJob) privileged() bool { return j.capabilities() != 0 || !j.Container.IsStrict() }
+
+// retire leaves to init what it needs to pass signals on. An init of an image can be looked at by its program, and has nothing else to hide: images
+// write their logs to /proc/1/fd/1.
+func (j initJob) retire() error {
+	if !j.privileged() {
 		return nil
 	}
-	return errors.Join(syscall.Setgroups(nil), syscall.Setresgid(j.ID, j.ID, j.ID), syscall.Setresuid(j.ID, j.ID, j.ID))
+	if j.User.UID != 0 || len(j.Check) > 0 { // who then reaches its program, which stays the same user
+		if err := errors.Join(j.User.become(), dieWithParent()); err != nil {
+			return err
+		}
+	}
+	left := uint64(1) << unix.CAP_KILL
+	if len(j.Check) > 0 {
+		left |= j.capabilities() // for the checks, which are as free as the program
+	}
+	if j.User.UID != 0 {
+		left = 0
+	}
+	if err := setCapabilities(left); err != nil || !j.FromImage {
+		return err
+	}
+	return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0)
+}
+
+// changeID takes the uid and gid of the task. In a user namespace init has them, as 0, and no groups, unless an image has another user.
+func (j initJob) changeID() error {
+	u := j.User
+	if !j.FromImage {
+		u = user{UID: j.ID, GID: j.ID}
+	}
+	if u.UID == 0 && u.GID == 0 && len(u.Groups) == 0 {
+		return nil
+	}
+	return u.become()
+}
+
+// noCore forbids core dumps, unless the task asks for them.
+func (j initJob) noCore() error {
+	for _, u := range j.Container.Ulimits {
+		if u.Name == "core" {
+			return nil
+		}
+	}
+	return noCore()
 }
 
 func closeOnExec() error { return unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) }
 
-// run starts the program. Errors: CodeInvalid where it can never run.
-func (j initJob) run() (pid int, err error) {
+// run starts the program. drained waits for the rest of its terminal's output. Errors: CodeInvalid where it can never run.
+func (j initJob) run() (pid int, drained func(), err error) {
 	op := "starting the command"
-	null, err := os.Open("/dev/null")
-	if err != nil {
-		return 0, warden.Recode(warden.CodeInternal, op, err)
+	attr := &syscall.ProcAttr{Env: j.environment(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setsid: true}}
+	if j.privileged() {
+		attr.Sys.Credential = &syscall.Credential{Uid: uint32(j.User.UID), Gid: uint32(j.User.GID), Groups: j.User.Groups}
 	}
-	defer null.Close()
-	path, err := lookPath(j.Command[0], j.Env)
+	drained = func() {}
+	if j.Container.TTY {
+		t, err := openTerminal(j.User.UID)
+		if err != nil {
+			return 0, nil, warden.Recode(warden.CodeInternal, "opening the task's terminal", err)
+		}
+		defer t.program.Close()
+		fd := t.program.Fd()
+		attr.Files, attr.Sys.Setctty, drained = []uintptr{fd, fd, fd}, true, t.copy(os.Stdout)
+	} else {
+		null, err := os.Open("/dev/null")
+		if err != nil {
+			return 0, nil, warden.Recode(warden.CodeInternal, op, err)
+		}
+		defer null.Close()
+		attr.Files[0] = null.Fd()
+	}
+	path, err := j.find(j.Command[0])
+	if err == nil {
+		err = j.takeLimits()
+	}
+	if err == nil {
+		pid, err = syscall.ForkExec(path, j.Command, attr)
+	}
+	return pid, drained, j.refused(err)
+}
+
+// refused says why the program did not start.
+func (j initJob) refused(err error) error {
+	const op = "starting the command"
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, fs.ErrNotExist) && j.FromImage:
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: the image does not have this program or its interpreter", j.Command[0]), "check the command and the image's PATH")
+	case errors.Is(err, fs.ErrPermission) && j.FromImage:
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: the task's user may not run this program", j.Command[0]),
+			"the file and its directories need the x permission for the image's user, or for others if the image has no user")
+	case errors.Is(err, fs.ErrNotExist):
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: not found in the image", j.Command[0]),
+			"the image host has the node's /usr, /bin, /sbin, /lib* and /etc. Install the program there, or constrain the service to nodes that have it")
+	case errors.Is(err, fs.ErrPermission):
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: not executable for all users", j.Command[0]),
+			"a task runs as its own user: the file and its directories need the x permission for others")
+	case errors.Is(err, unix.ENOEXEC):
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: it or its interpreter is no program for linux/%s", j.Command[0], runtime.GOARCH), "a script begins with #! and its interpreter")
+	case errors.Is(err, unix.E2BIG):
+		return warden.Errorf(warden.CodeInvalid, op, "the arguments and the environment are too long")
+	}
+	return warden.Recode(warden.CodeInternal, op, err)
+}
+
+// find returns the path of a program that can run here.
+func (j initJob) find(name string) (string, error) {
+	path, err := lookPath(name, j.Env)
 	if err == nil && confine.Foreign(path) {
 		err = unix.ENOEXEC
 	}
-	if err == nil {
-		pid, err = syscall.ForkExec(path, j.Command, &syscall.ProcAttr{Env: withDefaults(j.Env), Files: []uintptr{null.Fd(), 1, 2},
-			Sys: &syscall.SysProcAttr{Setsid: true}})
-	}
-	switch {
-	case err == nil:
-		return pid, nil
-	case errors.Is(err, fs.ErrNotExist):
-		return 0, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: not found in the image", j.Command[0]),
-			"the image host has the node's /usr, /bin, /sbin, /lib* and /etc. Install the program there, or constrain the service to nodes that have it")
-	case errors.Is(err, fs.ErrPermission):
-		return 0, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: not executable for all users", j.Command[0]),
-			"a task runs as its own user: the file and its directories need the x permission for others")
-	case errors.Is(err, unix.ENOEXEC):
-		return 0, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: this machine cannot run this program", j.Command[0]), "this node runs programs for "+runtime.GOARCH+" only")
-	case errors.Is(err, unix.E2BIG):
-		return 0, warden.Errorf(warden.CodeInvalid, op, "the arguments and the environment are too long")
-	}
-	return 0, warden.Recode(warden.CodeInternal, op, err)
+	return path, err
 }
 
 // lookPath finds the program as a shell would, in the environment of the task.
@@ -191,28 +318,25 @@ func lookPath(name string, env []string) (string, error) {
 	return "", err
 }
 
-// withDefaults adds PATH and HOME where env has none.
-func withDefaults(env []string) []string {
-	out := append([]string(nil), env...)
-	for _, v := range []string{"PATH=" + defaultPath, "HOME=/tmp"} {
-		key, _, _ := strings.Cut(v, "=")
-		has := false
-		for _, e := range env {
-			has = has || strings.HasPrefix(e, key+"=")
-		}
-		if !has {
-			out = append(out, v)
-		}
+// environment returns the task's variables, with PATH, HOME and others that programs expect where it has none.
+func (j initJob) environment() []string {
+	defaults := []string{"PATH=" + defaultPath, "HOME=/tmp"}
+	if j.FromImage {
+		defaults = []string{"PATH=" + defaultPath, "HOME=" + j.User.Home, "HOSTNAME=" + j.Hostname}
 	}
-	return out
+	if j.Container.TTY {
+		defaults = append(defaults, "TERM=xterm")
+	}
+	return merge(defaults, j.Env)
 }
 
-// reap waits for all children until the program ends, and reports how.
-func reap(program int, reports io.Writer) int {
-	status, err := confine.Reap(program)
+// reap waits for all children until the program ends, and reports how when the rest of its output is written.
+func reap(reaper *confine.Reaper, program int, reports io.Writer, drained func()) int {
+	status, err := reaper.Until(program)
 	if err != nil {
 		return 1
 	}
+	drained()
 	e := ended{Code: status.ExitStatus()}
 	if status.Signaled() {
 		e = ended{Signal: int(status.Signal())}

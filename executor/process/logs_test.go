@@ -18,6 +18,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
+	"warden/internal/cgroups"
 )
 
 // TestFollowAcrossRotation: a follower sees each line once and in order, however often the writer goes over to a new file.
@@ -211,33 +212,13 @@ func TestFrames(t *testing.T) {
 	}
 }
 
-// TestCgroupSettings holds what is written where, also on a hierarchy that this machine does not have.
-func TestCgroupSettings(t *testing.T) {
-	l := limits{NanoCPUs: 250_000_000, MemoryBytes: 64 << 20}
-	for _, c := range []struct {
-		controller string
-		v2         bool
-		l          limits
-		want       string
-	}{
-		{"cpu", false, l, "[[cpu.cfs_period_us 100000] [cpu.cfs_quota_us 25000]]"},
-		{"cpu", true, l, "[[cpu.max 25000 100000]]"},
-		{"cpu", true, limits{NanoCPUs: 1}, "[[cpu.max 1000 100000]]"},
-		{"cpu", true, limits{}, "[]"},
-		{"memory", false, l, "[[memory.limit_in_bytes 67108864] [memory.memsw.limit_in_bytes? 67108864]]"},
-		{"memory", true, l, "[[memory.max 67108864] [memory.swap.max? 0]]"},
-		{"memory", false, limits{}, "[]"},
-		{"pids", true, limits{}, "[[pids.max 512]]"},
-	} {
-		if got := fmt.Sprint(settings(c.controller, c.v2, c.l)); got != c.want {
-			t.Errorf("settings(%s, v2 %v) = %s, want %s", c.controller, c.v2, got, c.want)
-		}
-	}
-	err := cgroup{Parent: "p", Task: "t"}.create(l)
+// TestNoCgroup: a limit that nothing enforces is refused.
+func TestNoCgroup(t *testing.T) {
+	err := cgroup{Parent: "p", Task: "t"}.create(cgroups.Limits{MemoryBytes: 64 << 20})
 	if warden.CodeOf(err) != warden.CodeUnsupported || warden.HintOf(err) == "" {
 		t.Errorf("create(limits that nothing enforces) = %v", err)
 	}
-	if err := (cgroup{Parent: "p", Task: "t"}).create(limits{}); err != nil {
+	if err := (cgroup{Parent: "p", Task: "t"}).create(cgroups.Limits{}); err != nil {
 		t.Errorf("create(no limits) = %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/executor/confine"
+	"warden/internal/netns"
 	"warden/taskspec"
 )
 
@@ -21,9 +22,6 @@ func (j job) ownNetns() bool {
 	return j.Network == taskspec.NetworkNone || j.Network == taskspec.NetworkOwn
 }
 
-// netnsPath returns the path that opens the network namespace of a process, or of its first thread.
-func netnsPath(pid int) string { return fmt.Sprintf("/proc/%d/ns/net", pid) }
-
 // makeNetns moves the calling thread, the supervisor's first, to a new namespace with its loopback up, where the task has one, and tells the
 // daemon to connect it.
 func (s *supervisor) makeNetns() error {
@@ -33,7 +31,7 @@ func (s *supervisor) makeNetns() error {
 	}
 	err := unix.Unshare(unix.CLONE_NEWNET)
 	if err == nil {
-		err = loopbackUp()
+		err = netns.LoopbackUp()
 	}
 	for name, value := range s.job.netSettings() {
 		if err == nil {
@@ -67,19 +65,4 @@ func (j job) netSettings() map[string]string {
 		last = id
 	}
 	return map[string]string{"ip_unprivileged_port_start": "0", "ping_group_range": fmt.Sprintf("%d %d", j.IDBase, last)}
-}
-
-// loopbackUp brings the loopback device of the calling thread's network namespace up.
-func loopbackUp() error {
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return os.NewSyscallError("socket", err)
-	}
-	defer unix.Close(fd)
-	request, err := unix.NewIfreq("lo")
-	if err != nil {
-		return err
-	}
-	request.SetUint16(unix.IFF_UP)
-	return os.NewSyscallError("bringing lo up", unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, request))
 }

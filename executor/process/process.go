@@ -7,18 +7,21 @@
 //
 // A task has its own mount, pid, ipc, uts, cgroup and user namespaces. Uid 0 in it is one of 65536 uids of the host that no
 // other task of this daemon has; without user namespaces the task has one such uid and sees it as it is. It has no
-// capabilities, no_new_privs, a seccomp filter, and sees of the host only what enterRoot puts there. It does not run images.
+// capabilities, no_new_privs, a seccomp filter, and sees of the host only what enterHost puts there.
 //
-// By default, a task uses the host network: it reaches everything that listens on the host's loopback and on abstract sockets, and cannot listen on
+// A task of an image has the image as its root (overlay.go, imageroot.go). With ordinary confinement, root of the image has a few capabilities over the
+// image's own users and files, and can write to it; it is nobody on the host like any other uid of the task.
+//
+// By default, a task of the image host uses the host network: it reaches everything that listens on the host's loopback and on abstract sockets, and cannot listen on
 // ports below net.ipv4.ip_unprivileged_port_start. Other tasks get a network namespace of their own (netns.go).
 //
 // Invariants: secrets go from the daemon to the supervisor by a pipe, from there to a tmpfs that has no path on the host, and
-// are wiped; the task's directory holds neither a secret nor a command nor an environment; no process of a task has a right on
+// are wiped (package refresh replaces that tmpfs without the supervisor); the task's directory holds neither a secret nor a command nor an environment; no process of a task has a right on
 // the host that "nobody" lacks; Remove leaves no file, mount, cgroup or process.
 //
 // Where systemd manages cgroup v2, each task has a scope of its own (scope.go), so that its daemon can be restarted.
 //
-// It needs Linux 5.12. It trusts the kernel, root on this host, and the state directory, which only root may open. References: namespaces(7),
+// It needs Linux 5.12, and 5.19 for images. It trusts the kernel, root on this host, and the state directory, which only root may open. References: namespaces(7),
 // user_namespaces(7), pivot_root(2), seccomp(2), capabilities(7), cgroups(7).
 package process
 
@@ -36,6 +39,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -46,6 +50,11 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
+	"warden/executor/health"
+	"warden/executor/mounts"
+	"warden/internal/cgroups"
+	"warden/internal/netns"
+	"warden/taskspec"
 	"warden/tmpfsmount"
 )
 
@@ -92,7 +101,13 @@ type Executor struct {
 	scoped            bool // tasks have scopes of systemd
 	foreign           []confine.Range
 	logger            *slog.Logger
+	images            Images // nil: it runs none
+	noImages          string // why it has none
+	layerBytes        int64
+	tried             func() (blank, trouble string) // tryImages, once
+	node              mounts.Node
 
+	trials sync.Mutex   // held across a trial and across Adopt, which would take its task for one of the daemon's
 	starts sync.RWMutex // held for reading across a start and for writing across Adopt, which removes what is half made
 
 	mu      sync.Mutex // guards the fields below; held across nothing that blocks
@@ -102,6 +117,9 @@ type Executor struct {
 
 // Option changes what New finds out by itself.
 type Option func(*Executor)
+
+// WithNode says where the volumes are (in the state directory unless told otherwise), and which paths of the node tasks see only if these are allowed by themselves.
+func WithNode(node mounts.Node) Option { return func(e *Executor) { e.node = node } }
 
 // WithoutUserNamespaces gives each task a plain uid, as on kernels that cannot do more.
 func WithoutUserNamespaces(e *Executor) { e.userNS = false }
@@ -130,27 +148,31 @@ func New(stateDir, self string, logger *slog.Logger, options ...Option) (*Execut
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&0o077 != 0 {
 		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "other users can open %s", dir), "chmod 700 "+dir)
 	}
-	cgroups, scoped, cgroupsErr := hierarchies()
+	cgroups, scoped, cgroupsErr := cgroups.Hierarchies()
 	sum := sha256.Sum256([]byte(dir))
 	e := &Executor{dir: dir, self: self, parent: "warden-" + hex.EncodeToString(sum[:6]), mounts: tmpfsmount.Probe(), userNS: true,
-		cgroups: cgroups, scoped: scoped, foreign: confine.SubordinateIDs(), logger: logger, tasks: map[string]*task{}, claimed: map[uint32]bool{}}
+		cgroups: cgroups, scoped: scoped, foreign: confine.SubordinateIDs(), logger: logger, layerBytes: LayerBytesMax, tasks: map[string]*task{}, claimed: map[uint32]bool{}}
 	for _, option := range options {
 		option(e)
+	}
+	if e.node.Volumes == "" {
+		e.node.Volumes = filepath.Join(dir, ".volumes")
 	}
 	if e.mounts == tmpfsmount.Bind {
 		e.userNS = false // uid 0 of one may not open the directory that is bound
 	}
 	if e.userNS {
-		if err := e.probe(); err != nil {
+		if err := e.probe(false, ""); err != nil {
 			e.userNS = false
 			logger.Warn("tasks get no user namespaces of their own", "error", err)
 		}
 	}
 	if !e.userNS {
-		if err := e.probe(); err != nil {
+		if err := e.probe(false, ""); err != nil {
 			return nil, warden.Recode(warden.CodeUnsupported, op, explain(err))
 		}
 	}
+	e.tried = sync.OnceValues(e.tryImages)
 	if missing := unlimited(e.cgroups); len(missing) > 0 {
 		logger.Warn("cannot limit the CPU and memory of tasks: found no writable cgroup", "controllers", missing, "error", cgroupsErr)
 	}
@@ -163,15 +185,27 @@ func (e *Executor) Name() string { return "process" }
 // SecretMounts returns tmpfsmount.Detached or tmpfsmount.Bind.
 func (e *Executor) SecretMounts() string { return e.mounts }
 
-// Abilities returns the one kind of image that it runs, with the limits that this machine's cgroups enforce.
-func (e *Executor) Abilities() []executor.Ability {
-	return []executor.Ability{{Kind: warden.KindHost, Executor: e.Name(), LimitsCPU: e.cgroups["cpu"] != "", LimitsMemory: e.cgroups["memory"] != ""}}
+// Ability returns how it runs images of a kind, with the limits that this machine's cgroups enforce. Whether the machine can run images is tried when that is
+// first asked: where a Docker Engine runs them all, nobody asks.
+func (e *Executor) Ability(kind string) (executor.Ability, bool) {
+	a := executor.Ability{Kind: kind, Executor: e.Name(), LimitsCPU: e.cgroups["cpu"] != "", LimitsMemory: e.cgroups["memory"] != ""}
+	if kind == warden.KindImage && (e.images != nil || e.noImages != "") {
+		_, a.Trouble = e.tried()
+		return a, true
+	}
+	return a, kind == warden.KindHost
 }
 
-// probe starts a task that has no command.
-func (e *Executor) probe() error {
+// probe starts a task that has no command; of an image with the file system blank, where it is to have one.
+func (e *Executor) probe(image bool, blank string) error {
+	e.trials.Lock()
+	defer e.trials.Unlock()
 	id := warden.NewID()
-	j := job{TaskID: id, IDBase: confine.IDFirst, UserNS: e.userNS, Mounts: e.mounts, ProbeOnly: true, Service: "(a trial)"}
+	j := job{TaskID: id, IDBase: confine.IDFirst, UserNS: e.userNS, SecretMounts: e.mounts, ProbeOnly: true, Service: "(a trial)", FromImage: image, Blank: blank}
+	j.Container.Confinement = taskspec.ConfinementStrict
+	if image {
+		j.Container.Confinement, j.Layers = taskspec.ConfinementOrdinary, []string{e.dir}
+	}
 	t, err := e.launch(context.Background(), j, executor.Spec{})
 	if err != nil {
 		return err
@@ -184,6 +218,13 @@ func (e *Executor) probe() error {
 // for a limit that cannot be enforced. It takes about 10 ms.
 func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
 	j, err := e.job(spec)
+	if err == nil && j.FromImage {
+		var img Unpacked
+		if img, err = e.images.Get(ctx, spec); err == nil {
+			defer img.Hold.Close() // nil is fine
+			j.hold, err = img.Hold, j.fromImage(img)
+		}
+	}
 	if err != nil {
 		return nil, warden.Wrap("starting task "+spec.TaskID, err)
 	}
@@ -197,33 +238,64 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 	return t, nil
 }
 
+// RemoveVolume deletes a volume, as executor.Volumes says.
+func (e *Executor) RemoveVolume(ctx context.Context, name string) error {
+	return e.node.Remove(ctx, name)
+}
+
 // job checks a spec.
 func (e *Executor) job(spec executor.Spec) (job, error) {
 	const op = "checking the task"
 	if err := spec.Check(); err != nil {
 		return job{}, err
 	}
-	switch {
-	case spec.Image != Image:
-		return job{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the process executor cannot run image %.200q", spec.Image),
-			`use the image "host" and a command, or a node with the docker executor`)
-	case len(spec.Command) == 0 || spec.Command[0] == "":
+	if err := e.checkContainer(spec.Program); err != nil {
+		return job{}, err
+	}
+	if len(spec.Mounts) > 0 && e.mounts != tmpfsmount.Detached {
+		return job{}, warden.Errorf(warden.CodeUnsupported, op, "mounts need Linux 5.12 or later")
+	}
+	j := job{Node: e.node, TaskID: spec.TaskID, Service: spec.ServiceName, Program: spec.Program, Check: spec.Health.Command(nil), UserNS: e.userNS, SecretMounts: e.mounts, FromImage: warden.KindOf(spec.Image) == warden.KindImage}
+	if j.FromImage {
+		a, able := e.Ability(warden.KindImage)
+		switch {
+		case !able:
+			return job{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the process executor cannot run image %.200q", spec.Image),
+				`use the image "host" and a command, or a node with the docker executor`)
+		case a.Trouble != "":
+			return job{}, warden.Errorf(warden.CodeUnsupported, op, "%s", a.Trouble)
+		}
+		j.Blank, _ = e.tried()
+	} else if j.Command = j.CommandLine(nil, nil); len(j.Command) == 0 || j.Command[0] == "" {
 		return job{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it has no command, and the image host has no default"),
 			"give a command after the image")
 	}
-	j := job{TaskID: spec.TaskID, Service: spec.ServiceName, Program: spec.Program, UserNS: e.userNS, Mounts: e.mounts}
 	files := make([]tmpfsmount.File, 0, len(spec.Secrets))
 	for _, s := range spec.Secrets {
-		j.Secrets = append(j.Secrets, secretHeader{Target: s.Target, UID: s.UID, GID: s.GID, Mode: s.Mode, Size: s.Data.Len()})
 		files = append(files, tmpfsmount.File{Name: s.Target, Mode: s.Mode, Data: s.Data})
-		for _, id := range []uint32{s.UID, s.GID} {
+	}
+	var err error
+	if j.Secrets, err = j.headers(spec.Secrets); err != nil {
+		return job{}, err
+	}
+	if j.Configs, err = j.headers(spec.Configs); err != nil {
+		return job{}, err
+	}
+	_, err = tmpfsmount.NewPlan(files)
+	return j, err
+}
+
+// headers returns what a supervisor has to know of secrets or configs before their values.
+func (j job) headers(files []executor.SecretFile) (headers []secretHeader, err error) {
+	for _, f := range files {
+		headers = append(headers, secretHeader{Target: f.Target, UID: f.UID, GID: f.GID, Mode: f.Mode, Size: f.Data.Len()})
+		for _, id := range []uint32{f.UID, f.GID} {
 			if _, err := j.hostID(id); err != nil {
-				return job{}, err
+				return nil, err
 			}
 		}
 	}
-	_, err := tmpfsmount.NewPlan(files)
-	return j, err
+	return headers, nil
 }
 
 // claimIDs draws a slot of uids that no task of this executor has, and no user of this host by /etc/subuid: whoever has a
@@ -257,7 +329,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		return nil, warden.Recode(warden.CodeInternal, "creating the task's directory", err)
 	}
 	j.Cgroup = e.cgroupOf(j.TaskID)
-	t := &task{e: e, id: j.TaskID, dir: j.Dir, idBase: j.IDBase, netns: j.ownNetns(), cgroup: j.Cgroup, done: make(chan struct{})}
+	t := &task{e: e, id: j.TaskID, dir: j.Dir, idBase: j.IDBase, netns: j.ownNetns(), cgroup: j.Cgroup, grace: j.StopGrace, done: make(chan struct{})}
 	defer func() {
 		if err == nil {
 			return
@@ -277,6 +349,13 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	defer stderr.Close()
+	var checks *os.File // nil is a descriptor that is closed
+	if len(j.Check) > 0 {
+		if checks, err = health.Prepare(j.Dir, j.Health); err != nil {
+			return nil, err
+		}
+		defer checks.Close()
+	}
 	jobR, jobW, err := os.Pipe()
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
@@ -286,8 +365,12 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		return nil, errors.Join(warden.Recode(warden.CodeInternal, op, err), jobR.Close(), jobW.Close())
 	}
 	defer reportR.Close()
+	hold := j.hold // the supervisor has it for as long as the task lives
+	if hold == nil {
+		hold = lock
+	}
 	cmd := &exec.Cmd{Path: e.self, Args: []string{"warden", superviseVerb, j.TaskID}, Dir: "/", Env: []string{"GOMAXPROCS=1"}, Stderr: stderr,
-		ExtraFiles: []*os.File{jobR, reportW, lock}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+		ExtraFiles: []*os.File{jobR, reportW, lock, hold, checks}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	err = cmd.Start()
 	jobR.Close()
 	reportW.Close()
@@ -328,12 +411,12 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 // instruct gives the supervisor its job, connects the task's network namespace where it has one to connect, and returns what the supervisor reports.
 func (t *task) instruct(ctx context.Context, j job, spec executor.Spec, jobs io.Writer, reports io.Reader) error {
 	const op = "instructing the task's supervisor"
-	sendErr := j.send(jobs, spec.Secrets)
+	sendErr := j.send(jobs, slices.Concat(spec.Secrets, spec.Configs))
 	var r report
 	err := readFrame(reports, &r)
 	if err == nil && r.Netns {
 		if spec.Connect != nil {
-			if err := spec.Connect(ctx, netnsPath(t.pid)); err != nil {
+			if err := spec.Connect(ctx, netns.Of(t.pid)); err != nil {
 				return warden.Wrap("connecting the task's network", err)
 			}
 		}
@@ -390,6 +473,8 @@ const (
 // removed, and cgroups without a task.
 func (e *Executor) Adopt(ctx context.Context) ([]executor.Task, error) {
 	const op = "adopting tasks"
+	e.trials.Lock()
+	defer e.trials.Unlock()
 	e.starts.Lock()
 	defer e.starts.Unlock()
 	entries, err := os.ReadDir(e.dir)
@@ -450,7 +535,7 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 		}
 		return nil, t.wipe()
 	}
-	t.idBase, t.pid, t.netns = r.IDBase, r.PID, r.Netns
+	t.idBase, t.pid, t.netns, t.grace = r.IDBase, r.PID, r.Netns, r.StopGrace
 	if r.Cgroup != nil {
 		t.cgroup = *r.Cgroup
 	}

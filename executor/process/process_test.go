@@ -87,7 +87,7 @@ func host(ids bool) conformance.Host {
 		},
 		Paths: func(e executor.Executor) []string { return []string{e.(opened).dir, "/dev/shm", "/run"} },
 	}
-	for controller, present := range map[string]func(){"memory": func() { h.Memory = true }, "pids": func() { h.Pids = process.PidsMax }} {
+	for controller, present := range map[string]func(){"memory": func() { h.Memory = true }, "pids": func() { h.Pids = taskspec.PidsStrict }} {
 		if unix.Access("/sys/fs/cgroup/"+controller, unix.W_OK) == nil {
 			present()
 		} else if all, err := os.ReadFile("/sys/fs/cgroup/cgroup.controllers"); err == nil && strings.Contains(string(all), controller) {

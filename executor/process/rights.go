@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/cgroups"
 )
 
 // needed are the capabilities without which no task can start.
@@ -78,9 +79,9 @@ func (d denied) Error() string { return string(d) }
 func (d denied) Is(target error) bool { return target == fs.ErrPermission }
 
 // unlimited returns the controllers that no task can be limited by. Pure.
-func unlimited(cgroups map[string]string) (missing []string) {
-	for _, c := range controllers {
-		if cgroups[c] == "" {
+func unlimited(found map[string]string) (missing []string) {
+	for _, c := range cgroups.Controllers {
+		if found[c] == "" {
 			missing = append(missing, c)
 		}
 	}

@@ -43,6 +43,10 @@ func Self(logger *slog.Logger) (string, error) {
 	return self, nil
 }
 
+// keptFrom is the lowest descriptor that the helper may have. Each process that is started from its path gets files of its own as 3, 4 and so on, and
+// they take the place of what the daemon has there.
+const keptFrom = 64
+
 // inMemory makes an executable file that nobody can change and that has no name, and tries it.
 func inMemory(name string, content []byte) (string, error) {
 	const flags = unix.MFD_CLOEXEC | unix.MFD_ALLOW_SEALING
@@ -64,9 +68,14 @@ func inMemory(name string, content []byte) (string, error) {
 	if _, err := unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_SEAL|unix.F_SEAL_SHRINK|unix.F_SEAL_GROW|unix.F_SEAL_WRITE); err != nil {
 		return "", os.NewSyscallError("fcntl", err)
 	}
-	kept, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), unix.O_RDONLY|unix.O_CLOEXEC, 0) // until the process ends
+	readable, err := os.Open(fmt.Sprintf("/proc/self/fd/%d", f.Fd()))
 	if err != nil {
-		return "", os.NewSyscallError("open", err)
+		return "", err
+	}
+	defer readable.Close()
+	kept, err := unix.FcntlInt(readable.Fd(), unix.F_DUPFD_CLOEXEC, keptFrom) // until the process ends
+	if err != nil {
+		return "", os.NewSyscallError("fcntl", err)
 	}
 	if err := f.Close(); err != nil {
 		return "", err

@@ -64,6 +64,17 @@ func TestInMemory(t *testing.T) {
 	}
 }
 
+// The helper runs whatever number of files it is given, and however few the daemon had open before.
+func TestInMemoryWithFiles(t *testing.T) {
+	cmd := exec.Command(InMemory(t, BuildHelper(t)), checkVerb)
+	for range keptFrom - 3 {
+		cmd.ExtraFiles = append(cmd.ExtraFiles, os.Stderr)
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("running the helper with %d files = %v\n%s", len(cmd.ExtraFiles), err, out)
+	}
+}
+
 // Without a helper in it a daemon runs itself.
 func TestSelf(t *testing.T) {
 	got, err := Self(slog.New(slog.DiscardHandler))

@@ -2,6 +2,7 @@ package process
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
+	"warden/internal/cgroups"
 	"warden/tmpfsmount"
 )
 
@@ -26,6 +28,8 @@ const (
 	jobFD    = 3 // job, from the daemon
 	reportFD = 4 // report, to the daemon
 	lockFD   = 5 // the lock file, locked
+	holdFD   = 6 // Unpacked.Hold
+	checksFD = 7 // the socket for health checks, where the task has some
 )
 
 // drainTime is how long a supervisor reads on when all of the task is gone: only a program that handed its output to a
@@ -40,7 +44,7 @@ func supervise() int {
 	signal.Notify(orders, unix.SIGTERM, scopeSignal)
 	_ = unix.Umask(0o077)
 	daemon := os.NewFile(reportFD, "report")
-	for _, fd := range []int{jobFD, reportFD, lockFD} {
+	for _, fd := range []int{jobFD, reportFD, lockFD, holdFD, checksFD} {
 		unix.CloseOnExec(fd)
 	}
 	if err := hide(); err != nil {
@@ -48,17 +52,17 @@ func supervise() int {
 		return 1
 	}
 	jobs := os.NewFile(jobFD, "job")
-	j, plan, wipe, err := receive(jobs)
+	j, files, wipe, err := receive(jobs)
 	if j.Dir == "" { // the daemon died
 		wipe()
 		return 1
 	}
 	s := &supervisor{job: j, daemon: daemon, answers: jobs}
 	if err == nil {
-		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, PID: os.Getpid(), IDBase: j.IDBase, Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup})
+		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, PID: os.Getpid(), IDBase: j.IDBase, Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup, StopGrace: j.StopGrace})
 	}
 	if err == nil {
-		err = s.start(plan)
+		err = s.start(files)
 	}
 	wipe()
 	exit := executor.Exit{At: time.Now().UTC()}
@@ -96,58 +100,109 @@ type supervisor struct {
 }
 
 // start brings the task to the point where its program runs. Errors carry what Start returns.
-func (s *supervisor) start(plan tmpfsmount.Plan) error {
-	ij := initJob{Hostname: hostname(s.job.TaskID), Program: s.job.Program, ID: int(s.job.IDBase), ProbeOnly: s.job.ProbeOnly}
+func (s *supervisor) start(files []tmpfsmount.File) error {
+	ij := initJob{Hostname: cmp.Or(s.job.Container.Hostname, hostname(s.job.TaskID)), Program: s.job.Program, ID: int(s.job.IDBase), ProbeOnly: s.job.ProbeOnly,
+		FromImage: s.job.FromImage, Writable: s.job.Writable, Check: s.job.Check}
 	if s.job.UserNS {
 		ij.ID = 0
 	}
 	if err := s.makeNetns(); err != nil {
 		return err
 	}
-	var secrets *os.File
-	if !plan.Empty() {
-		var err error
-		if s.job.Mounts == tmpfsmount.Detached {
-			secrets, err = tmpfsmount.Build(plan)
-			ij.SecretsFD = true
-		} else {
-			ij.SecretsDir, err = fillPrivately(plan, filepath.Join(s.job.Dir, mountDir))
-		}
+	for _, c := range s.job.Configs {
+		ij.Configs = append(ij.Configs, c.Target)
+	}
+	var secrets, configs *os.File
+	if !s.job.FromImage {
+		secretsPlan, configsPlan, err := s.job.plan(files, user{})
 		if err != nil {
 			return err
 		}
+		if secrets, ij.SecretsDir, err = s.mount(secretsPlan, mountDir); err != nil {
+			return err
+		}
 		defer secrets.Close() // nil is fine
+		if configs, ij.ConfigsDir, err = s.mount(configsPlan, configDir); err != nil {
+			return err
+		}
+		defer configs.Close()
+		ij.SecretsFD, ij.ConfigsFD = secrets != nil, configs != nil
 	}
 	log, err := newLogWriter(s.job.Dir)
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "opening the task's log", err)
 	}
-	if err := s.job.Cgroup.create(limits{s.job.LimitNanoCPUs, s.job.LimitMemoryBytes}); err != nil {
+	if err := s.job.Cgroup.create(cgroups.Limits{NanoCPUs: s.job.LimitNanoCPUs, MemoryBytes: s.job.LimitMemoryBytes, Pids: s.job.PidsLimit()}); err != nil {
 		return err
 	}
-	toInit, err := s.spawn(log, secrets)
+	var channel *os.File // to init, for the mounts of an image
+	passed := secrets
+	if s.job.FromImage {
+		if channel, passed, err = socketPair(); err != nil {
+			return warden.Recode(warden.CodeInternal, "starting the task's init", err)
+		}
+		defer channel.Close()
+		defer passed.Close()
+	}
+	sources, trees, asked, err := s.mountAll(initChecksFD + 1)
+	if err != nil {
+		return err
+	}
+	defer sources.Close()
+	ij.Mounted = asked
+	var checks *os.File
+	if len(s.job.Check) > 0 {
+		checks = os.NewFile(checksFD, "checks")
+	}
+	toInit, err := s.spawn(log, append([]*os.File{passed, configs, checks}, trees...)...)
+	closeAll(trees)
+	checks.Close() // nil is fine
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "starting the task's init", err)
 	}
 	// The program starts with a higher oom_score_adj than its init, so that not the whole task goes with one process.
 	adjust := fmt.Sprintf("/proc/%d/oom_score_adj", s.init.Process.Pid)
-	_ = set(adjust, "500")
-	defer set(adjust, "0")
+	_ = cgroups.Set(adjust, "500")
+	defer cgroups.Set(adjust, "0")
+	var m imageMounts
+	if s.job.FromImage {
+		if m, err = s.furnish(&ij, files); err != nil {
+			return err
+		}
+		defer m.close()
+	}
+	restore, err := s.setLimits()
+	if err != nil {
+		return err
+	}
+	defer restore()
 	if err := s.awaitConnection(); err != nil {
 		return err
 	}
 	if err := writeFrame(toInit, ij); err != nil {
 		return warden.Recode(warden.CodeInternal, "telling the task's init", err)
 	}
-	var r report
-	if err := readFrame(s.reports, &r); err != nil {
-		return warden.Errorf(warden.CodeInternal, "starting the task", "its init ended early%s", s.lastWords())
+	if channel != nil {
+		if err := m.send(channel); err != nil {
+			return warden.Recode(warden.CodeInternal, "telling the task's init", err)
+		}
 	}
-	return r.err()
+	for {
+		var r report
+		if err := readFrame(s.reports, &r); err != nil {
+			return warden.Errorf(warden.CodeInternal, "starting the task", "its init ended early%s", s.lastWords())
+		}
+		if !r.Filled {
+			return r.err()
+		}
+		if err := errors.Join(sources.Filled(), writeFrame(toInit, struct{}{})); err != nil {
+			return warden.Recode(warden.CodeInternal, "filling a volume", err)
+		}
+	}
 }
 
 // spawn starts init in its namespaces and the copying of the task's output. init waits for its job before it does anything.
-func (s *supervisor) spawn(log *logWriter, secrets *os.File) (toInit *os.File, err error) {
+func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File, err error) {
 	var theirs []*os.File
 	defer func() {
 		for _, f := range theirs {
@@ -172,11 +227,13 @@ func (s *supervisor) spawn(log *logWriter, secrets *os.File) (toInit *os.File, e
 		if err := f.Chown(int(s.job.IDBase), int(s.job.IDBase)); err != nil {
 			return nil, err
 		}
+		if s.job.FromImage { // whose program may change to another user
+			if err := f.Chmod(0o666); err != nil {
+				return nil, err
+			}
+		}
 	}
-	extra := []*os.File{jobR, reportW}
-	if secrets != nil {
-		extra = append(extra, secrets)
-	}
+	extra := append([]*os.File{jobR, reportW}, passed...) // nil is a descriptor that is closed
 	cmd, err := s.job.Cgroup.start(func() *exec.Cmd {
 		attr := &syscall.SysProcAttr{
 			Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS,
@@ -285,7 +342,19 @@ func (s *supervisor) lastWords() string {
 	return ""
 }
 
-// fillPrivately mounts the secrets on dir in a mount namespace that only this process and the task's init are in.
+// mount makes a mount for the task's init: a detached one, or where the kernel has none of these, one at a path. An empty plan gives none.
+func (s *supervisor) mount(plan tmpfsmount.Plan, name string) (detached *os.File, dir string, err error) {
+	switch {
+	case plan.Empty():
+	case s.job.SecretMounts == tmpfsmount.Detached:
+		detached, err = tmpfsmount.Build(plan)
+	default:
+		dir, err = fillPrivately(plan, filepath.Join(s.job.Dir, name))
+	}
+	return detached, dir, err
+}
+
+// fillPrivately mounts the plan's files on dir in a mount namespace that only this process and the task's init are in.
 func fillPrivately(plan tmpfsmount.Plan, dir string) (string, error) {
 	const op = "leaving the host's mount namespace"
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {

@@ -1,17 +1,22 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/executor"
+	"warden/executor/health"
+	"warden/executor/refresh"
+	"warden/internal/netns"
 )
 
 // killSlack is how long after its grace a supervisor has to end a task before it is killed itself.
@@ -24,8 +29,9 @@ type task struct {
 	idBase  uint32
 	netns   bool // it has a network namespace of its own
 	cgroup  cgroup
-	pid     int         // of the supervisor
-	process *os.Process // the supervisor, by pidfd; nil if it had ended before it was found
+	grace   time.Duration // for executor.OwnGrace; 0: the default
+	pid     int           // of the supervisor
+	process *os.Process   // the supervisor, by pidfd; nil if it had ended before it was found
 	done    chan struct{}
 	exit    executor.Exit // once done is closed
 }
@@ -43,7 +49,7 @@ func (t *task) Netns() string {
 	if !t.netns || t.process.Signal(unix.Signal(0)) != nil { // the process ID is the supervisor's until it has been waited for
 		return ""
 	}
-	return netnsPath(t.pid)
+	return netns.Of(t.pid)
 }
 
 // find looks for the supervisor of a task that another daemon started, and watches it.
@@ -108,6 +114,9 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 		return nil
 	default:
 	}
+	if grace == executor.OwnGrace {
+		grace = cmp.Or(t.grace, warden.StopGraceDefault)
+	}
 	grace = min(max(grace, 0), warden.StopGraceMax)
 	op, slack := "stopping task "+t.id, killSlack
 	if err := writeJSON(t.dir, stopFile, stopOrder{Grace: grace}); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -131,6 +140,32 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 			return warden.Wrap(op, ctx.Err())
 		}
 	}
+}
+
+// Refresh gives the task other values of its secrets and configs, in the mount namespace of its init, which is the supervisor's only child.
+func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFile) error {
+	op := "refreshing task " + t.id
+	children, err := refresh.Children(t.pid)
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
+	for _, pid := range children {
+		fd, err := unix.PidfdOpen(pid, 0)
+		if err != nil {
+			continue // it has ended
+		}
+		defer unix.Close(fd)
+		if now, err := refresh.Children(t.pid); err != nil || !slices.Contains(now, pid) || t.process.Signal(unix.Signal(0)) != nil {
+			continue // the pidfd may be somebody else's
+		}
+		return warden.Wrap(op, refresh.Files(ctx, t.dir, refresh.Init{PID: pid, FD: fd}, secrets, configs))
+	}
+	return nil
+}
+
+// Health has the task checked by its init.
+func (t *task) Health(ctx context.Context, f func(executor.Health)) error {
+	return warden.Wrap("task "+t.id, health.Follow(ctx, t.dir, f))
 }
 
 // Logs calls f with lines of output. After Remove there are none.

@@ -9,11 +9,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"time"
 
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
+	"warden/executor/mounts"
 	"warden/internal/sensitive"
 	"warden/taskspec"
 	"warden/tmpfsmount"
@@ -31,12 +34,21 @@ type job struct {
 	TaskID  string
 	Service string `json:"-"` // its name, for people
 	taskspec.Program
-	Cgroup    cgroup
-	IDBase    uint32 // first uid and gid of the host that are this task's
-	UserNS    bool
-	Mounts    string // tmpfsmount.Detached or Bind
-	Secrets   []secretHeader
-	ProbeOnly bool // build the root, run nothing
+	Cgroup       cgroup
+	IDBase       uint32 // first uid and gid of the host that are this task's
+	UserNS       bool
+	SecretMounts string // tmpfsmount.Detached or Bind
+	Node         mounts.Node
+	Secrets      []secretHeader
+	Configs      []secretHeader // their values follow those of the secrets
+	ProbeOnly    bool           // build the root, run nothing
+	Check        []string       // command of the health check; empty: the task has none
+
+	hold      *os.File // of its image, which stays on the node for as long as the supervisor has this open
+	FromImage bool     // its root is an image, else that of the image host
+	Layers    []string // of the image: folders, lowest first
+	Writable  []string // folders that it writes to although its root is read-only
+	Blank     string   // a file system for what it writes to the image, to copy; "": it writes to the state directory
 }
 
 // hostID translates a uid or gid as the task sees it. Without a user namespace the task has one, which stands for all.
@@ -63,13 +75,22 @@ type initJob struct {
 	ID         int // uid and gid of the task as its init sees them: 0 in a user namespace
 	SecretsFD  bool
 	SecretsDir string
+	ConfigsFD  bool
+	Configs    []string // paths of the files of the mount with configs, which are named by their numbers
+	ConfigsDir string   // where that mount is, if it is not detached
 	ProbeOnly  bool
+	FromImage  bool
+	Writable   []string
+	User       user // of an image's program
+	Mounted    []mounted
+	Check      []string
 }
 
 // report is what init tells the supervisor, and the supervisor the daemon: first that the program runs, or why not; then
 // (init only) how it ended.
 type report struct {
 	Netns   bool        `json:",omitempty"` // the task's network namespace is there; the supervisor waits for a connected
+	Filled  bool        `json:",omitempty"` // new volumes have what the image has; init waits for an answer
 	Running bool        `json:",omitempty"`
 	Code    warden.Code `json:",omitempty"`
 	Op      string      `json:",omitempty"`
@@ -131,7 +152,7 @@ func readFrame(r io.Reader, v any) error {
 	return json.Unmarshal(b, v)
 }
 
-// send writes the job and the values of its secrets.
+// send writes the job and the values of its secrets and configs.
 func (j job) send(w io.Writer, secrets []executor.SecretFile) error {
 	if err := writeFrame(w, j); err != nil {
 		return err
@@ -144,39 +165,58 @@ func (j job) send(w io.Writer, secrets []executor.SecretFile) error {
 	return nil
 }
 
-// receive is the inverse of send. The caller wipes the plan's data with wipe.
-func receive(r io.Reader) (j job, plan tmpfsmount.Plan, wipe func(), err error) {
-	var files []tmpfsmount.File
+// receive is the inverse of send. The caller wipes the files' data with wipe.
+func receive(r io.Reader) (j job, files []tmpfsmount.File, wipe func(), err error) {
 	wipe = func() {
 		for _, f := range files {
 			f.Data.Wipe()
 		}
 	}
 	if err := readFrame(r, &j); err != nil {
-		return j, plan, wipe, err
+		return j, files, wipe, err
 	}
-	for _, s := range j.Secrets {
-		if s.Size < 0 || s.Size > warden.SecretBytesMax {
-			return j, plan, wipe, warden.Errorf(warden.CodeTooLarge, "receiving a secret", "%d bytes", s.Size)
+	for i, s := range slices.Concat(j.Secrets, j.Configs) {
+		name, bytesMax := s.Target, warden.SecretBytesMax
+		if i >= len(j.Secrets) {
+			name, bytesMax = strconv.Itoa(i-len(j.Secrets)), warden.ConfigBytesMax
+		}
+		if s.Size < 0 || s.Size > bytesMax {
+			return j, files, wipe, warden.Errorf(warden.CodeTooLarge, "receiving a secret", "%d bytes", s.Size)
 		}
 		value := make([]byte, s.Size)
 		_, err := io.ReadFull(r, value)
-		file := tmpfsmount.File{Name: s.Target, Mode: s.Mode, Data: sensitive.New(value)}
+		file := tmpfsmount.File{Name: name, Mode: s.Mode, Data: sensitive.New(value)}
 		files = append(files, file)
 		if err != nil {
-			return j, plan, wipe, err
+			return j, files, wipe, err
 		}
 		at := &files[len(files)-1]
 		if at.UID, err = j.hostID(s.UID); err != nil {
-			return j, plan, wipe, err
+			return j, files, wipe, err
 		}
 		if at.GID, err = j.hostID(s.GID); err != nil {
-			return j, plan, wipe, err
+			return j, files, wipe, err
 		}
-		*at = at.For(j.IDBase, j.IDBase)
 	}
-	plan, err = tmpfsmount.NewPlan(files)
-	return j, plan, wipe, err
+	return j, files, wipe, nil
+}
+
+// plan returns the mounts of the task's secrets and of its configs, which its program can read. The owner 0 means the user u that it starts as.
+func (j job) plan(files []tmpfsmount.File, u user) (secrets, configs tmpfsmount.Plan, err error) {
+	uid, gid := j.IDBase+uint32(u.UID), j.IDBase+uint32(u.GID)
+	for i, f := range files {
+		if f.UID == j.IDBase {
+			f.UID = uid
+		}
+		if f.GID == j.IDBase {
+			f.GID = gid
+		}
+		files[i] = f.For(uid, gid)
+	}
+	if secrets, err = tmpfsmount.NewPlan(files[:len(j.Secrets)]); err == nil {
+		configs, err = tmpfsmount.NewConfigPlan(files[len(j.Secrets):])
+	}
+	return secrets, configs, err
 }
 
 // Files of a task's directory. None holds a secret, a command or an environment. They need not survive a loss of power,
@@ -190,6 +230,7 @@ const (
 	logFile    = "log"
 	oldLogFile = "log.1"
 	mountDir   = "secrets" // mount point in the supervisor's own namespace, for tmpfsmount.Bind
+	configDir  = "configs" // the same
 )
 
 // record is what a daemon that starts again needs to find a task's supervisor. The supervisor writes it, while it holds the
@@ -202,6 +243,8 @@ type record struct {
 	Probe  bool    `json:",omitempty"` // nobody's task: New was trying the machine
 	Netns  bool    `json:",omitempty"` // the task, and the supervisor with it, has a network namespace of its own
 	Cgroup *cgroup `json:",omitempty"` // nil: the one that the executor would give it; older daemons wrote none
+
+	StopGrace time.Duration `json:",omitempty"` // 0: the default
 }
 
 // stopOrder says how long the program has after SIGTERM.

@@ -1,14 +1,15 @@
-// Package netns runs a function in another network namespace. Sockets and files that the function opens belong to that namespace for good.
+// Package netns finds network namespaces, and runs functions in them. Sockets and files that the function opens belong to that namespace for good.
 //
-// What must always hold: no other goroutine ever runs in that namespace.
+// What must always hold: no other goroutine ever runs in that namespace, and no thread stays there.
 package netns
 
 import (
 	"fmt"
 	"os"
-	"runtime"
 
 	"golang.org/x/sys/unix"
+
+	"warden/internal/thread"
 )
 
 // Do calls f in the namespace that path opens, and returns its error. f must not start goroutines that need the namespace.
@@ -18,14 +19,31 @@ func Do(path string, f func() error) error {
 		return fmt.Errorf("opening the network namespace: %w", err)
 	}
 	defer ns.Close()
-	done := make(chan error, 1)
-	go func() { // ends with f, and its thread with it
-		runtime.LockOSThread()
+	return thread.Run(func() error {
 		if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
-			done <- fmt.Errorf("entering the network namespace: %w", err)
-			return
+			return fmt.Errorf("entering the network namespace: %w", err)
 		}
-		done <- f()
-	}()
-	return <-done
+		return f()
+	})
+}
+
+// Of returns the path that opens the network namespace of a process, or of its first thread.
+func Of(pid int) string { return fmt.Sprintf("/proc/%d/ns/net", pid) }
+
+// LoopbackUp brings up the loopback device of the calling thread's namespace.
+func LoopbackUp() error {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return os.NewSyscallError("socket", err)
+	}
+	defer unix.Close(fd)
+	lo, err := unix.NewIfreq("lo")
+	if err == nil {
+		err = unix.IoctlIfreq(fd, unix.SIOCGIFFLAGS, lo)
+	}
+	if err == nil && lo.Uint16()&unix.IFF_UP == 0 {
+		lo.SetUint16(lo.Uint16() | unix.IFF_UP)
+		err = unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, lo)
+	}
+	return os.NewSyscallError("bringing lo up", err)
 }

@@ -163,8 +163,8 @@ func (c *cluster) randomChange() {
 		n := &api.Network{Id: id, Name: "n" + id, Zones: slices.Compact([]string{zone.Draw(t, "zone"), zone.Draw(t, "zone")})}
 		c.change(api.Kind_KIND_NETWORK, id, func(s *state) { s.networks[id] = n })
 	case 4:
-		if id, ok := pick(t, s.networks); ok && !slices.ContainsFunc(s.Tasks(), func(t *api.Task) bool { return slices.Contains(networksOf(t.Spec), id) }) &&
-			!slices.ContainsFunc(s.Services(), func(s *api.Service) bool { return slices.Contains(networksOf(s.Spec.Task), id) }) {
+		if id, ok := pick(t, s.networks); ok && !slices.ContainsFunc(s.Tasks(), func(t *api.Task) bool { return slices.Contains(t.Spec.NetworkIDs(), id) }) &&
+			!slices.ContainsFunc(s.Services(), func(s *api.Service) bool { return slices.Contains(s.Spec.Task.NetworkIDs(), id) }) {
 			c.change(api.Kind_KIND_NETWORK, id, func(s *state) { delete(s.networks, id) })
 		}
 	case 5, 6:

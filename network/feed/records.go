@@ -33,7 +33,7 @@ func peerOf(n *api.Node, blocks []*api.AddressBlock) *api.NetworkPeer {
 	if n.GetNetwork() == nil {
 		return nil
 	}
-	p := &api.NetworkPeer{NodeId: n.GetId(), Number: n.GetNetwork().GetNumber(), Address: n.GetNetwork().GetAddress(), Keys: n.GetNetwork().GetKeys(), Ips: realIPs(n),
+	p := &api.NetworkPeer{NodeId: n.GetId(), Number: n.GetNetwork().GetNumber(), Address: n.GetNetwork().GetAddress(), Keys: n.GetNetwork().GetKeys(), Ips: append(realIPs(n), n.GetAddedIps()...),
 		SaidIps: n.GetDescription().GetNetwork().GetIps()}
 	for _, b := range blocks {
 		p.Blocks = append(p.Blocks, b.GetPrefix())
@@ -70,9 +70,16 @@ func taskOf(t *api.Task) *api.TaskEndpoint {
 	if t.GetAddress() == "" || !t.Holds() {
 		return nil
 	}
-	s := t.GetStatus()
 	return &api.TaskEndpoint{TaskId: t.GetId(), ServiceId: t.GetServiceId(), Address: t.GetAddress(),
-		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING && t.GetDesiredState() == api.TaskState_TASK_RUNNING}
+		Ready: t.Serves() && t.GetDesiredState() == api.TaskState_TASK_RUNNING}
+}
+
+// networkOf returns what a node needs to know of a network itself; nil for nil. Its zones, labels and subnet are for operators. Pure.
+func networkOf(n *api.Network) *api.Network {
+	if n == nil {
+		return nil
+	}
+	return &api.Network{Id: n.GetId(), Name: n.GetName(), Internal: n.GetInternal()}
 }
 
 // serviceIn returns the service as tasks of the network find it. Pure.
@@ -90,7 +97,7 @@ func serviceIn(s *api.Service, a *api.NetworkAttachment) *api.ServiceEndpoint {
 func portsFor(s *api.Service, zone string) *api.ServiceEndpoint {
 	var ports []*api.PortConfig
 	for _, p := range s.GetPorts() {
-		if slices.Contains(portZones(s, p), zone) {
+		if slices.Contains(s.Answers(p), zone) {
 			ports = append(ports, &api.PortConfig{Protocol: p.GetProtocol(), Target: p.GetTarget(), Published: p.GetPublished(), Mode: p.GetMode()})
 		}
 	}
@@ -100,35 +107,16 @@ func portsFor(s *api.Service, zone string) *api.ServiceEndpoint {
 	return &api.ServiceEndpoint{ServiceId: s.GetId(), Name: s.GetSpec().GetName(), Ports: ports}
 }
 
-// portZones returns the zones whose nodes answer the port: the service's own, and with ingress those that the port names.
-func portZones(s *api.Service, p *api.PortConfig) []string {
-	own := s.GetSpec().GetTask().GetZone()
-	if p.GetMode() == api.PublishMode_PUBLISH_HOST {
-		return []string{own}
-	}
-	return append([]string{own}, p.GetZones()...)
-}
-
 // answering returns the distinct zones whose nodes answer a port of the service, its own first.
 func answering(s *api.Service) (zones []string) {
 	for _, p := range s.GetPorts() {
-		for _, z := range portZones(s, p) {
+		for _, z := range s.Answers(p) {
 			if !slices.Contains(zones, z) {
 				zones = append(zones, z)
 			}
 		}
 	}
 	return zones
-}
-
-// networksOf returns the distinct IDs of the networks that the task is in.
-func networksOf(spec *api.TaskSpec) (ids []string) {
-	for _, a := range spec.GetNetwork().GetNetworks() {
-		if !slices.Contains(ids, a.GetNetworkId()) {
-			ids = append(ids, a.GetNetworkId())
-		}
-	}
-	return ids
 }
 
 // entriesOf returns the service's entries, by scope.

@@ -111,7 +111,7 @@ func expected(s *state, id string) *network.State {
 	}
 	scope := func(id string) *network.Scope {
 		if out.Scopes[id] == nil {
-			out.Scopes[id] = &network.Scope{Network: s.networks[id], Peers: map[string]*api.NetworkPeer{}, Services: map[string]*api.ServiceEndpoint{}, Tasks: map[string]*api.TaskEndpoint{}}
+			out.Scopes[id] = &network.Scope{Network: networkOf(s.networks[id]), Peers: map[string]*api.NetworkPeer{}, Services: map[string]*api.ServiceEndpoint{}, Tasks: map[string]*api.TaskEndpoint{}}
 		}
 		return out.Scopes[id]
 	}

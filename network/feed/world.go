@@ -170,7 +170,7 @@ func versionOf(v view, k store.Key) uint64 {
 
 // scopesOf returns the scopes that the task is in while it has an address.
 func (w *world) scopesOf(t *api.Task) []string {
-	return append(networksOf(t.GetSpec()), w.ports[t.GetServiceId()]...)
+	return append(t.GetSpec().NetworkIDs(), w.ports[t.GetServiceId()]...)
 }
 
 // poolsOf returns the prefixes that addresses of tasks and virtual IPs are from, as nodes of the zone know them.
@@ -255,7 +255,7 @@ func (w *world) network(v view, id string) {
 	} else {
 		w.networks[id] = next
 		w.join(id, pairs(next.GetZones()))
-		w.put(id, name{aNetwork, ""}, next)
+		w.put(id, name{aNetwork, ""}, networkOf(next))
 	}
 	if old.GetSubnet() != "" || next.GetSubnet() != "" { // its zones have to know it
 		for _, z := range slices.Concat(old.GetZones(), next.GetZones()) {

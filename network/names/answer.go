@@ -9,13 +9,13 @@ import (
 	"github.com/miekg/dns"
 )
 
-// verdict is what comes of a query.
+// verdict is how a query is answered.
 type verdict struct {
-	answer  []byte   // to send; nil: nothing
+	answer  []byte   // to send; nil: none
 	outside *dns.Msg // to ask the node's resolvers; nil: answer is all
 }
 
-// judge decides about a query that the task sent. room is how long an answer may be if the query says nothing else.
+// judge decides how to answer a query of the task. room is the longest answer in bytes, unless the query allows more.
 func (t *client) judge(query []byte, room int) verdict {
 	var q dns.Msg
 	if err := q.Unpack(query); err != nil {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// pool is something that all tasks need and of which there are size.
+// pool is a resource that all tasks share. There are size of it.
 type pool struct {
 	size int
 
@@ -13,14 +13,14 @@ type pool struct {
 	used int
 }
 
-// claim is what one task has of a pool.
+// claim is the part of a pool that one task has.
 type claim struct {
 	pool *pool
 	held int
 }
 
-// take takes one, if the task has no more than a sixteenth of what is left. So there is always something left for others, however many
-// take what they can, and whoever has none gets one.
+// take takes one for the task, unless the task already has more than a sixteenth of what is left. So something is left for the other tasks, even if
+// many take as much as they can, and a task that has none gets one.
 func (c *claim) take() bool {
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()
@@ -39,10 +39,10 @@ func (c *claim) give() {
 	c.pool.used--
 }
 
-// pace holds work to half of the time, after a burst.
+// pace limits work to half of the time, after a burst.
 type pace struct {
 	mu   sync.Mutex // guards paid
-	paid time.Time  // until when the work that was done is paid for, each hour by two
+	paid time.Time  // until when the next work has to wait: each second of work costs two
 }
 
 // done notes work that took d, and returns how long to rest before the next.

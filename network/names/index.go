@@ -11,7 +11,7 @@ import (
 	"warden/network"
 )
 
-// index is what names stand for, by network.
+// index has the names of each network, and their addresses.
 type index struct {
 	networks map[string]*members // by ID
 	pools    []netip.Prefix      // the cluster's addresses
@@ -38,7 +38,7 @@ type service struct {
 	name    string
 	aliases []string
 	virtual netip.Addr
-	known   bool // else only tasks of it are
+	known   bool // its record is here; else only tasks of it are
 	ready   []*task
 }
 
@@ -75,7 +75,7 @@ func (x *index) update(state *network.State, d network.Delta) {
 	}
 }
 
-// setNetwork takes over what is known of a network itself, or removes it where scope is nil.
+// setNetwork puts a network, or removes it if scope is nil.
 func (x *index) setNetwork(id string, scope *network.Scope) {
 	if scope == nil {
 		delete(x.networks, id)
@@ -99,7 +99,7 @@ func (x *index) setNetwork(id string, scope *network.Scope) {
 	m.internal = scope.Network == nil || scope.Network.GetInternal()
 }
 
-// setService puts a service, or removes it where e is nil.
+// setService puts a service, or removes it if e is nil.
 func (m *members) setService(id string, e *api.ServiceEndpoint) {
 	s := m.services[id]
 	if s != nil && s.known {
@@ -132,7 +132,7 @@ func (m *members) setService(id string, e *api.ServiceEndpoint) {
 	}
 }
 
-// setTask puts a task, or removes it where e is nil.
+// setTask puts a task, or removes it if e is nil.
 func (m *members) setTask(id string, e *api.TaskEndpoint) {
 	if t := m.tasks[id]; t != nil {
 		s := m.services[t.service]
@@ -164,14 +164,14 @@ func (m *members) setTask(id string, e *api.TaskEndpoint) {
 	}
 }
 
-// tidy forgets a service that nothing is known of.
+// tidy removes a service that has neither a record nor a ready task.
 func (m *members) tidy(id string, s *service) {
 	if s != nil && !s.known && len(s.ready) == 0 {
 		delete(m.services, id)
 	}
 }
 
-// disown forgets the name of an address, unless somebody else has the address meanwhile.
+// disown removes the name of an address, unless another task or service has the address by now.
 func (m *members) disown(a netip.Addr, name string) {
 	if m.owners[a] == name {
 		delete(m.owners, a)
@@ -186,8 +186,8 @@ func remove(from map[string][]*service, name string, s *service) {
 	}
 }
 
-// lookup returns addresses that a name, in lower case, stands for in these networks, in random order and no more than most. known: the
-// name exists, though it may have no address.
+// lookup returns the addresses of a name, which is in lower case, in these networks: in random order, and at most most. known reports whether the
+// name exists; it may have no address.
 func (x *index) lookup(networks []string, name string, most int) (found []netip.Addr, known bool) {
 	if found, known = x.within(networks, name, most); known {
 		return found, true
@@ -222,7 +222,7 @@ func (x *index) within(networks []string, name string, most int) ([]netip.Addr, 
 	return nil, false
 }
 
-// services returns those of that name, else those with that alias, in the first network that has any.
+// services returns the services with that name, or else those with that alias, from the first network that has any.
 func (x *index) services(networks []string, name string) []*service {
 	for kind := range 2 {
 		for _, id := range networks {
@@ -234,7 +234,7 @@ func (x *index) services(networks []string, name string) []*service {
 	return nil
 }
 
-// addresses returns at most most of the services' addresses, from a random place on, shuffled.
+// addresses returns at most most addresses of the services, in random order.
 func addresses(of []*service, tasks bool, most int) []netip.Addr {
 	var list []netip.Addr
 	first := rand.IntN(len(of))
@@ -253,7 +253,7 @@ func addresses(of []*service, tasks bool, most int) []netip.Addr {
 	return list
 }
 
-// owner returns the name of an address in these networks, "" where it has none.
+// owner returns the name of an address in these networks, or "" if it has none.
 func (x *index) owner(networks []string, a netip.Addr) string {
 	for _, id := range networks {
 		if m := x.networks[id]; m != nil && m.owners[a] != "" {
@@ -263,12 +263,12 @@ func (x *index) owner(networks []string, a netip.Addr) string {
 	return ""
 }
 
-// ours tells whether an address belongs to the cluster.
+// ours reports whether an address belongs to the cluster.
 func (x *index) ours(a netip.Addr) bool {
 	return slices.ContainsFunc(x.pools, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// closed tells whether a task in these networks has no way out. One whose networks are not known has none.
+// closed reports whether a task in these networks has no way out of the cluster. As long as none of them is known, it has none.
 func (x *index) closed(networks []string) bool {
 	for _, id := range networks {
 		if m := x.networks[id]; m != nil && !m.internal {

@@ -6,13 +6,15 @@
 //   - NAME: the virtual IP of the service, or the addresses of its ready tasks if it has none (endpoint mode dnsrr). An alias works like a name. If
 //     a name and an alias are equal, the name wins. If several services share an alias, the answer has all of them.
 //   - tasks.NAME: the addresses of the ready tasks.
-//   - the host name of a task, which is the first 12 characters of its ID: the address of the task. Each task can look up its own.
+//   - the host name of a task, which is the first 12 characters of its ID: the address of the task. Each task can look up its own, also
+//     where its service gives it another.
 //   - any of these with the name of a network, such as NAME.NETWORK: looked up only in this network.
 //   - an address in a reverse lookup: the host name of the task, or the name of the service, with the network.
 //
 // Names are not case-sensitive. Addresses come in random order. For a name that exists, queries for IPv6 and other types get an empty answer. The
 // TTL is 0 (in Docker 600 s): a client that caches addresses would call tasks that are gone, and a new query never leaves the node.
-// The server passes queries for other names on to the resolvers of the node. It does not do so for a task whose networks are all internal, because DNS
+// The server passes queries for other names on to the resolvers of the node, or to those that the task's service names. It asks the latter from the
+// task's namespace: so the task gets answers only of servers that it could ask itself, and of no program of the node. It does not do so for a task whose networks are all internal, because DNS
 // queries can carry data out.
 //
 // A task may run its own server on port 53. So the sockets of this server use another, rarely used port. Two rules in the task's namespace
@@ -26,9 +28,12 @@ package names
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -116,7 +121,10 @@ func (s *Server) Close() {
 type client struct {
 	server   *Server
 	id       string
-	host     string // its host name
+	host     string     // its host name
+	outside  *resolvers // set before the sockets are served
+	servers  []string   // that the task names
+	ns       *os.File   // its network namespace, if outside asks from there
 	address  netip.Addr
 	networks []string // IDs
 
@@ -133,7 +141,11 @@ type client struct {
 }
 
 func newClient(s *Server, task *api.Task) *client {
-	t := &client{server: s, id: task.GetId(), host: hostname(task.GetId())}
+	t := &client{server: s, id: task.GetId(), host: hostname(task.GetId()), outside: s.outside}
+	t.servers = task.GetSpec().GetContainer().GetDnsServers()
+	if h := task.GetSpec().GetContainer().GetHostname(); h != "" {
+		t.host = strings.ToLower(strings.TrimSuffix(h, "."))
+	}
 	t.address, _ = netip.ParseAddr(task.GetAddress())
 	for _, n := range task.GetSpec().GetNetwork().GetNetworks() {
 		t.networks = append(t.networks, n.GetNetworkId())
@@ -152,8 +164,17 @@ func (t *client) open(netns string) error {
 	if t.udp != nil {
 		return nil
 	}
+	if own := t.server.outside.of(t.servers); own != nil {
+		ns, err := os.Open(netns)
+		if err != nil {
+			return err
+		}
+		own.netns = fmt.Sprintf("/proc/self/fd/%d", ns.Fd())
+		t.outside, t.ns = own, ns
+	}
 	udp, tcp, err := listen(netns)
 	if err != nil {
+		t.closeNamespace()
 		return err
 	}
 	t.udp, t.tcp = udp, tcp
@@ -171,6 +192,14 @@ func (t *client) close() {
 	}
 	t.mu.Unlock()
 	t.work.Wait()
+	t.closeNamespace()
+}
+
+func (t *client) closeNamespace() {
+	if t.ns != nil {
+		t.ns.Close()
+		t.ns = nil
+	}
 }
 
 // hostname returns what a task sees as the name of its host, as executors set it.

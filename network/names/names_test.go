@@ -288,3 +288,20 @@ func TestManyTasks(t *testing.T) {
 		}
 	}
 }
+
+// TestHostname: a task finds its own address under the hostname that its service gives it.
+func TestHostname(t *testing.T) {
+	c := newCluster(t, "")
+	task := taskIn("asker", "10.192.3.2", "front")
+	task.Spec.Container = &api.Container{Hostname: "DB-1.example"}
+	client := newClient(c.server, task)
+	defer client.close()
+	query, err := new(dns.Msg).SetQuestion("db-1.example.", dns.TypeA).Pack()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var r dns.Msg
+	if err := r.Unpack(client.judge(query, dns.MinMsgSize).answer); err != nil || summary(&r) != "10.192.3.2" {
+		t.Errorf("the task's own hostname stands for %q, %v", summary(&r), err)
+	}
+}

@@ -15,13 +15,17 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+	"golang.org/x/sys/unix"
+
+	"warden/internal/netns"
 )
 
-// resolvers are those of the node.
+// resolvers are the DNS servers that the node itself uses, or those that a task names.
 type resolvers struct {
-	file string
-	port uint16
-	turn time.Duration // how long one is waited for before the next is asked
+	file  string // that names them; "": list does
+	port  uint16
+	turn  time.Duration // how long to wait for one before asking the next
+	netns string        // path of the network namespace to ask from; "": this process's own
 
 	mu   sync.Mutex // guards what follows
 	read time.Time
@@ -38,10 +42,24 @@ const (
 // outsideMax is the longest answer that is taken over UDP.
 const outsideMax = 4 << 10
 
-// current returns the node's resolvers, as resolv.conf(5) says: at most three, and the one of this host where none is named.
+// of returns resolvers like r that ask the servers which a task names; nil if it names none. This server itself is never among them.
+func (r *resolvers) of(servers []string) *resolvers {
+	own := &resolvers{port: r.port, turn: r.turn}
+	for _, s := range servers {
+		if a, err := netip.ParseAddr(s); err == nil && a.Unmap() != netip.AddrFrom4([4]byte(serverIP)) {
+			own.list = append(own.list, netip.AddrPortFrom(a.Unmap(), r.port))
+		}
+	}
+	if len(servers) == 0 {
+		return nil
+	}
+	return own
+}
+
+// current returns the node's resolvers, as resolv.conf(5) says: at most three, or the one on this host if the file names none.
 func (r *resolvers) current() []netip.AddrPort {
 	if r.file == "" {
-		return nil
+		return r.list
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,8 +84,8 @@ func (r *resolvers) current() []netip.AddrPort {
 	return r.list
 }
 
-// ask returns the answer to q from outside, over the protocol by which q came, so that the task itself learns of an answer that is cut and
-// asks again over TCP. Without any answer it returns one that says so.
+// ask returns the answer of the node's resolvers to q. It uses the protocol that q came by: so a task learns that an answer was cut, and asks again
+// over TCP. If no resolver answers, it returns a failure (SERVFAIL).
 func (r *resolvers) ask(ctx context.Context, protocol string, q *dns.Msg) []byte {
 	list := r.current()
 	if list == nil {
@@ -97,9 +115,13 @@ func (r *resolvers) ask(ctx context.Context, protocol string, q *dns.Msg) []byte
 	return answer
 }
 
-// overUDP asks one resolver after the other, without giving up on those before.
+// overUDP asks one resolver after the other, and still takes answers of the earlier ones.
 func (r *resolvers) overUDP(ctx context.Context, list []netip.AddrPort, query []byte) (answer []byte) {
-	conn, err := net.ListenUDP("udp", nil)
+	var conn *net.UDPConn
+	err := r.inside(func() (err error) {
+		conn, err = net.ListenUDP("udp", nil)
+		return err
+	})
 	if err != nil {
 		return nil
 	}
@@ -150,7 +172,7 @@ func (r *resolvers) overTCP(ctx context.Context, list []netip.AddrPort, query []
 		if i < len(list)-1 {
 			one, cancel = context.WithTimeout(ctx, r.turn)
 		}
-		if a := exchange(one, to, query); a != nil {
+		if a := r.exchange(one, to, query); a != nil {
 			answer = a
 		}
 		cancel()
@@ -161,9 +183,20 @@ func (r *resolvers) overTCP(ctx context.Context, list []netip.AddrPort, query []
 	return answer
 }
 
-func exchange(ctx context.Context, to netip.AddrPort, query []byte) []byte {
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "tcp", to.String())
+// inside calls f where the resolvers are asked from. Its sockets stay there.
+func (r *resolvers) inside(f func() error) error {
+	if r.netns == "" {
+		return f()
+	}
+	return netns.Do(r.netns, f)
+}
+
+func (r *resolvers) exchange(ctx context.Context, to netip.AddrPort, query []byte) []byte {
+	var conn net.Conn
+	err := r.inside(func() (err error) {
+		conn, err = dial(to)
+		return err
+	})
 	if err != nil {
 		return nil
 	}
@@ -184,14 +217,32 @@ func exchange(ctx context.Context, to netip.AddrPort, query []byte) []byte {
 	return answer
 }
 
-// fits tells whether an answer is one to this query, which we packed: its question stands behind its header of 12 bytes.
+// dial returns a TCP connection that is being made: the first write waits for it. So no thread has to stay in another namespace until then.
+func dial(to netip.AddrPort) (net.Conn, error) {
+	family, peer := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Port: int(to.Port()), Addr: to.Addr().As16()})
+	if to.Addr().Is4() {
+		family, peer = unix.AF_INET, &unix.SockaddrInet4{Port: int(to.Port()), Addr: to.Addr().As4()}
+	}
+	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	f := os.NewFile(uintptr(fd), to.String())
+	defer f.Close() // the connection has a copy
+	if err := unix.Connect(fd, peer); err != nil && !errors.Is(err, unix.EINPROGRESS) {
+		return nil, err
+	}
+	return net.FileConn(f)
+}
+
+// fits reports whether an answer belongs to this query. We have packed the query: its question follows the header of 12 bytes.
 func fits(answer, query []byte) bool {
 	_, end, err := dns.UnpackDomainName(query, 12)
 	return err == nil && len(answer) >= end+4 && bytes.Equal(answer[:2], query[:2]) && answer[2]&0x80 != 0 &&
 		bytes.EqualFold(answer[12:end+4], query[12:end+4])
 }
 
-// failure tells whether another resolver may know better.
+// failure reports whether it makes sense to ask another resolver.
 func failure(answer []byte) bool {
 	code := int(answer[3] & 0xf)
 	return code == dns.RcodeServerFailure || code == dns.RcodeRefused

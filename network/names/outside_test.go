@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"warden/api"
 )
 
 // upstream is a resolver outside, at a loopback address of this machine. It says how often it was asked.
@@ -140,6 +142,38 @@ func TestOutside(t *testing.T) {
 		}
 		if n := u.asked.Load() - before; n != c.asked {
 			t.Errorf("%s over %s: the resolver was asked %d times, want %d", c.name, c.protocol, n, c.asked)
+		}
+	}
+}
+
+// TestOwnResolvers: a task that names DNS servers asks those, and not the node's. They are asked from the task's own network: a server at the same
+// address on the node hears nothing.
+func TestOwnResolvers(t *testing.T) {
+	node := newUpstream(t, "127.0.0.2", 0, give(1))
+	c := newCluster(t, resolvConf(t, "127.0.0.2"))
+	c.server.outside.port = node.port
+	ns, task := newNamespace(t), taskIn("asker", "", "front")
+	task.Spec.Container = &api.Container{DnsServers: []string{"127.0.0.11", "127.0.0.2"}} // the first is this server itself
+	if err := c.server.Serve(task, ns.path()); err != nil {
+		t.Fatal(err)
+	}
+	ask := func(protocol string) (r *dns.Msg, err error) {
+		client := dns.Client{Net: protocol, Timeout: 10 * time.Second}
+		ns.do(t, func() {
+			r, _, err = client.Exchange(new(dns.Msg).SetQuestion("example.org.", dns.TypeA), "127.0.0.11:53")
+		})
+		return r, err
+	}
+	for _, protocol := range []string{"udp", "tcp"} {
+		if r, err := ask(protocol); err != nil || r.Rcode != dns.RcodeServerFailure || node.asked.Load() != 0 {
+			t.Errorf("over %s without a server in the task's network: %v, %v; the node's was asked %d times", protocol, r, err, node.asked.Load())
+		}
+	}
+	var own *upstream
+	ns.do(t, func() { own = newUpstream(t, "127.0.0.2", node.port, give(2)) })
+	for i, protocol := range []string{"udp", "tcp"} {
+		if r, err := ask(protocol); err != nil || len(r.Answer) != 2 || own.asked.Load() != int32(i+1) || node.asked.Load() != 0 {
+			t.Errorf("over %s: %v, %v; the task's server was asked %d times, the node's %d times", protocol, r, err, own.asked.Load(), node.asked.Load())
 		}
 	}
 }

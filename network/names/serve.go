@@ -10,8 +10,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// datagrams answers what comes over UDP. What the cluster does not know is asked outside meanwhile; what is too much is dropped: resolvers
-// ask again.
+// datagrams answers queries over UDP. It does not wait for the answers of other resolvers. If there are too many queries, it drops some: clients ask
+// again.
 func (t *client) datagrams(conn *net.UDPConn) {
 	buf := make([]byte, queryMax)
 	for {
@@ -28,7 +28,7 @@ func (t *client) datagrams(conn *net.UDPConn) {
 			if v.outside != nil && t.queries.take() {
 				t.work.Go(func() { // ends with its answer, its patience, or t.ctx
 					defer t.queries.give()
-					_, _ = conn.WriteToUDPAddrPort(t.server.outside.ask(t.ctx, "udp", v.outside), from)
+					_, _ = conn.WriteToUDPAddrPort(t.outside.ask(t.ctx, "udp", v.outside), from)
 				})
 			}
 		}
@@ -36,7 +36,7 @@ func (t *client) datagrams(conn *net.UDPConn) {
 	}
 }
 
-// rest keeps the task to its share of the processor.
+// rest waits, so that the task uses no more than its share of the processor.
 func (t *client) rest(began time.Time) {
 	now := time.Now()
 	if d := t.pace.done(now.Sub(began), now); d > 0 {
@@ -47,7 +47,7 @@ func (t *client) rest(began time.Time) {
 	}
 }
 
-// accept takes TCP connections. One too many is closed at once.
+// accept accepts TCP connections. If the task has too many, it closes the new one at once.
 func (t *client) accept(l *net.TCPListener) {
 	for {
 		conn, err := l.AcceptTCP()
@@ -92,7 +92,7 @@ func (t *client) stream(conn *net.TCPConn) {
 		}
 		v := t.judge(query, dns.MaxMsgSize)
 		if v.outside != nil && t.queries.take() {
-			v.answer = t.server.outside.ask(t.ctx, "tcp", v.outside)
+			v.answer = t.outside.ask(t.ctx, "tcp", v.outside)
 			t.queries.give()
 			began = time.Now()
 		}

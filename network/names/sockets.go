@@ -23,11 +23,11 @@ const (
 
 var serverIP = net.IPv4(127, 0, 0, 11).To4()
 
-// listen opens the sockets of a namespace, and leads port 53 to them.
+// listen opens the sockets in a namespace, and redirects port 53 to them.
 func listen(path string) (udp *net.UDPConn, tcp *net.TCPListener, err error) {
 	err = netns.Do(path, func() error {
-		if err := loopbackUp(); err != nil {
-			return fmt.Errorf("bringing up the loopback device: %w", err)
+		if err := netns.LoopbackUp(); err != nil {
+			return err
 		}
 		if udp, tcp, err = bind(); err != nil {
 			return fmt.Errorf("opening the sockets: %w", err)
@@ -42,7 +42,7 @@ func listen(path string) (udp *net.UDPConn, tcp *net.TCPListener, err error) {
 	return udp, tcp, err
 }
 
-// bind opens both sockets at one port, the first that is free for both.
+// bind opens both sockets on the same port, the first one that is free for both.
 func bind() (*net.UDPConn, *net.TCPListener, error) {
 	for port := portFirst; ; port-- {
 		udp, err := net.ListenUDP("udp4", &net.UDPAddr{IP: serverIP, Port: port})
@@ -59,25 +59,7 @@ func bind() (*net.UDPConn, *net.TCPListener, error) {
 	}
 }
 
-// loopbackUp brings up the loopback device of the thread's namespace.
-func loopbackUp() error {
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(fd)
-	lo, err := unix.NewIfreq("lo")
-	if err == nil {
-		err = unix.IoctlIfreq(fd, unix.SIOCGIFFLAGS, lo)
-	}
-	if err == nil && lo.Uint16()&unix.IFF_UP == 0 {
-		lo.SetUint16(lo.Uint16() | unix.IFF_UP)
-		err = unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, lo)
-	}
-	return err
-}
-
-// redirect has packets to port 53 of the server's address go to port, and its answers come from port 53. It replaces what it set before.
+// redirect sends packets for port 53 of the server's address to port, and makes the answers come from port 53. It replaces earlier rules.
 func redirect(port uint16) error {
 	c, err := nftables.New()
 	if err != nil {

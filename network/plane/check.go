@@ -21,7 +21,9 @@ import (
 const (
 	peersAsked = 64                     // other nodes, drawn from those that this one needs
 	echoTries  = 4                      // the first one may wait for the tunnel
+	echoLonger = 3                      // more tries of the node that leaves the handshake to the other
 	echoTime   = 300 * time.Millisecond // for an answer
+	smallest   = 576                    // bytes; every link carries packets of this size
 )
 
 // check looks for what is wrong with the node's network; with an address, on the way there from that task of this node.
@@ -46,16 +48,32 @@ func (k *keeper) check(ctx context.Context, task, address string) []*api.Network
 	if !isOpen { // there is nothing to look at
 		return found
 	}
+	if full := k.crowded(); full != nil {
+		found = append(found, full)
+	}
 	closed := k.reach(ctx, others)
 	if len(closed) > 0 || a == nil || address == "" {
 		return append(found, closed...)
 	}
-	if !echo(ctx, a.netns(), address) {
+	if !echo(ctx, a.netns(), address, 0, echoTries) {
 		found = append(found, &api.NetworkFinding{Class: "dropped", Text: fmt.Sprintf("packets from task %s do not reach %s, but the two nodes reach each other", task, address),
-			Hint: "check the firewalls of both nodes: they must accept packets from and to the devices wd*"})
+			Hint: firewalls})
 	}
 	return found
 }
+
+// notes returns what is worth knowing of the node's network, though it works.
+func (k *keeper) notes() []*api.NetworkFinding {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.made == nil || k.made.tunnel.Free() == nil {
+		return nil
+	}
+	return []*api.NetworkFinding{{Class: "memory", Text: fmt.Sprintf("the process that encrypts the traffic to other nodes has no memory cgroup, so a flood may have it take up to 2 GiB: %v", k.made.tunnel.Free()),
+		Hint: "give the daemon a writable cgroup (systemd: Delegate=yes)"}}
+}
+
+const firewalls = "check the firewalls of both nodes: they must accept packets from and to the devices wd*"
 
 // reach tries the tunnels to other nodes, all at once, and returns what is wrong.
 func (k *keeper) reach(ctx context.Context, nodes []string) []*api.NetworkFinding {
@@ -64,21 +82,45 @@ func (k *keeper) reach(ctx context.Context, nodes []string) []*api.NetworkFindin
 	found := make([]*api.NetworkFinding, len(nodes))
 	var all sync.WaitGroup
 	for i, id := range nodes {
-		k.mu.Lock()
-		gateway := k.state.Peers().Peers[id].GetAddress()
-		k.mu.Unlock()
-		all.Go(func() { // ends soon after ctx
-			if echo(ctx, "/proc/self/ns/net", gateway) {
-				return
-			}
-			if found[i] = k.made.tunnel.Check(ctx, id); found[i] == nil && !echo(ctx, "/proc/self/ns/net", gateway) {
-				found[i] = &api.NetworkFinding{Class: "dropped", Text: fmt.Sprintf("the tunnel to node %s is up, but packets do not get through", id),
-					Hint: "check the firewalls of both nodes: they must accept packets from and to the devices wd*"}
-			}
-		})
+		all.Go(func() { found[i] = k.way(ctx, id) }) // ends soon after ctx
 	}
 	all.Wait()
 	return slices.DeleteFunc(found, func(f *api.NetworkFinding) bool { return f == nil })
+}
+
+// way tries the tunnel to another node; nil: it works.
+func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
+	k.mu.Lock()
+	peer, own := k.state.Peers().Peers[id], k.state.Settings.GetNumber()
+	k.mu.Unlock()
+	gateway, tries := peer.GetAddress(), echoTries
+	if own < peer.GetNumber() { // both may be checking: if both start a handshake at the same moment, both fail
+		tries += echoLonger
+	}
+	if !echo(ctx, "", gateway, 0, tries) {
+		if f := k.made.tunnel.Check(ctx, id); f != nil {
+			return f
+		}
+		if !echo(ctx, "", gateway, 0, echoTries) {
+			return &api.NetworkFinding{Class: api.FindingDropped, Text: fmt.Sprintf("the tunnel to node %s is up, but packets do not get through", id), Hint: firewalls, PeerId: id}
+		}
+	}
+	device, err := net.InterfaceByName(k.made.tunnel.Way(id))
+	if err != nil || ctx.Err() != nil || echo(ctx, "", gateway, device.MTU, echoTries) {
+		return nil
+	}
+	fits, lost := smallest, device.MTU
+	for lost-fits > 16 && ctx.Err() == nil {
+		if size := (fits + lost) / 2; echo(ctx, "", gateway, size, 2) {
+			fits = size
+		} else {
+			lost = size
+		}
+	}
+	const around = 20 + 8 + 32 // IPv4, UDP and WireGuard
+	return &api.NetworkFinding{Class: api.FindingLarge, PeerId: id,
+		Text: fmt.Sprintf("large packets are lost on the way to node %s or back: packets of about %d bytes get through, but the nodes send up to %d", id, fits+around, device.MTU+around),
+		Hint: "compare the MTU of both hosts (`ip link`) and of the network between them. All must have the same one"}
 }
 
 // needed returns the other nodes that this one exchanges packets with: those that run tasks which its own may call; all, if there are published ports.
@@ -136,29 +178,39 @@ func (b blocks) node(ip netip.Addr) string {
 	return ""
 }
 
-// echo reports whether an address answers to ICMP from a network namespace.
-func echo(ctx context.Context, ns, address string) bool {
+// echo reports whether an address answers to ICMP packets of a size, in bytes, from a network namespace; "" is this host's. 0 is the smallest size.
+func echo(ctx context.Context, ns, address string, size, tries int) bool {
 	var conn net.PacketConn
-	if err := netns.Do(ns, func() (err error) { conn, err = net.ListenPacket("ip4:icmp", "0.0.0.0"); return err }); err != nil {
+	open := func() (err error) { conn, err = net.ListenPacket("ip4:icmp", "0.0.0.0"); return err }
+	var err error
+	if ns == "" {
+		err = open()
+	} else {
+		err = netns.Do(ns, open)
+	}
+	if err != nil {
 		return false
 	}
 	defer conn.Close()
+	const ipHeader, ipHeaderMax, header = 20, 60, 8
 	to := &net.IPAddr{IP: net.ParseIP(address)}
-	request := []byte{8, 0, 0, 0, 0, 0, 0, 0} // type, code, sum, ID and number; RFC 792
+	request := make([]byte, max(header, (size-ipHeader)&^1))
+	request[0] = 8 // type, code, sum, ID and number; RFC 792
 	binary.BigEndian.PutUint32(request[4:], rand.Uint32())
 	binary.BigEndian.PutUint16(request[2:], checksum(request))
-	for range echoTries {
+	answer := make([]byte, ipHeaderMax+len(request)) // net takes the IP header off afterwards
+	for range tries {
 		if ctx.Err() != nil {
 			return false
 		}
 		_, _ = conn.WriteTo(request, to) // one that is refused gets no answer either
 		_ = conn.SetReadDeadline(time.Now().Add(echoTime))
-		for answer := make([]byte, 64); ; {
+		for {
 			n, from, err := conn.ReadFrom(answer)
 			if err != nil {
 				break
 			}
-			if n >= len(request) && answer[0] == 0 && from.String() == address && string(answer[4:8]) == string(request[4:]) {
+			if n >= len(request) && answer[0] == 0 && from.String() == address && string(answer[4:8]) == string(request[4:8]) {
 				return true
 			}
 		}
@@ -171,5 +223,6 @@ func checksum(b []byte) uint16 {
 	for i := 0; i < len(b); i += 2 {
 		sum += uint32(binary.BigEndian.Uint16(b[i:]))
 	}
+	sum = sum>>16 + sum&0xffff
 	return ^uint16(sum + sum>>16)
 }

@@ -8,10 +8,12 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -41,6 +43,7 @@ type Client struct {
 	conn   *grpc.ClientConn
 	remote api.PlaneClient
 	memory memory
+	former map[string]*api.TaskReady // what a process that was replaced said of its tasks, until Watch has told; by ID
 }
 
 // folder is the process's in the state directory.
@@ -96,6 +99,10 @@ func (c *Client) replace(ctx context.Context) error {
 			return nil
 		}
 		c.cfg.Logger.Info("replacing the network process of another version", "version", status.GetVersion())
+		c.former = map[string]*api.TaskReady{}
+		for _, t := range status.GetTasks() {
+			c.former[t.GetTaskId()] = t
+		}
 		if _, err = c.remote.End(ctx, hello); err != nil {
 			return err
 		}
@@ -224,9 +231,13 @@ func Disconnect(ctx context.Context, cfg Config) error {
 }
 
 // Watch calls f with the status of the process: first with the whole status, which names all attached tasks, then with each change. If the process
-// dies, f gets the whole status of the next one. Watch returns when ctx ends.
+// dies, f gets the whole status of the next one. Watch replaces a process that hangs. It returns when ctx ends. It may be called once.
+//
+// A process that has just replaced another knows of no task whether it is ready. Its first status has what the other one said: if tasks that are ready
+// were reported as not ready, they would get no connections for a moment.
 func (c *Client) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
-	trouble := ""
+	heard, trouble := make(chan struct{}, 1), ""
+	go guard(ctx, heard, c.kill) // ends with ctx
 	for ctx.Err() == nil {
 		stream, err := c.remote.Watch(ctx, &api.PlaneHello{Version: c.cfg.Version})
 		for err == nil {
@@ -234,10 +245,22 @@ func (c *Client) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 			if status, err = stream.Recv(); err != nil {
 				break
 			}
+			select {
+			case heard <- struct{}{}:
+			default:
+			}
+			if status.GetBeat() {
+				continue
+			}
 			if t := status.GetReport().GetTrouble(); t != trouble {
 				trouble = t
 				c.cfg.Logger.Info("the state of this node's network changed", "trouble", cmp.Or(t, "none"))
 			}
+			for _, t := range status.GetTasks() {
+				delete(c.former, t.GetTaskId())
+			}
+			status.Tasks = slices.AppendSeq(status.GetTasks(), maps.Values(c.former))
+			c.former = nil
 			f(status)
 		}
 		if ctx.Err() != nil {

@@ -1,15 +1,20 @@
 package plane
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -17,10 +22,11 @@ import (
 
 	"warden/api"
 	"warden/network"
+	"warden/network/tunnel"
 	"warden/test/wire"
 )
 
-// start returns a client, and what ends it.
+// start returns a client, and what ends it. All tests share one host, so the test ends only when the process has given up its network.
 func start(t *testing.T, dir, version string) (*Client, context.CancelFunc) {
 	t.Helper()
 	wire.NeedRoot(t)
@@ -29,6 +35,9 @@ func start(t *testing.T, dir, version string) (*Client, context.CancelFunc) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() {
+		wire.Until(t, "the process ends with its daemon", func() bool { return pid(dir) == 0 && !hasLock(t) })
+	})
 	return c, end
 }
 
@@ -207,6 +216,106 @@ func TestOnePlane(t *testing.T) {
 	if err := c.Attach(t.Context(), &api.Task{Id: "t1"}, "/proc/self/ns/net"); err == nil {
 		t.Error("Attach() by the second daemon = nil, want an error")
 	}
+}
+
+// TestNameDecidesNothing holds that an ordinary user cannot keep the network away: neither by the name that older versions took, also where the
+// user says that it is a network process, nor by the lock.
+func TestNameDecidesNothing(t *testing.T) {
+	wire.NeedRoot(t)
+	for what, attr := range map[string]*syscall.SysProcAttr{
+		"a user":                         {Credential: &syscall.Credential{Uid: 65534, Gid: 65534}},
+		"a user with a namespace of own": {Cloneflags: unix.CLONE_NEWUSER, UidMappings: []syscall.SysProcIDMap{{HostID: 65534, Size: 1}}},
+	} {
+		t.Run(what, func(t *testing.T) {
+			hold(t, "user", attr)
+			c, _ := start(t, t.TempDir(), "1")
+			if s, err := c.remote.Hello(t.Context(), &api.PlaneHello{}); err != nil || s.GetReport().GetTrouble() != "" || len(s.GetReport().GetKeys()) == 0 {
+				t.Errorf("report = %v, %v; want a key and no trouble", s.GetReport(), err)
+			}
+		})
+	}
+}
+
+// TestOlderProcess holds that a process of a version without the lock keeps its network, and gives it away when it ends.
+func TestOlderProcess(t *testing.T) {
+	wire.NeedRoot(t)
+	older := hold(t, "older", nil)
+	c, end := start(t, t.TempDir(), "1")
+	defer end()
+	trouble := func() string {
+		s, err := c.remote.Hello(t.Context(), &api.PlaneHello{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s.GetReport().GetTrouble()
+	}
+	if got := trouble(); !strings.Contains(got, "another Warden daemon") {
+		t.Errorf("beside an older process: trouble = %q, want another Warden daemon", got)
+	}
+	older()
+	wire.Until(t, "the network is free", func() bool { return trouble() == "" })
+	wire.Until(t, "the process has the name, so that an older one would not manage the network too", hasName)
+}
+
+// hasName reports whether some process has the name that older versions took.
+func hasName() bool {
+	sockets, _ := os.ReadFile("/proc/thread-self/net/unix")
+	return strings.Contains(string(sockets), " "+olderName+"\n")
+}
+
+// holdName has the tests' binary take the name as an older process does, with arguments that look like that one's. A user tries to take the lock too.
+func holdName(args []string) (handled bool) {
+	if len(args) != 3 || args[1] != verb || args[2] != "older" && args[2] != "user" {
+		return false
+	}
+	name, err := bind(olderName)
+	defer runtime.KeepAlive(name) // else the garbage collector may close it
+	if err == nil && args[2] == "user" {
+		if _, failed := tunnel.Lock(); !errors.Is(failed, os.ErrPermission) {
+			err = fmt.Errorf("a user who takes the lock gets %v, want %v", failed, os.ErrPermission)
+		}
+	}
+	fmt.Println(err)
+	_, _ = io.Copy(io.Discard, os.Stdin)
+	return true
+}
+
+// hold starts a process that has the name until the test ends or the function is called.
+func hold(t *testing.T, who string, attr *syscall.SysProcAttr) (end func()) {
+	t.Helper()
+	wire.Until(t, "no process has the name", func() bool { return !hasName() })
+	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", verb, who}, SysProcAttr: attr}
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	end = sync.OnceFunc(func() { in.Close(); _ = cmd.Wait() })
+	t.Cleanup(end)
+	if line, _ := bufio.NewReader(out).ReadString('\n'); line != "<nil>\n" {
+		t.Fatalf("taking the name: %s", line)
+	}
+	return end
+}
+
+// hasLock reports whether some process has the network.
+func hasLock(t *testing.T) bool {
+	t.Helper()
+	f, err := tunnel.Lock()
+	if errors.Is(err, unix.EBUSY) {
+		return true
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Close()
+	return false
 }
 
 func TestSocketIsRootsAlone(t *testing.T) {

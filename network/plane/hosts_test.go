@@ -86,6 +86,10 @@ func (n *node) config() Config {
 // leave is what a node does that leaves its cluster. Nothing may be left of its network.
 func (n *node) leave() {
 	n.end()
+	if n.c.t.Failed() {
+		log, _ := os.ReadFile(filepath.Join(n.dir, folder, logFile))
+		n.c.t.Logf("log of host %d:\n%s", n.Number, log)
+	}
 	if err := Disconnect(context.Background(), n.config()); err != nil {
 		n.c.t.Error(err)
 	}
@@ -258,15 +262,16 @@ func (t *task) in(f func() error) {
 
 // call connects from a namespace; the connection stays open until the test ends.
 func call(t *testing.T, ns, address string) (ask func() string) {
+	const firstTime = 12 * time.Second // two nodes that begin to speak at the same moment try again after 5 s
 	var conn net.Conn
-	err := netns.Do(ns, func() (err error) { conn, err = net.DialTimeout("tcp4", address, 5*time.Second); return err })
+	err := netns.Do(ns, func() (err error) { conn, err = net.DialTimeout("tcp4", address, firstTime); return err })
 	if err != nil {
 		return func() string { return err.Error() }
 	}
 	t.Cleanup(func() { conn.Close() })
 	lines := bufio.NewReader(conn)
 	return func() string {
-		_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
+		_ = conn.SetDeadline(time.Now().Add(20 * time.Second)) // TCP doubles its pauses while a tunnel starts again
 		fmt.Fprintln(conn, "who")
 		line, err := lines.ReadString('\n')
 		if err != nil {
@@ -347,7 +352,10 @@ func (n *node) process(kind string) int {
 func (n *node) kill(kind string) {
 	n.c.t.Helper()
 	was := n.process(kind)
-	if err := unix.Kill(was, unix.SIGKILL); was == 0 || err != nil {
+	if was == 0 { // to kill(2), 0 is the whole process group
+		n.c.t.Fatalf("no process %s runs", kind)
+	}
+	if err := unix.Kill(was, unix.SIGKILL); err != nil {
 		n.c.t.Fatalf("killing %s, process %d: %v", kind, was, err)
 	}
 	wire.Until(n.c.t, kind+" is there again", func() bool { now := n.process(kind); return now != 0 && now != was })
@@ -359,11 +367,16 @@ func TestHosts(t *testing.T) {
 	a, b, client := c.nodes[0], c.nodes[1], c.nodes[3]
 	for _, n := range c.nodes {
 		wire.Until(t, "the nodes have keys", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.last.GetReport().GetKeys()) == 1 })
-		if found := n.ours(); len(found) > 0 {
-			t.Errorf("host %d has %v before there is a task", n.Number, found)
+		if found := n.ours(); !slices.Equal(found, []string{"device wdlock"}) {
+			t.Errorf("host %d has %v before there is a task, want only the lock", n.Number, found)
 		}
 	}
-	server, caller := c.start(b, 2, web), c.start(a, 2, "")
+	c.start(b, 2, web)
+	caller := c.start(a, 2, "")
+	// The first call may wait 5 s for the tunnel. TCP takes that for the round-trip time, and would repeat a lost packet of this connection after 15 s.
+	if got := call(t, caller.ns, "10.192.2.2:8080")(); got != "task22 sees 10.192.1.2" {
+		t.Errorf("the first call from task to task = %q", got)
+	}
 	direct := call(t, caller.ns, "10.192.2.2:8080")
 	if got := direct(); got != "task22 sees 10.192.1.2" {
 		t.Errorf("a call from task to task = %q", got)
@@ -395,11 +408,22 @@ func TestHosts(t *testing.T) {
 	still("the death of the planes")
 	wire.Until(t, "names are back", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
 	wire.Until(t, "new calls pass", func() bool { return call(t, caller.ns, "10.200.0.5:8080")() == "task22 sees 10.192.1.2" })
-
+	for _, n := range c.nodes {
+		wire.Until(t, "the planes are back", func() bool { _, err := n.client.remote.Hello(t.Context(), &api.PlaneHello{}); return err == nil })
+	}
 	still("the planes' return")
 
 	b.kill("internal-tunnel")
 	still("the death of a tunnel's process")
+
+	hung := a.process("internal-network")
+	if err := unix.Kill(hung, unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	a.client.kill(time.Minute)
+	wire.Until(t, "another process is there for one that hung", func() bool { now := a.process("internal-network"); return now != 0 && now != hung })
+	still("the replacement of a plane that hung")
+	wire.Until(t, "names are back", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
 
 	plane := a.process("internal-network")
 	a.end()
@@ -430,6 +454,21 @@ func TestHosts(t *testing.T) {
 	if found := check("10.192.2.9"); !slices.Equal(found, []string{"dropped"}) {
 		t.Errorf("Check(an address that no task has) = %v, want dropped", found)
 	}
+	gone := c.start(b, 3, "")
+	ask := func() error {
+		return netns.Do(b.Netns, func() error {
+			conn, err := net.DialTimeout("tcp4", "10.192.2.3:8080", time.Second)
+			if err == nil {
+				conn.Close()
+			}
+			return err
+		})
+	}
+	wire.Until(t, "a task answers its host", func() bool { return ask() == nil })
+	if err := b.client.Detach(t.Context(), gone.record.GetId()); err != nil || ask() == nil {
+		t.Errorf("Detach() = %v, want nil and no more answers of the task", err)
+	}
+
 	b.Do(t, func() error { // a firewall of the administrator
 		conn, err := nftables.New()
 		if err != nil {
@@ -441,14 +480,8 @@ func TestHosts(t *testing.T) {
 		t.Cleanup(func() { b.Do(t, func() error { conn.DelTable(table); return conn.Flush() }) })
 		return conn.Flush()
 	})
-	if found := check("10.192.2.2"); !slices.Equal(found, []string{"tunnel-closed"}) {
-		t.Errorf("Check() behind a closed UDP port = %v, want tunnel-closed", found)
+	if found := check("10.192.2.2"); !slices.Equal(found, []string{"tunnel-closed"}) && !slices.Equal(found, []string{"tunnel-one-way"}) { // it may have called meanwhile
+		t.Errorf("Check() behind a closed UDP port = %v, want tunnel-closed or tunnel-one-way", found)
 	}
 
-	if err := b.client.Detach(t.Context(), server.record.GetId()); err != nil {
-		t.Error(err)
-	}
-	if got := direct(); strings.HasPrefix(got, "task22") {
-		t.Errorf("after Detach the task still answers: %q", got)
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,24 +22,25 @@ import (
 	"warden/network/tunnel"
 )
 
-// oneName is the abstract socket that the process holds: the kernel has one of this name in a network namespace, and takes it away with the
-// process.
-const oneName = "@warden-network"
-
 const (
 	newsTime = 5 * time.Second       // how long a task waits for the state that its manager knew
 	mendTime = 5 * time.Second       // between two looks at what is on the host
+	beatTime = 5 * time.Second       // between two signs of life for the daemon
 	firstTry = 20 * time.Millisecond // … and at first, while the host does not let the process work: the one before may be about to end
-	restTime = time.Second           // … and at least, however much others change
-	restPart = 20                    // … and so many times what the last one took
+	restPart = 20                    // … and at least so many times what the last one took
+	lifeTime = time.Second           // between two starts of a tunnel's process, which may end each time at once
 )
+
+// restTime is the least time between two looks, however much others change. A test waits longer.
+var restTime = time.Second
 
 // keeper owns the state of the network and has all that is made from it follow.
 type keeper struct {
 	logger *slog.Logger
 	status *status
-	one    *os.File      // oneName; nil: this host's network is not this process's. Of run alone
+	one    *one          // nil: this host's network is not this process's. Of run alone
 	wake   chan struct{} // something on the host has changed
+	died   chan struct{} // the process of a tunnel has ended
 	end    chan struct{} // closed to end run
 	ended  chan struct{} // closed by run
 
@@ -52,6 +54,7 @@ type keeper struct {
 	works    bool  // all of it is
 	findings []*api.NetworkFinding
 	ports    ports
+	trial    trial
 }
 
 // made is what makes the host's network.
@@ -68,20 +71,41 @@ type attached struct {
 	ns   *os.File
 }
 
+// ownNetns opens the network namespace of this process.
+const ownNetns = "/proc/thread-self/ns/net"
+
 func (a *attached) netns() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), a.ns.Fd()) }
 
 func newKeeper(version string, logger *slog.Logger) *keeper {
-	k := &keeper{logger: logger, status: newStatus(version), wake: make(chan struct{}, 1), end: make(chan struct{}), ended: make(chan struct{}),
-		news: make(chan struct{}), attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
+	k := &keeper{logger: logger, status: newStatus(version), wake: make(chan struct{}, 1), died: make(chan struct{}, 1), end: make(chan struct{}),
+		ended: make(chan struct{}), news: make(chan struct{}), attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
 	k.look()
 	go k.run()
+	go k.beat() // ends with k.end, or with the process if that hangs
 	return k
 }
 
+// beat tells the daemon that the process works, until the keeper is closed. It needs the lock that all work on the host needs.
+func (k *keeper) beat() {
+	tick := time.NewTicker(beatTime)
+	defer tick.Stop()
+	for {
+		select {
+		case <-k.end:
+			return
+		case <-tick.C:
+		}
+		_ = k.opened()
+		k.status.beat()
+	}
+}
+
 // call has run look at the host soon.
-func (k *keeper) call() {
+func (k *keeper) call() { poke(k.wake) }
+
+func poke(c chan<- struct{}) {
 	select {
-	case k.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -95,18 +119,27 @@ func (k *keeper) run() {
 	}
 	defer stop()
 	pause, rest := firstTry, time.Duration(0)
-	for {
-		select {
-		case <-k.end:
-			return
-		case <-time.After(rest):
+	var revive <-chan time.Time
+	var revived time.Time
+	// wait returns after d or by wake, and reports false when the keeper is closed. Tunnels do not wait: without them, connections stand still.
+	wait := func(d time.Duration, wake <-chan struct{}) bool {
+		for end := time.After(d); ; {
+			select {
+			case <-k.end:
+				return false
+			case <-end:
+				return true
+			case <-wake:
+				return true
+			case <-k.died:
+				revive = time.After(time.Until(revived.Add(lifeTime)))
+			case <-revive:
+				revive, revived = nil, time.Now()
+				k.revive()
+			}
 		}
-		select {
-		case <-k.end:
-			return
-		case <-time.After(pause):
-		case <-k.wake:
-		}
+	}
+	for wait(rest, nil) && wait(pause, k.wake) {
 		began := time.Now()
 		k.look()
 		rest = 0
@@ -118,6 +151,19 @@ func (k *keeper) run() {
 		} else {
 			pause = min(2*pause, mendTime)
 		}
+	}
+}
+
+// revive starts the processes of tunnels that have ended.
+func (k *keeper) revive() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.made == nil {
+		return
+	}
+	if k.made.tunnel.Revive() != nil { // the next look says why
+		poke(k.died)
+		k.call()
 	}
 }
 
@@ -147,36 +193,25 @@ func (k *keeper) report(trouble error) {
 	k.status.report(r)
 }
 
-// hold returns a socket that has the name. It does not listen: nobody can connect to it.
-func hold(name string) (*os.File, error) {
-	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	socket := os.NewFile(uintptr(fd), name)
-	if err := unix.Bind(fd, &unix.SockaddrUnix{Name: name}); err != nil {
-		socket.Close()
-		return nil, err
-	}
-	return socket, nil
-}
-
 // claim takes charge of the host's network. An error says what the host lacks.
 func (k *keeper) claim() error {
 	if k.made != nil {
+		if k.one != nil { // nil: after remove
+			k.one.takeName()
+		}
 		return nil
 	}
+	if err := able(); err != nil {
+		return err
+	}
 	if k.one == nil {
-		one, err := hold(oneName)
-		if errors.Is(err, unix.EADDRINUSE) {
-			return warden.Errorf(warden.CodeInUse, "", "another Warden daemon manages the network of this host")
-		}
+		one, err := takeNetwork()
 		if err != nil {
-			return warden.Recode(warden.CodeInternal, "claiming the host's network", err)
+			return err
 		}
 		k.one = one
 	}
-	if err := able(); err != nil {
+	if err := k.trial.able(); err != nil {
 		return err
 	}
 	m := &made{names: names.New(names.Config{Log: k.logger, Resolvers: "/etc/resolv.conf"}), ready: ready.New(k.status.setReady)}
@@ -185,7 +220,7 @@ func (k *keeper) claim() error {
 		m.rules, err = rules.New(rules.Config{})
 	}
 	if err == nil {
-		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: k.logger, Died: k.call})
+		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: k.logger, Died: func() { poke(k.died) }})
 	}
 	if err != nil {
 		m.close()
@@ -199,19 +234,8 @@ func (k *keeper) claim() error {
 	return k.follow(network.Delta{Settings: true}) // at first each of them takes all there is
 }
 
-// able returns what the host lacks.
-func able() error {
-	if !hasCapability(unix.CAP_NET_ADMIN) {
-		return warden.Errorf(warden.CodeUnsupported, "", "the daemon lacks the capability CAP_NET_ADMIN")
-	}
-	if _, err := os.Stat("/dev/net/tun"); err != nil {
-		return warden.Errorf(warden.CodeUnsupported, "", "this host has no /dev/net/tun")
-	}
-	return nil
-}
-
-func hasCapability(c int) bool {
-	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+func hasCapability(pid, c int) bool {
+	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3, Pid: int32(pid)}
 	var data [2]unix.CapUserData
 	return unix.Capget(&header, &data[0]) == nil && data[c/32].Effective&(1<<(c%32)) != 0
 }
@@ -226,8 +250,13 @@ func (k *keeper) close() {
 	if k.made != nil {
 		k.made.close()
 	}
+	k.release()
+}
+
+func (k *keeper) release() {
 	if k.one != nil {
-		k.one.Close()
+		k.one.release()
+		k.one = nil
 	}
 }
 
@@ -249,11 +278,12 @@ func (k *keeper) have() map[string]uint64 {
 	return k.state.Have()
 }
 
-// tell calls send with all that the node knows.
+// tell calls send with all that the node knows. The receiver may be slow, and nothing waits for it.
 func (k *keeper) tell(send func(*api.NetworkSet) error) error {
 	k.mu.Lock()
-	defer k.mu.Unlock()
-	for set := range sets(&k.state) {
+	all := slices.Collect(sets(&k.state)) // no message in them is ever changed
+	k.mu.Unlock()
+	for _, set := range all {
 		if err := send(set); err != nil {
 			return err
 		}
@@ -414,6 +444,10 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 	if err != nil {
 		return warden.Recode(warden.CodeInvalid, op, err)
 	}
+	if isOwn(ns) { // the process of the path has ended, and a program of the host has its number
+		ns.Close()
+		return warden.Errorf(warden.CodeInvalid, op, "%s is the network namespace of the host", netns)
+	}
 	a := &attached{task: task, ns: ns}
 	if err := k.await(ctx, task); err != nil {
 		ns.Close()
@@ -421,6 +455,10 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if ctx.Err() != nil { // the daemon has given up, and may have detached the task already
+		ns.Close()
+		return warden.Wrap(op, ctx.Err())
+	}
 	if k.made == nil {
 		ns.Close()
 		return warden.Errorf(warden.CodeUnsupported, op, "%s", k.status.trouble())
@@ -438,6 +476,16 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 		return warden.Wrap(op, errors.Join(err, k.made.rules.Detach(task.GetId())))
 	}
 	return nil
+}
+
+// isOwn reports whether the file is the network namespace of this process.
+func isOwn(ns *os.File) bool {
+	own, err := os.Open(ownNetns)
+	if err != nil {
+		return false
+	}
+	defer own.Close()
+	return same(own, ns)
 }
 
 func same(a, b *os.File) bool {
@@ -463,8 +511,8 @@ func (k *keeper) connect(a *attached) error {
 	if err := k.made.names.Serve(a.task, a.netns()); err != nil {
 		return err
 	}
-	k.status.setReady(&api.TaskReady{TaskId: a.task.GetId(), Ready: a.task.GetStatus().GetReady()})
 	k.watch(a)
+	k.status.begin(&api.TaskReady{TaskId: a.task.GetId(), Ready: a.task.GetStatus().GetReady()})
 	return nil
 }
 
@@ -507,7 +555,7 @@ func (k *keeper) drain(ctx context.Context, task string) error {
 	return ready.Quiet(ctx, (&attached{ns: ns}).netns())
 }
 
-// remove takes away all that was made on this host.
+// remove takes away all that was made on this host, and then the claim to its network. The process has to end after that.
 func (k *keeper) remove() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -518,12 +566,15 @@ func (k *keeper) remove() error {
 		k.letGo(a)
 	}
 	k.ports.close()
-	if !k.isOpen {
-		return nil
+	if k.isOpen {
+		err := errors.Join(k.made.rules.Remove(), k.made.tunnel.Remove())
+		k.isOpen, k.works = err != nil, false
+		if err != nil {
+			return err
+		}
 	}
-	err := errors.Join(k.made.rules.Remove(), k.made.tunnel.Remove())
-	k.isOpen, k.works = err != nil, false
-	return err
+	k.release()
+	return nil
 }
 
 // idle reports whether the process has made nothing on this host, so that its end changes nothing.

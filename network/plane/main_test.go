@@ -8,6 +8,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	wire.Enter(Main)
+	wire.Enter(holdName, Main)
 	leaktest.Main(m)
 }

@@ -4,8 +4,8 @@
 // network/tunnel and network/names. It keeps running when the daemon stops, so that DNS and repairs work while the daemon is updated. Tasks talk to
 // this process and never to the daemon, which holds the node's key. The only secrets of the process are the private keys of the tunnels.
 //
-// What must always hold: a network namespace has at most one network process. The process changes nothing on the host before a task is attached or
-// a published port needs an answer. When it dies, open connections continue, and the next process takes over what it finds. A process that has
+// What must always hold: a network namespace has at most one network process. The process makes nothing on the host but its lock (see tunnel.Lock) before
+// a task is attached or a published port needs an answer. When it dies, open connections continue, and the next process takes over what it finds. A process that has
 // changed nothing on the host ends with its daemon.
 package plane
 
@@ -25,6 +25,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/systemd"
 	"warden/network/tunnel"
 )
 
@@ -98,6 +99,7 @@ func run(ctx context.Context, version string, logger *slog.Logger, ready func())
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
+	leaveUnit(ctx, logger)
 	k := newKeeper(version, logger)
 	defer k.close()
 	memory := os.NewFile(memoryFD, "memory")
@@ -108,6 +110,18 @@ func run(ctx context.Context, version string, logger *slog.Logger, ready func())
 	s := newServer(k)
 	ready()
 	return s.serve(ctx, l)
+}
+
+// leaveUnit moves the process, and those that it will start, out of the daemon's unit. Before the machine stops, they end after all tasks.
+func leaveUnit(ctx context.Context, logger *slog.Logger) {
+	if !systemd.Runs() {
+		return
+	}
+	err := systemd.Enter(ctx, fmt.Sprintf("warden-network-%d.scope", os.Getpid()), "Warden network", os.Getpid(),
+		map[string]any{"Slice": "system.slice", "Before": []string{systemd.Slice, "docker.service"}})
+	if err != nil {
+		logger.Warn("the network process stays in the unit of the daemon", "error", err)
+	}
 }
 
 // lockHere makes sure that no other process serves in this folder.

@@ -27,6 +27,9 @@ type port struct {
 	number   uint32
 }
 
+// passing is a port of the node's own. No manager takes a service that publishes it, but older ones did.
+var passing = port{api.Protocol_PROTOCOL_UDP, warden.PassPort}
+
 func (p port) String() string {
 	if p.protocol == api.Protocol_PROTOCOL_UDP {
 		return fmt.Sprint(p.number, "/udp")
@@ -66,6 +69,10 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 	}
 	for at, id := range want {
 		if _, ok := p.held[at]; ok {
+			continue
+		}
+		if at == passing { // held here, the node could not open it itself
+			p.taken[at] = id
 			continue
 		}
 		sockets, isFree := claim(at, addresses)

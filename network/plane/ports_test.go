@@ -6,8 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"warden"
 	"warden/api"
 	"warden/internal/netns"
+	"warden/network"
 	"warden/test/wire"
 )
 
@@ -54,6 +56,27 @@ func TestTakenPort(t *testing.T) {
 	if l, err := listen(); err == nil {
 		l.Close()
 		t.Error("a program of the host can have the port of a service")
+	}
+}
+
+// TestPassPortStaysFree: a node needs one port itself. A service that publishes it must not keep the node from connecting its tasks.
+func TestPassPortStaysFree(t *testing.T) {
+	wire.NeedRoot(t)
+	var s network.State
+	service := &api.ServiceEndpoint{ServiceId: web, Name: "web", Ports: []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_UDP, Target: 53, Published: warden.PassPort, Mode: api.PublishMode_PUBLISH_INGRESS}}}
+	if _, err := s.Take(&api.NetworkSet{Index: 1, Settings: address, Scopes: []*api.NetworkScope{{Id: network.PortsScope(address.Zone), Whole: true, PutServices: []*api.ServiceEndpoint{service}}}}); err != nil {
+		t.Fatal(err)
+	}
+	p := ports{held: map[port][]int{}}
+	defer p.close()
+	p.hold(&s, nil)
+	conn, err := net.ListenUDP("udp4", &net.UDPAddr{Port: warden.PassPort}) // as the kernel does for the device
+	if err != nil {
+		t.Fatalf("the node itself cannot open the port: %v", err)
+	}
+	conn.Close()
+	if found := p.findings(); len(found) != 1 || !strings.Contains(found[0].GetText(), "service web does not answer") {
+		t.Errorf("findings = %v, want one about service web", found)
 	}
 }
 

@@ -169,7 +169,11 @@ func (s *server) Watch(_ *api.PlaneHello, stream grpc.ServerStreamingServer[api.
 }
 
 func (s *server) Check(ctx context.Context, r *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
-	return &api.CheckNetworkReply{Findings: s.keeper.check(ctx, r.GetTaskId(), r.GetAddress())}, nil
+	reply := &api.CheckNetworkReply{Findings: s.keeper.check(ctx, r.GetTaskId(), r.GetAddress())}
+	if r.GetTaskId() == "" && r.GetAddress() == "" {
+		reply.Notes = s.keeper.notes()
+	}
+	return reply, nil
 }
 
 func (s *server) State(_ *api.PlaneHello, stream grpc.ServerStreamingServer[api.NetworkSet]) error {

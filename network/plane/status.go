@@ -16,6 +16,7 @@ type status struct {
 	mu      sync.Mutex // guards what follows
 	network *api.NetworkReport
 	tasks   map[string]*api.TaskReady // by ID; none is changed
+	beats   int                       // how often the process was found at work
 	changed chan struct{}             // closed at the next change
 }
 
@@ -44,6 +45,18 @@ func (s *status) report(r *api.NetworkReport) {
 // setReady says whether a task takes connections.
 func (s *status) setReady(r *api.TaskReady) { s.change(func() { s.tasks[r.GetTaskId()] = r }) }
 
+// begin names a task. What was already said of it stays: a ready task that is reported as not ready for a moment loses its connections.
+func (s *status) begin(r *api.TaskReady) {
+	s.change(func() {
+		if s.tasks[r.GetTaskId()] == nil {
+			s.tasks[r.GetTaskId()] = r
+		}
+	})
+}
+
+// beat says that the process works.
+func (s *status) beat() { s.change(func() { s.beats++ }) }
+
 func (s *status) forget(task string) { s.change(func() { delete(s.tasks, task) }) }
 
 func (s *status) trouble() string {
@@ -54,6 +67,7 @@ func (s *status) trouble() string {
 
 // view is what one watcher has been told.
 type view struct {
+	beats  int
 	report *api.NetworkReport
 	tasks  map[string]*api.TaskReady
 }
@@ -69,8 +83,11 @@ func (s *status) since(v *view) (_ *api.PlaneStatus, changed <-chan struct{}) {
 		}
 	}
 	if v.report != nil && len(out.Tasks) == 0 && proto.Equal(v.report, s.network) {
-		return nil, s.changed
+		if v.beats == s.beats {
+			return nil, s.changed
+		}
+		out.Beat = true
 	}
-	v.report, v.tasks = s.network, maps.Clone(s.tasks)
+	v.beats, v.report, v.tasks = s.beats, s.network, maps.Clone(s.tasks)
 	return out, s.changed
 }

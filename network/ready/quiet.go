@@ -20,8 +20,8 @@ const (
 	quietPause = 50 * time.Millisecond  // between two looks
 )
 
-// Quiet returns when no new TCP connection has come to a task for 500 ms, and its program has taken all that came: then it can be told to
-// stop, and no caller notices. Connections that the task makes to itself count too. netns is a path that opens the task's network namespace;
+// Quiet returns when no new TCP connection has come to a task for 500 ms, none is being made, and its program has taken all that came: then it can
+// be told to stop, and no caller notices. Connections that the task makes to itself count too. netns is a path that opens the task's network namespace;
 // it is needed at the beginning alone. Errors: CodeInternal where the kernel does not tell; that of ctx when it ends before.
 func Quiet(ctx context.Context, path string) error {
 	const op = "waiting for a task's last connection"
@@ -89,12 +89,13 @@ func passiveOpens(counters *os.File) (uint64, error) {
 	return 0, fmt.Errorf("%s does not count connections", counters.Name())
 }
 
-// waiting tells whether connections wait for their program to take them.
+// waiting tells whether connections wait for their program to take them, or for the caller's last packet of the handshake. Where that was lost, the caller
+// takes itself for connected, and the kernel asks for it again after a second.
 func (t tables) waiting() bool {
 	found := false
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		_ = t.list(family, unix.IPPROTO_TCP, 1<<stateListen, func(s socket) bool {
-			found = found || s.queue > 0
+		_ = t.list(family, unix.IPPROTO_TCP, 1<<stateListen|1<<stateSynReceived|1<<stateNewSynReceived, func(s socket) bool {
+			found = found || s.state != stateListen || s.queue > 0
 			return !found
 		})
 	}

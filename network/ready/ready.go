@@ -36,7 +36,7 @@ const (
 type Watcher struct {
 	report func(*api.TaskReady)
 
-	turn sync.Mutex // held by the one who looks
+	turn sync.Mutex // held while looking at a task
 
 	mu    sync.Mutex // guards tasks, and ports and done of each
 	tasks map[string]*watched
@@ -163,7 +163,7 @@ func (w *Watcher) wait(ctx context.Context, t *watched) {
 	}
 }
 
-// look is isReady for one task at a time, with a pause of three times as long.
+// look calls isReady for one task at a time. Then it waits for three times as long as that took.
 func (w *Watcher) look(t *watched, ports []*api.PortConfig, age time.Duration) (ready bool, silent []*api.HostPort) {
 	w.turn.Lock()
 	defer w.turn.Unlock()
@@ -172,7 +172,7 @@ func (w *Watcher) look(t *watched, ports []*api.PortConfig, age time.Duration) (
 	return t.isReady(ports, age)
 }
 
-// isReady tells whether a task of this age is ready, and on which of its ports nothing listens.
+// isReady reports whether a task of this age is ready, and on which of its ports nothing listens.
 func (t *watched) isReady(ports []*api.PortConfig, age time.Duration) (ready bool, silent []*api.HostPort) {
 	if !t.tables.readable || len(ports) == 0 {
 		return age >= silentMax || t.tables.readable && t.tables.any(), nil

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -241,6 +242,50 @@ func TestQuiet(t *testing.T) {
 	cancel()
 	if err := Quiet(ctx, path); !errors.Is(err, context.Canceled) {
 		t.Errorf("Quiet(a context that has ended) = %v", err)
+	}
+}
+
+// TestQuietWaitsForHandshakes: a caller whose last packet of the handshake was lost takes itself for connected. If the task ended, the caller would wait for
+// an answer that never comes.
+func TestQuietWaitsForHandshakes(t *testing.T) {
+	path := newNamespace(t)
+	if tables, err := openTables(path); err != nil || !tables.readable {
+		t.Skip("this kernel has no sock_diag for TCP and UDP")
+	} else {
+		tables.close()
+	}
+	var l net.Listener
+	var c net.Conn
+	if err := netns.Do(path, func() (err error) {
+		config := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) { // until the caller speaks, the kernel acts as if that packet was lost
+			return errors.Join(raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 10) }), err)
+		}}
+		if l, err = config.Listen(t.Context(), "tcp4", ":80"); err == nil {
+			c, err = net.Dial("tcp4", "10.192.0.2:80")
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	defer c.Close()
+	done := make(chan error, 1)
+	go func() { done <- Quiet(t.Context(), path) }() // ends with the test
+	select {
+	case err := <-done:
+		t.Fatalf("Quiet = %v while a caller takes itself for connected", err)
+	case <-time.After(3 * quietTime):
+	}
+	if _, err := c.Write([]byte("?")); err != nil {
+		t.Fatal(err)
+	}
+	taken, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	taken.Close()
+	if err := <-done; err != nil {
+		t.Errorf("Quiet = %v", err)
 	}
 }
 

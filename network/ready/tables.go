@@ -16,16 +16,18 @@ import (
 // tables are the kernel's tables of the sockets of one network namespace, asked with sock_diag(7).
 type tables struct {
 	fd       int
-	readable bool // else the kernel was built without
+	readable bool // false: the kernel was built without them
 }
 
 // States of sockets, as the kernel numbers them.
 const (
-	stateClose  = 7 // of a UDP socket that is bound and not connected
-	stateListen = 10
+	stateSynReceived    = 3
+	stateClose          = 7 // of a UDP socket that is bound and not connected
+	stateListen         = 10
+	stateNewSynReceived = 12 // stateSynReceived, before there is a whole socket
 )
 
-// clientPorts is where the ports begin that the kernel gives to sockets that only call.
+// clientPorts is the first port that the kernel gives to sockets of clients.
 const clientPorts = 32768
 
 func openTables(path string) (t tables, err error) {
@@ -45,7 +47,7 @@ func openTables(path string) (t tables, err error) {
 
 func (t tables) close() { unix.Close(t.fd) }
 
-// listens tells whether a socket would get what another task sends to this address.
+// listens reports whether a socket would receive what another task sends to this address.
 func (t tables) listens(p api.Protocol, to netip.AddrPort) bool {
 	r := request{family: unix.AF_INET, protocol: unix.IPPROTO_TCP, local: to}
 	if p == api.Protocol_PROTOCOL_UDP {
@@ -59,7 +61,7 @@ func (t tables) listens(p api.Protocol, to netip.AddrPort) bool {
 	return err == nil && found
 }
 
-// any tells whether some socket gets what other tasks send. A UDP socket counts if it has a port of its own choice.
+// any reports whether any socket receives what other tasks send. A UDP socket counts only if its program has chosen the port.
 func (t tables) any() bool {
 	found := false
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {

@@ -228,6 +228,11 @@ func openSocket() (int, error) {
 // send has the kernel carry the batch out: all of it, or nothing and an error. When the call returns, it is done.
 func (t *batch) send(socket int) error {
 	t.header(unix.NFNL_MSG_BATCH_END, 0, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)
+	return t.pass(socket, 0)
+}
+
+// pass gives the kernel the messages, and returns its first refusal, but for the number that is fine.
+func (t *batch) pass(socket int, fine syscall.Errno) error {
 	if err := unix.Sendto(socket, t.b, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}
@@ -246,8 +251,8 @@ func (t *batch) send(socket int) error {
 		}
 		for _, m := range all { // the kernel answers what it refuses alone
 			if m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 8 && failed == nil {
-				if number := -int32(binary.NativeEndian.Uint32(m.Data)); number != 0 {
-					failed = fmt.Errorf("message of type %#x: %w", binary.NativeEndian.Uint16(m.Data[8:]), syscall.Errno(number))
+				if number := syscall.Errno(-int32(binary.NativeEndian.Uint32(m.Data))); number != 0 && number != fine {
+					failed = fmt.Errorf("message of type %#x: %w", binary.NativeEndian.Uint16(m.Data[8:]), number)
 				}
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -20,47 +19,19 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"warden/test/leaktest"
+	"warden/test/wire"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
-
-// needRoot skips tests that make network namespaces.
-func needRoot(t testing.TB) {
-	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("needs root: it makes network namespaces")
-	}
+func TestMain(m *testing.M) {
+	wire.Enter()
+	leaktest.Main(m)
 }
 
-// namespace makes a network namespace that ends with the test, and returns a path that opens it.
+// namespace makes a network namespace with a loopback device, and returns a path that opens it.
 func namespace(t testing.TB) string {
 	t.Helper()
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	own, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer own.Close()
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		t.Skipf("needs the right to make network namespaces: %v", err)
-	}
-	ns, err := os.Open("/proc/thread-self/ns/net")
-	if err2 := unix.Setns(int(own.Fd()), unix.CLONE_NEWNET); err2 != nil {
-		panic(err2) // the thread would go on in the wrong namespace
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { ns.Close() })
-	path := fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), ns.Fd())
-	within(t, path, func() error {
-		lo, err := netlink.LinkByName("lo")
-		if err != nil {
-			return err
-		}
-		return netlink.LinkSetUp(lo)
-	})
+	path := wire.Space(t)
+	within(t, path, func() error { return wire.Address("lo", "127.0.0.1/8") })
 	return path
 }
 
@@ -72,8 +43,8 @@ func within(t testing.TB, netns string, f func() error) {
 	}
 }
 
-// wire connects two namespaces by a veth.
-func wire(t testing.TB, from, name, to, peer string) {
+// cable connects two namespaces by a veth.
+func cable(t testing.TB, from, name, to, peer string) {
 	t.Helper()
 	ns, err := os.Open(to)
 	if err != nil {
@@ -93,17 +64,7 @@ func wire(t testing.TB, from, name, to, peer string) {
 // address gives a device an address and takes it up.
 func address(t testing.TB, netns, name, prefix string) {
 	t.Helper()
-	within(t, netns, func() error {
-		link, err := netlink.LinkByName(name)
-		if err != nil {
-			return err
-		}
-		a, err := netlink.ParseAddr(prefix)
-		if err != nil {
-			return err
-		}
-		return errors.Join(netlink.AddrAdd(link, a), netlink.LinkSetUp(link))
-	})
+	within(t, netns, func() error { return wire.Address(name, prefix) })
 }
 
 // gate adds a default route.

@@ -3,6 +3,7 @@ package rules
 import (
 	"errors"
 	"fmt"
+	"net"
 	"runtime"
 	"testing"
 	"time"
@@ -11,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 	"warden/api"
 	"warden/network"
+
+	"warden/test/wire"
 )
 
 // crowd returns what a node is told whose tasks share a network with 100,000 others, of 1,000 services that are all published.
@@ -41,7 +44,7 @@ func crowdTask(i, services int, ready bool) *api.TaskEndpoint {
 }
 
 func crowded(b *testing.B, apply func(*Host, *network.State, network.Delta)) (*Host, *network.State) {
-	needRoot(b)
+	wire.NeedRoot(b)
 	h, err := New(Config{Netns: namespace(b)})
 	if err != nil {
 		b.Fatal(err)
@@ -173,4 +176,48 @@ func BenchmarkAttach(b *testing.B) {
 	}
 	spent.end()
 	spent.report(b)
+}
+
+// BenchmarkCut is the search for the connections of a task that is gone, among 1,000 and 10,000 of others. Its cost must grow as their number does, and no faster.
+func BenchmarkCut(b *testing.B) {
+	for _, open := range []int{1_000, 10_000} {
+		b.Run(fmt.Sprint(open), func(b *testing.B) {
+			c := &cutter{netns: namespace(b)}
+			within(b, c.netns, func() error { return track(open) })
+			b.ReportAllocs()
+			b.ResetTimer()
+			var spent cpu
+			spent.begin()
+			for b.Loop() {
+				c.cut(map[uint32]bool{0x0ac00001: true})
+				c.wait()
+				must(b, c.lastErr)
+			}
+			spent.end()
+			spent.report(b)
+		})
+	}
+}
+
+// track has the kernel keep track of so many connections from 10.193.0.0/16 to a task at 10.192.2.2.
+func track(n int) error { return trackCalls(n, net.IPv4(10, 192, 2, 2), net.IPv4(10, 192, 2, 2)) }
+
+// trackCalls is track for connections to an address that a task answers.
+func trackCalls(n int, address, task net.IP) error {
+	ct, err := netlink.NewHandle(unix.NETLINK_NETFILTER)
+	if err != nil {
+		return err
+	}
+	defer ct.Close()
+	for i := range n {
+		from := net.IPv4(10, 193, byte(i>>8), byte(i)).To4()
+		if err := ct.ConntrackCreate(netlink.ConntrackTable, netlink.FAMILY_V4, &netlink.ConntrackFlow{
+			FamilyType: unix.AF_INET, TimeOut: 600,
+			Forward: netlink.IPTuple{SrcIP: from, DstIP: address.To4(), SrcPort: 4000, DstPort: 80, Protocol: unix.IPPROTO_UDP},
+			Reverse: netlink.IPTuple{SrcIP: task.To4(), DstIP: from, SrcPort: 80, DstPort: 4000, Protocol: unix.IPPROTO_UDP},
+		}); err != nil {
+			return fmt.Errorf("connection %d: %w", i, err)
+		}
+	}
+	return nil
 }

@@ -2,26 +2,46 @@ package rules
 
 import (
 	"encoding/binary"
-	"maps"
+	"errors"
+	"net/netip"
 	"sync"
+	"time"
 
-	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
+
+// partTime is how long a task has to answer to connections that began just before it was to get no more. A caller whose first packet was lost sends it again after a second.
+const partTime = 300 * time.Millisecond
 
 // cutter ends connections of tasks that are gone, in the kernel's table: UDP would go on being sent to them for minutes, and a TCP
 // client would wait for an answer. One pass over the table costs the same for one task as for thousands, so it takes all that came
 // while the last pass ran.
 type cutter struct {
 	netns   string
-	mu      sync.Mutex // guards what follows
-	gone    map[uint32]bool
+	mu      sync.Mutex      // guards what follows
+	gone    map[uint32]bool // true: all connections of the address; false: those that it has not answered
 	isAtIt  bool
 	passes  sync.WaitGroup
 	lastErr error
 }
 
-// cut has all connections of these addresses ended soon.
+// part has callers that these addresses have not answered by then get another task when they call again: the one they called may be about to stop.
+func (c *cutter) part(addresses map[uint32]bool) {
+	if len(addresses) == 0 {
+		return
+	}
+	unanswered := map[uint32]bool{}
+	for a := range addresses {
+		unanswered[a] = false
+	}
+	c.passes.Go(func() {
+		time.Sleep(partTime)
+		c.cut(unanswered)
+	})
+}
+
+// cut has connections of these addresses ended soon: all, or where the value is false, those that they have not answered.
 func (c *cutter) cut(addresses map[uint32]bool) {
 	if len(addresses) == 0 {
 		return
@@ -31,7 +51,9 @@ func (c *cutter) cut(addresses map[uint32]bool) {
 	if c.gone == nil {
 		c.gone = map[uint32]bool{}
 	}
-	maps.Copy(c.gone, addresses)
+	for a, all := range addresses {
+		c.gone[a] = c.gone[a] || all
+	}
 	if !c.isAtIt {
 		c.isAtIt = true
 		c.passes.Go(c.run)
@@ -50,12 +72,7 @@ func (c *cutter) run() {
 		}
 		c.mu.Unlock()
 		err := inside(c.netns, func() error {
-			ct, err := netlink.NewHandle(unix.NETLINK_NETFILTER)
-			if err != nil {
-				return err
-			}
-			defer ct.Close()
-			_, err = ct.ConntrackDeleteFilters(netlink.ConntrackTable, netlink.FAMILY_V4, flows(gone))
+			_, err := cutAll(gone)
 			return err
 		})
 		c.mu.Lock()
@@ -66,14 +83,114 @@ func (c *cutter) run() {
 
 func (c *cutter) wait() { c.passes.Wait() }
 
-// flows matches what goes to or comes from one of the addresses.
-type flows map[uint32]bool
+// cutsAtOnce is how many connections one message to the kernel ends.
+const cutsAtOnce = 64
 
-func (f flows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
-	for _, ip := range [][]byte{flow.Forward.SrcIP.To4(), flow.Reverse.SrcIP.To4()} {
-		if len(ip) == 4 && f[binary.BigEndian.Uint32(ip)] {
-			return true
+// cutAll ends the connections that cut names in the network namespace of the thread, and returns how many it found.
+func cutAll(gone map[uint32]bool) (found int, err error) {
+	cuts, found, err := cutsOf(gone)
+	return found, errors.Join(err, send(cuts))
+}
+
+// cutsOf returns the messages that end the connections. Each names its connection by the direction that has the address: by the time that the kernel reads it, the caller may
+// have opened another one from the same port to the same virtual IP, which another task answers. The kernel's ID of a connection does not tell the two apart, as it is made
+// of the caller's direction and a place in memory.
+func cutsOf(gone map[uint32]bool) (cuts []*batch, found int, err error) {
+	err = connections(func(c connection) {
+		all, isNamed := gone[c.to]
+		tuple := uint16(nl.CTA_TUPLE_REPLY)
+		if !all && (!isNamed || c.answered) {
+			if !gone[c.from] {
+				return
+			}
+			tuple = nl.CTA_TUPLE_ORIG
+		}
+		if found%cutsAtOnce == 0 {
+			cuts = append(cuts, &batch{})
+		}
+		found++
+		t := cuts[len(cuts)-1]
+		at := t.header(unix.NFNL_SUBSYS_CTNETLINK<<8|nl.IPCTNL_MSG_CT_DELETE, 0, unix.AF_INET, 0)
+		for kind, content := range attributes(c.message) {
+			switch kind {
+			case tuple:
+				t.attribute(tuple|nested, content)
+			case nl.CTA_ID, nl.CTA_ZONE:
+				t.attribute(kind, content)
+			}
+		}
+		binary.NativeEndian.PutUint32(t.b[at:], uint32(len(t.b)-at))
+	})
+	return cuts, found, err
+}
+
+func send(cuts []*batch) error {
+	if len(cuts) == 0 {
+		return nil
+	}
+	socket, err := openSocket()
+	if err != nil {
+		return err
+	}
+	defer unix.Close(socket)
+	for _, t := range cuts {
+		err = errors.Join(err, t.pass(socket, unix.ENOENT)) // it may have ended by itself
+	}
+	return err
+}
+
+// connection is one in the kernel's table.
+type connection struct {
+	from, to uint32 // who opened it, and who answers
+	answered bool
+	message  []byte // the attributes that the kernel tells of it; good until each returns
+}
+
+// connections calls each for all connections of IPv4 in the network namespace of the thread. It keeps none of them: there may be hundreds of thousands.
+func connections(each func(connection)) error {
+	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_CTNETLINK<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
+	req.AddRawData([]byte{unix.AF_INET, unix.NFNETLINK_V0, 0, 0})
+	return req.ExecuteIter(unix.NETLINK_NETFILTER, 0, func(m []byte) bool {
+		c := connection{message: m[4:]}
+		for kind, tuple := range attributes(c.message) {
+			switch kind {
+			case nl.CTA_TUPLE_ORIG:
+				c.from = sourceOf(tuple)
+			case nl.CTA_TUPLE_REPLY:
+				c.to = sourceOf(tuple)
+			case nl.CTA_STATUS:
+				c.answered = len(tuple) == 4 && binary.BigEndian.Uint32(tuple)&statusAnswered != 0
+			}
+		}
+		if c.from != 0 && c.to != 0 {
+			each(c)
+		}
+		return true
+	})
+}
+
+// sourceOf returns the sender of the packets of one direction; 0: it has no address of IPv4.
+func sourceOf(tuple []byte) uint32 {
+	for kind, ip := range attributes(tuple) {
+		if kind != nl.CTA_TUPLE_IP {
+			continue
+		}
+		for kind, address := range attributes(ip) {
+			if kind == nl.CTA_IP_V4_SRC && len(address) == 4 {
+				return binary.BigEndian.Uint32(address)
+			}
 		}
 	}
-	return false
+	return 0
+}
+
+// Openers returns how many connections each address has opened, of those of IPv4 in the kernel's table of this thread's network namespace.
+func Openers() (map[netip.Addr]int, error) {
+	open := map[uint32]int{}
+	err := connections(func(c connection) { open[c.from]++ })
+	all := make(map[netip.Addr]int, len(open))
+	for from, n := range open {
+		all[to4(from)] = n
+	}
+	return all, err
 }

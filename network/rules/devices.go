@@ -89,12 +89,13 @@ func (h *Host) passDevice() error {
 	mac := passMAC(h.own.number)
 	link, err := h.rt.LinkByName(passing)
 	if err == nil {
-		if v, ok := link.(*netlink.Vxlan); !ok || !v.SrcAddr.Equal(own) || v.HardwareAddr.String() != mac.String() {
+		if v, ok := link.(*netlink.Vxlan); !ok || !v.SrcAddr.Equal(own) || !v.UDPCSum || v.HardwareAddr.String() != mac.String() {
 			err = errors.Join(h.rt.LinkDel(link), netlink.LinkNotFoundError{})
 		}
 	}
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
-		v := &netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), VxlanId: passID, Port: passPort, SrcAddr: own}
+		// wireguard-go merges only packets with a checksum.
+		v := &netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), VxlanId: passID, Port: passPort, SrcAddr: own, UDPCSum: true}
 		v.Name, v.HardwareAddr, v.MTU = passing, mac, h.mtu-passCost
 		if err := h.rt.LinkAdd(v); err != nil {
 			return err
@@ -212,8 +213,11 @@ func (h *Host) connect(l Local, netns string) error {
 	case len(l.Networks) > attachments:
 		return warden.Errorf(warden.CodeTooLarge, "", "it is in %d networks; the limit is %d", len(l.Networks), attachments)
 	}
-	if old := h.cluster.locals[l.TaskID]; old != nil {
-		h.cluster.detach(old)
+	for _, old := range h.cluster.locals {
+		if old.TaskID == l.TaskID || old.address == address { // a task that had the address has ended, even if it is still to be detached
+			h.cluster.detach(old)
+			h.routes.del(route{tableNodes, single(old.address)}) // it went with the old device
+		}
 	}
 	h.add(&local{Local: l, netns: netns, address: address})
 	if err := h.plug(h.cluster.locals[l.TaskID]); err != nil {

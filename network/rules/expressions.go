@@ -142,6 +142,7 @@ func snat(address []byte) exprs {
 
 func accept() exprs           { return exprs{&expr.Verdict{Kind: expr.VerdictAccept}} }
 func drop() exprs             { return exprs{&expr.Verdict{Kind: expr.VerdictDrop}} }
+func untracked() exprs        { return exprs{&expr.Notrack{}} }
 func back() exprs             { return exprs{&expr.Verdict{Kind: expr.VerdictReturn}} }
 func goTo(chain string) exprs { return exprs{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain}} }
 func jump(chain string) exprs { return exprs{&expr.Verdict{Kind: expr.VerdictJump, Chain: chain}} }

@@ -1,16 +1,21 @@
 package rules
 
 import (
+	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/nftables"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 	"warden/api"
 	"warden/network"
+
+	"warden/test/wire"
 )
 
 // lab is three nodes, their tasks, and a client outside. Each is a network namespace.
@@ -51,7 +56,7 @@ var labTasks = []struct {
 
 // newLab builds it. before changes what is there before Warden comes.
 func newLab(t *testing.T, cfg Config, before ...func(*lab)) *lab {
-	needRoot(t)
+	wire.NeedRoot(t)
 	l := &lab{T: t, at: map[string]string{}, servers: map[string]*server{}, hosts: map[string]*Host{}, states: map[string]*network.State{}}
 	l.ways = func(string) string { return "wdf0" }
 	for _, name := range []string{"switch", "client", "a", "b", "c"} {
@@ -59,7 +64,7 @@ func newLab(t *testing.T, cfg Config, before ...func(*lab)) *lab {
 	}
 	bridge(t, l.at["switch"])
 	plug := func(name, ip string) {
-		wire(t, l.at["switch"], "p"+name, l.at[name], "eth0")
+		cable(t, l.at["switch"], "p"+name, l.at[name], "eth0")
 		enslave(t, l.at["switch"], "p"+name)
 		address(t, l.at[name], "eth0", ip+"/24")
 	}
@@ -215,6 +220,29 @@ func paths(l *lab) {
 	l.try("a1", both, "10.192.2.1:9999", refused)
 }
 
+// TestPassedOnceInTheTable: a call that a node passes on takes one place in each node's table of connections, and none for the packets around it.
+func TestPassedOnceInTheTable(t *testing.T) {
+	l := newLab(t, Config{})
+	l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
+	client, a, b := of4(netip.MustParseAddr("10.99.0.100")), of4(netip.MustParseAddr("10.192.1.1")), of4(netip.MustParseAddr("10.192.2.1"))
+	for _, node := range []string{"a", "b"} {
+		calls, around := 0, 0
+		within(t, l.at[node], func() error {
+			return connections(func(c connection) {
+				switch c.from {
+				case client:
+					calls++
+				case a, b:
+					around++
+				}
+			})
+		})
+		if calls != 2 || around != 0 {
+			t.Errorf("node %s tracks %d calls and %d streams between the nodes, want 2 and none", node, calls, around)
+		}
+	}
+}
+
 // TestWithoutEgress is how kernels before 5.16 do it: clients keep their address all the same.
 func TestWithoutEgress(t *testing.T) { paths(newLab(t, Config{NoEgress: true})) }
 
@@ -317,7 +345,7 @@ func TestPeerGoes(t *testing.T) {
 func TestPoolOverlaps(t *testing.T) {
 	l := newLab(t, Config{})
 	l.at["lan"] = namespace(t)
-	wire(t, l.at["b"], "eth1", l.at["lan"], "eth0")
+	cable(t, l.at["b"], "eth1", l.at["lan"], "eth0")
 	address(t, l.at["b"], "eth1", "10.200.7.1/24")
 	address(t, l.at["lan"], "eth0", "10.200.7.9/24")
 	gate(t, l.at["lan"], "10.200.7.1")
@@ -422,11 +450,35 @@ func TestFlowsAreCut(t *testing.T) {
 	until("c1 sees 10.192.1.2")
 }
 
+// TestLostCallParts sees that a caller whose first packet to a task was lost gets another task, if the first one is to get no more connections meanwhile.
+func TestLostCallParts(t *testing.T) {
+	l := newLab(t, Config{})
+	within(t, l.at["b"], func() error { // nothing comes to b1
+		r := netlink.NewRule()
+		r.Priority, r.Table, r.Dst = 1, 9, &net.IPNet{IP: net.IPv4(10, 192, 2, 2).To4(), Mask: net.CIDRMask(32, 32)}
+		return errors.Join(netlink.RouteAdd(&netlink.Route{Dst: r.Dst, Type: unix.RTN_BLACKHOLE, Table: r.Table}), netlink.RuleAdd(r))
+	})
+	answer := make(chan string, 1)
+	go func() { answer <- ask(l.at["a1"], "tcp", "10.200.0.5:8080", 10*time.Second) }()
+	wire.Until(t, "the call is on its way", func() bool {
+		called := false
+		within(t, l.at["a"], func() error {
+			return connections(func(c connection) { called = called || c.to == 0x0ac00202 && !c.answered })
+		})
+		return called
+	})
+	l.take("a", &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: red, PutTasks: []*api.TaskEndpoint{
+		{TaskId: "b1", ServiceId: web, Address: "10.192.2.2"}, {TaskId: "c1", ServiceId: web, Address: "10.192.3.2", Ready: true}}}}})
+	if got, want := <-answer, "c1 sees 10.192.1.2"; got != want {
+		t.Errorf("the call got %q, want %q", got, want)
+	}
+}
+
 // TestNoHostBecomesARouter sees that a host which forwarded nothing does so for tasks alone.
 func TestNoHostBecomesARouter(t *testing.T) {
 	l := newLab(t, Config{}, func(l *lab) {
 		l.at["lan"] = namespace(t)
-		wire(t, l.at["b"], "eth1", l.at["lan"], "eth0")
+		cable(t, l.at["b"], "eth1", l.at["lan"], "eth0")
 		address(t, l.at["b"], "eth1", "10.98.0.1/24")
 		address(t, l.at["lan"], "eth0", "10.98.0.9/24")
 		gate(t, l.at["lan"], "10.98.0.1")

@@ -96,7 +96,10 @@ func TestChangesAddUp(t *testing.T) {
 		}
 		here := map[int]bool{}
 		for range rapid.IntRange(1, 30).Draw(t, "changes") {
-			if n := rapid.IntRange(1, 12).Draw(t, "attached"); n <= 6 && !here[n] {
+			if n := rapid.IntRange(1, 12).Draw(t, "attached"); n <= 6 {
+				if here[n] { // again, as by the next network process
+					known.detach(known.locals[fmt.Sprint("t", n)])
+				}
 				here[n] = true
 				attach(known, map[int]bool{n: true})
 			}

@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"warden/test/wire"
 )
 
 // program runs a program in a namespace and returns what it printed; the test is skipped where there is none.
@@ -77,7 +79,7 @@ func TestNftCanList(t *testing.T) {
 
 // TestLegacyIptables names rules that cannot be mended.
 func TestLegacyIptables(t *testing.T) {
-	needRoot(t)
+	wire.NeedRoot(t)
 	if _, err := os.Stat("/proc/net/ip_tables_names"); err != nil {
 		t.Skip("needs a kernel with legacy iptables")
 	}

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"warden/api"
 	"warden/network"
@@ -53,13 +52,8 @@ func TestClientUsesAPortAgain(t *testing.T) {
 		}
 	}
 	within(t, l.at["b"], func() error { // they can be cut as all others
-		ct, err := netlink.NewHandle(unix.NETLINK_NETFILTER)
-		if err != nil {
-			return err
-		}
-		defer ct.Close()
-		for _, want := range []uint{uint(len(open)), 0} {
-			n, err := ct.ConntrackDeleteFilters(netlink.ConntrackTable, netlink.FAMILY_V4, flows{binary.BigEndian.Uint32([]byte{10, 192, 2, 2}): true})
+		for _, want := range []int{len(open), 0} {
+			n, err := cutAll(map[uint32]bool{binary.BigEndian.Uint32([]byte{10, 192, 2, 2}): true})
 			if err != nil || n != want {
 				t.Errorf("%d connections of the task cut, %v, want %d", n, err, want)
 			}

@@ -219,3 +219,25 @@ func TestCallersOfATaskThatEnded(t *testing.T) {
 		t.Errorf("Mend = %v", err)
 	}
 }
+
+// TestAddressOfATaskThatEnded: when addresses are short, a task gets that of one that has just ended. The end of the old one takes nothing from it.
+func TestAddressOfATaskThatEnded(t *testing.T) {
+	l := newLab(t, Config{})
+	l.at["b9"] = namespace(t)
+	if err := l.hosts["b"].Attach(Local{TaskID: "b9", Address: "10.192.2.2", Networks: []string{red}, Service: web}, l.at["b9"]); err != nil {
+		t.Fatal(err)
+	}
+	serve(t, l.at["b9"], "b9", ":8080")
+	if err := l.hosts["b"].Detach("b1"); err != nil {
+		t.Fatal(err)
+	}
+	l.try("a1", both, "10.192.2.2:8080", "b9 sees 10.192.1.2")
+}
+
+// TestTaskIsAttachedAgain: a task that a new process attaches again goes on getting calls by way of its own node.
+func TestTaskIsAttachedAgain(t *testing.T) {
+	l := newLab(t, Config{})
+	must(t, l.hosts["b"].Attach(labTasks[1].Local, l.at["b1"]))
+	l.try("b3", both, "10.200.0.5:8080", "b1 sees 10.192.2.4")
+	l.try("client", both, "10.99.0.2:80", "b1 sees 10.99.0.100")
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+	"warden"
 )
 
 // Devices. The kernel has names of up to 15 characters.
@@ -15,7 +16,7 @@ const (
 	tasks      = "wdt*" // one veth for each task, and its address in hexadecimal digits
 	tunnels    = "wdf*" // WireGuard, for all traffic between nodes. Made by package tunnel
 	passing    = "wdx0" // VXLAN inside a tunnel, for clients from outside, whose address is in no node's blocks
-	passPort   = 7790   // its UDP port
+	passPort   = warden.PassPort
 	passID     = 7001   // its network
 	passPrefix = 0x0277 // how its MAC addresses begin; the other four bytes are passMark
 	linkLocal  = 0xa9fe0000
@@ -29,8 +30,11 @@ const (
 	markMask   = 0xff
 )
 
-// statusDNAT is a bit of a connection's status: its destination was changed.
-const statusDNAT = 1 << 5
+// Bits of a connection's status.
+const (
+	statusAnswered = 1 << 1
+	statusDNAT     = 1 << 5 // its destination was changed
+)
 
 // spreads is how many sizes of services there are. Of size k are those with more than half of 2^k ready tasks, up to all.
 const spreads = 18
@@ -59,6 +63,12 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(iif(tasks), deviceAndSource(), notIn(setTasks), drop()), // iifname "wdt*" iifname . ip saddr != @tasks drop
 			// iifname != { "wd*", "lo" } fib saddr oifname "wd*" drop
 			rule(notIif(ours), notIif("lo"), isOursBack(), drop()),
+			rule(iif(tunnels), udpPort(passPort), untracked()), // iifname "wdf*" udp dport 7790 notrack
+		}},
+		// The kernel draws a port for each packet around another one that is passed on, and again when TCP repeats it. Each would take a place in the host's table of connections
+		// for 30 s: on a slow way so many that the table is full, and nobody on the host can connect.
+		{hook("raw_host", nftables.ChainTypeFilter, out, raw), []exprs{
+			rule(oif(tunnels), udpPort(passPort), untracked()), // oifname "wdf*" udp dport 7790 notrack
 		}},
 		{hook("marks", nftables.ChainTypeFilter, pre, mangle), []exprs{
 			rule(iif(passing), senderMAC(), drop()),                                   // iifname "wdx0" ether saddr & ff:ff:ff:00:00:00 != 02:77:d7:00:00:00 drop

@@ -23,6 +23,7 @@ type cluster struct {
 	tasks    map[string]map[string]task  // by scope and ID
 	known    map[uint32]int              // in how many scopes an address is
 	gone     map[uint32]bool             // addresses that are in none any more, and may still have connections
+	parting  map[uint32]bool             // addresses of tasks that were ready, and are to get no new connections
 	locals   map[string]*local           // tasks of this node, by ID
 	ports    string                      // the scope of published ports
 }
@@ -55,7 +56,7 @@ type backends struct {
 func newCluster(e *elements, r *routes) *cluster {
 	return &cluster{
 		e: e, routes: r, numbers: map[string]uint32{}, internal: map[string]bool{}, services: map[network.Entry]*backends{},
-		tasks: map[string]map[string]task{}, known: map[uint32]int{}, gone: map[uint32]bool{}, locals: map[string]*local{},
+		tasks: map[string]map[string]task{}, known: map[uint32]int{}, gone: map[uint32]bool{}, parting: map[uint32]bool{}, locals: map[string]*local{},
 	}
 }
 
@@ -176,6 +177,7 @@ func (c *cluster) addTask(e network.Entry, t task) {
 		c.e.put(setMembers, key{n, t.address}, value{})
 	}
 	if t.ready {
+		delete(c.parting, t.address)
 		b := c.backends(network.Entry{Scope: e.Scope, ID: t.service})
 		c.place(b, &b.all, b.all.add(t.address))
 		if c.locals[e.ID] != nil {
@@ -204,6 +206,9 @@ func (c *cluster) removeTask(e network.Entry, t task) {
 	}
 	if n := c.numbers[e.Scope]; n != 0 {
 		c.e.del(setMembers, key{n, t.address})
+	}
+	if t.ready {
+		c.parting[t.address] = true
 	}
 	service := network.Entry{Scope: e.Scope, ID: t.service}
 	if b := c.services[service]; b != nil && t.ready {
@@ -327,9 +332,12 @@ func (c *cluster) attach(l *local) {
 	c.e.put(setTasks, key{l.address, l.address}, value{})
 	c.e.put(setSelf, key{l.address, l.address}, value{})
 	c.join(l)
-	if t := c.tasks[c.ports][l.TaskID]; t.ready {
-		b := c.backends(network.Entry{Scope: c.ports, ID: t.service})
-		c.place(b, &b.here, b.here.add(t.address))
+	for scope, tasks := range c.tasks {
+		if t := tasks[l.TaskID]; t.ready {
+			b := c.backends(network.Entry{Scope: scope, ID: t.service})
+			c.place(b, &b.all, b.all.add(t.address)) // detach has taken it out, if it is attached again
+			c.place(b, &b.here, b.here.add(t.address))
+		}
 	}
 }
 

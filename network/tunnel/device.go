@@ -3,6 +3,7 @@ package tunnel
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"os"
@@ -66,10 +67,11 @@ type device struct {
 	made   time.Time   // when its key was made
 	opened time.Time   // when its engine began
 	has    map[wgtypes.Key]link
+	stale  map[wgtypes.Key]bool // peers that may have a session with a dead engine, until the next one has called them
 
 	shook    map[wgtypes.Key]time.Time // last handshake of each peer, as last read
 	received int64                     // bytes of all peers, as last read
-	quiet    time.Time                 // since when nothing came
+	quiet    time.Time                 // since when nothing came; of an old device, also since when it is no peer's way
 }
 
 // link is how a device reaches one peer. The zero value: not at all.
@@ -84,7 +86,7 @@ func newDevice(slot int, epoch uint64) (*device, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &device{slot: slot, epoch: epoch, key: key, made: time.Now(), has: map[wgtypes.Key]link{}}, nil
+	return &device{slot: slot, epoch: epoch, key: key, made: time.Now(), has: map[wgtypes.Key]link{}, stale: map[wgtypes.Key]bool{}}, nil
 }
 
 func (d *device) name() string { return devices[d.slot] }
@@ -118,6 +120,7 @@ func (d *device) set(want map[wgtypes.Key]link) error {
 			return fmt.Errorf("setting the peers of %s: %w", d.name(), err)
 		}
 		for _, p := range some {
+			delete(d.stale, p.PublicKey)
 			if p.Remove {
 				delete(d.has, p.PublicKey)
 			} else {
@@ -172,28 +175,26 @@ func (d *device) look() error {
 
 // maker makes and finds devices on the host.
 type maker struct {
-	dir  string
-	died func()
+	dir    string
+	logger *slog.Logger
+	died   func()
 	// addLink asks the kernel for a device. A test answers for a kernel that has WireGuard.
 	addLink func(netlink.Link) error
 }
 
 // make puts the device on the host, or its process back, and sets the key. Peers are left to the caller.
 func (m maker) make(d *device, mtu int) error {
-	e, err := m.engine(d.name(), mtu)
+	e, err := m.engine(d, mtu)
 	if err != nil {
 		return fmt.Errorf("making the tunnel %s: %w", d.name(), err)
 	}
-	_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+d.name()+"/disable_ipv6", []byte("1"), 0) // a kernel without IPv6 has no such file
-	rt, err := netlink.LinkByName(d.name())
-	if err == nil {
-		err = errors.Join(netlink.LinkSetAlias(rt, fmt.Sprint(aliasEpoch, d.epoch)), netlink.LinkSetMTU(rt, mtu), netlink.LinkSetUp(rt))
+	c := wgtypes.Config{PrivateKey: &d.key, ReplacePeers: true}
+	if _, ok := e.(*kernel); ok { // a process starts with its device up and its port open
+		c.ListenPort = &ports[d.slot]
+		err = d.setUp(mtu)
 	}
 	if err == nil {
-		err = e.configure(wgtypes.Config{PrivateKey: &d.key, ListenPort: &ports[d.slot], ReplacePeers: true})
-	}
-	if errors.Is(err, unix.EADDRINUSE) {
-		err = fmt.Errorf("another program on this host uses UDP port %d", ports[d.slot])
+		err = explainPort(e.configure(c), ports[d.slot])
 	}
 	if err != nil {
 		e.close()
@@ -204,8 +205,27 @@ func (m maker) make(d *device, mtu int) error {
 	return nil
 }
 
+// setUp marks the device on the host with its epoch, and takes it up.
+func (d *device) setUp(mtu int) error {
+	_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+d.name()+"/disable_ipv6", []byte("1"), 0) // a kernel without IPv6 has no such file
+	rt, err := netlink.LinkByName(d.name())
+	if err != nil {
+		return err
+	}
+	return errors.Join(netlink.LinkSetAlias(rt, fmt.Sprint(aliasEpoch, d.epoch)), netlink.LinkSetMTU(rt, mtu), netlink.LinkSetUp(rt))
+}
+
+// explainPort returns err, in plain words if it says that the port is taken.
+func explainPort(err error, port int) error {
+	if errors.Is(err, unix.EADDRINUSE) {
+		return fmt.Errorf("another program on this host uses UDP port %d", port)
+	}
+	return err
+}
+
 // engine makes the device: the kernel's where it has WireGuard, else one with a process. One that is there is used.
-func (m maker) engine(name string, mtu int) (engine, error) {
+func (m maker) engine(d *device, mtu int) (engine, error) {
+	name := d.name()
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = name, mtu
 	old, err := netlink.LinkByName(name)
@@ -218,7 +238,7 @@ func (m maker) engine(name string, mtu int) (engine, error) {
 	case err == nil:
 		return newKernel(name)
 	case errors.Is(err, unix.EOPNOTSUPP):
-		return startUserspace(m.dir, name, mtu, m.died)
+		return m.startUserspace(d, mtu)
 	}
 	return nil, err
 }
@@ -243,7 +263,7 @@ func (m maker) find(slot int) (*device, error) {
 	if rt.Type() == "wireguard" {
 		e, err = newKernel(d.name())
 	} else {
-		e, err = findUserspace(m.dir, d.name(), m.died)
+		e, err = m.findUserspace(d.name())
 	}
 	if err != nil {
 		return d, nil
@@ -290,6 +310,12 @@ func (m maker) remove(d *device) error {
 	}
 	if u, ok := d.engine.(*userspace); ok {
 		u.await() // until then it has the port, which the next device of this name needs
+		<-u.bounded
+	}
+	if _, ok := d.engine.(*kernel); !ok {
+		if err := unbound(m.dir, d.name()); err != nil {
+			return fmt.Errorf("removing the cgroup of %s: %w", d.name(), err)
+		}
 	}
 	if d.engine != nil {
 		d.engine.close()

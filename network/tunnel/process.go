@@ -11,10 +11,13 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/conn"
 	wireguard "golang.zx2c4.com/wireguard/device"
@@ -34,8 +37,10 @@ const (
 const (
 	memoryLimit = 96 << 20 // bytes; less slows it down, without a limit it takes several times as much for the same speed
 	memorySpare = 48 << 20 // … and as much more than what lives: 10,000 peers take 380 MB
-	memoryMax   = 2 << 30  // the kernel gives it no more: it ends, and the next one goes on with the same key
+	memoryMax   = 2 << 30  // the kernel gives it no more, even where it has no cgroup (groupMax): it ends, and the next one goes on with the same key
+	priority    = -10      // of its threads (nice); see hasten
 	nobody      = 65534    // whom the process runs as, with the one capability that sizes of socket buffers need
+	queue       = 4096     // packets that wait for it. The kernel's 500 are less than one of each of some thousand connections, and it drops the others
 	startTime   = 10 * time.Second
 	endTime     = 2 * time.Second // for the kernel to end one
 )
@@ -60,7 +65,7 @@ func Main(args []string) (handled bool) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	os.Exit(0)
+	unix.Exit(0) // with the race detector, os.Exit sleeps for a second, and the node waits for this port
 	return true
 }
 
@@ -70,8 +75,15 @@ func serve(name, size string, ready func()) error {
 	if err != nil {
 		return err
 	}
+	slot := slices.Index(devices[:], name)
+	if slot < 0 {
+		return fmt.Errorf("%q is not the name of a tunnel", name)
+	}
 	for _, fd := range []int{deviceFD, socketFD, readyFD} {
 		unix.CloseOnExec(fd)
+	}
+	if err := unix.Listen(socketFD, unix.SOMAXCONN); err != nil { // from here on it is known as this process's
+		return fmt.Errorf("listening: %w", err)
 	}
 	l, err := net.FileListener(os.NewFile(socketFD, "socket"))
 	if err != nil {
@@ -84,8 +96,17 @@ func serve(name, size string, ready func()) error {
 	if err != nil {
 		return fmt.Errorf("taking the device %s: %w", name, err)
 	}
-	d := wireguard.NewDevice(dev, steadyBind{conn.NewDefaultBind()}, wireguard.NewLogger(wireguard.LogLevelError, name+": "))
-	go func() { // ends with the process
+	b := newBudget()
+	bind := steadyBind{Bind: conn.NewDefaultBind(), budget: b, port: uint16(ports[slot]), unread: new(sync.WaitGroup)}
+	d := wireguard.NewDevice(&packets{Device: dev, hasMore: func() bool { return isReadable(deviceFD) }, budget: b}, bind,
+		wireguard.NewLogger(wireguard.LogLevelError, name+": "))
+	b.begin(d)
+	// wireguard-go comes up by itself, but takes peers meanwhile. A handshake that it begins before the port is open is lost, and costs 5 s.
+	if err := d.Up(); err != nil {
+		return explainPort(err, ports[slot])
+	}
+	bind.unread.Wait() // it makes its buffers first. Meanwhile its handshakes would cross those that wait in the socket
+	go func() {        // ends with the process
 		for {
 			c, err := l.Accept()
 			if err != nil {
@@ -119,11 +140,14 @@ type userspace struct {
 	name, socket string
 	dead         chan struct{} // closed when the process has ended
 	held         net.Conn      // a connection to it, whose end tells that
+
+	bounded chan struct{} // closed when what follows is known
+	free    error         // why the process has no memory cgroup of its own
 }
 
 // findUserspace returns a device whose process runs; fs.ErrNotExist or another error: it does not.
-func findUserspace(dir, name string, died func()) (*userspace, error) {
-	u := &userspace{name: name, socket: filepath.Join(dir, name), dead: make(chan struct{})}
+func (m maker) findUserspace(name string) (*userspace, error) {
+	u := &userspace{name: name, socket: filepath.Join(m.dir, name), dead: make(chan struct{}), bounded: make(chan struct{})}
 	var err error
 	if u.held, err = u.dial(); err != nil {
 		return nil, err
@@ -131,13 +155,34 @@ func findUserspace(dir, name string, died func()) (*userspace, error) {
 	go func() { // ends with the process, or with close
 		_, _ = u.held.Read(make([]byte, 1))
 		close(u.dead)
-		died()
+		m.died()
+	}()
+	process, err := processAt(u.held, name)
+	if err == nil {
+		hasten(process)
+	}
+	go func() { // ends soon. Traffic does not wait for it
+		defer close(u.bounded)
+		if u.free = err; err == nil {
+			u.free = bound(m.dir, name, process)
+		}
+		if u.free != nil && !u.isDead() {
+			m.logger.Warn("the memory of a tunnel's process has no limit but its own", "device", name, "error", u.free)
+		}
 	}()
 	return u, nil
 }
 
+// hasten has the process of a device go before the programs of the host, as the kernel's own work with packets does. Each packet passes through several of its threads. On a host
+// with more to do than it has processors, each of them would have to wait for its turn: connections between nodes would stand still, and what they send again would make more
+// work for it. Where the daemon may not do that, as in some containers, the process stays as it is.
+func hasten(process int) {
+	_ = unix.Setpriority(unix.PRIO_PGRP, process, priority) // it leads a session of its own, so these are all its threads
+}
+
 // startUserspace makes the device, where there is none, and starts its process.
-func startUserspace(dir, name string, mtu int, died func()) (*userspace, error) {
+func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
+	name := d.name()
 	if !canServe {
 		return nil, errors.New("this program does not call tunnel.Main")
 	}
@@ -146,7 +191,15 @@ func startUserspace(dir, name string, mtu int, died func()) (*userspace, error) 
 		return nil, fmt.Errorf("making the device %s: %w", name, err)
 	}
 	defer dev.Close()
-	path := filepath.Join(dir, name)
+	if link, err := netlink.LinkByName(name); err != nil {
+		return nil, err
+	} else if err := errors.Join(netlink.LinkSetGSOMaxSegs(link, segmentsMax), netlink.LinkSetTxQLen(link, queue)); err != nil {
+		return nil, fmt.Errorf("setting the segments and the queue of %s: %w", name, err)
+	}
+	if err := d.setUp(mtu); err != nil { // wireguard-go closes its port when it finds the device down
+		return nil, fmt.Errorf("taking the device %s up: %w", name, err)
+	}
+	path := filepath.Join(m.dir, name)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a process that was killed
 		return nil, err
 	}
@@ -183,13 +236,14 @@ func startUserspace(dir, name string, mtu int, died func()) (*userspace, error) 
 	if err != nil {
 		return nil, err
 	}
-	go cmd.Wait() // ends with the process
+	hasten(cmd.Process.Pid) // connections stand still while it starts
+	go cmd.Wait()           // ends with the process
 	_ = r.SetReadDeadline(time.Now().Add(startTime))
 	why := make([]byte, 1<<10)
 	if n, _ := r.Read(why); n > 0 {
 		return nil, errors.New(string(why[:n]))
 	}
-	return findUserspace(dir, name, died)
+	return m.findUserspace(name)
 }
 
 // openTUN opens a TUN device that stays when nobody has it open. A process that was killed may still have it for a moment.
@@ -202,6 +256,19 @@ func openTUN(name string) (f *os.File, err error) {
 }
 
 func tryTUN(name string) (*os.File, error) {
+	f, err := attachTUN(name)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.IoctlSetInt(int(f.Fd()), unix.TUNSETPERSIST, 1); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// attachTUN opens a TUN device, and makes it where there is none. One that it makes goes when the file is closed.
+func attachTUN(name string) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -211,9 +278,6 @@ func tryTUN(name string) (*os.File, error) {
 	if err == nil {
 		r.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI | unix.IFF_VNET_HDR)
 		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, r)
-	}
-	if err == nil {
-		err = unix.IoctlSetInt(fd, unix.TUNSETPERSIST, 1)
 	}
 	if err != nil {
 		f.Close()
@@ -243,6 +307,16 @@ func (u *userspace) dial() (net.Conn, error) {
 func (u *userspace) isDead() bool {
 	select {
 	case <-u.dead:
+		return true
+	default:
+		return false
+	}
+}
+
+// isBounded reports whether it is known if the process has a cgroup.
+func (u *userspace) isBounded() bool {
+	select {
+	case <-u.bounded:
 		return true
 	default:
 		return false

@@ -6,7 +6,8 @@
 //	t.Apply(state, delta)                          // after each set that network.State took
 //	t.Open()                                       // when there is traffic to carry: creates the devices
 //	t.Way(nodeID)                                  // the device to a node, for routes
-//	t.Mend()                                       // every few seconds, and when Config.Died was called
+//	t.Revive()                                     // when Config.Died was called
+//	t.Mend()                                       // every few seconds
 //
 // Each key rotation of the cluster begins a new epoch with new keys. During a rotation, a node has two devices. It moves its traffic for a peer to the
 // new device after both nodes have exchanged packets over it. So no packet is lost, even if a firewall closes the second UDP port.
@@ -31,6 +32,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"warden/api"
@@ -54,7 +56,7 @@ const (
 	checkPause = 100 * time.Millisecond
 )
 
-// quietTime is how long nothing has come on an old device that is not used any more. Tests wait less.
+// quietTime is how long an old device stays after the last packet came on it and the last peer moved away. Tests wait less.
 var quietTime = 30 * time.Second
 
 // Tunnels has the tunnels of a node to all other nodes. Safe for concurrent use.
@@ -85,7 +87,7 @@ type peer struct {
 // New returns the tunnels of this process's network namespace. It changes nothing there.
 func New(cfg Config) (*Tunnels, error) {
 	t := &Tunnels{cfg: cfg, peers: map[string]*peer{}, mtu: mtuMax}
-	t.maker = maker{dir: cfg.Dir, died: cfg.Died, addLink: netlink.LinkAdd}
+	t.maker = maker{dir: cfg.Dir, logger: cfg.Logger, died: cfg.Died, addLink: netlink.LinkAdd}
 	for slot := range devices {
 		d, err := t.maker.find(slot)
 		if err != nil {
@@ -102,7 +104,7 @@ func New(cfg Config) (*Tunnels, error) {
 		}
 		t.devices = []*device{d}
 	}
-	slices.SortFunc(t.devices, func(a, b *device) int { return cmp.Compare(a.epoch, b.epoch) })
+	slices.SortFunc(t.devices, byEpoch)
 	t.epoch = t.newest().epoch
 	return t, nil
 }
@@ -134,6 +136,18 @@ func (t *Tunnels) Kind() string {
 	return ""
 }
 
+// Free returns why the processes of this node's tunnels have no memory cgroup of their own; nil: they have, or there are none.
+func (t *Tunnels) Free() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, d := range t.devices {
+		if u, ok := d.engine.(*userspace); ok && u.isBounded() && u.free != nil {
+			return u.free
+		}
+	}
+	return nil
+}
+
 // IsOpen reports whether the node has devices, including those that disappeared and have to be made again.
 func (t *Tunnels) IsOpen() bool {
 	t.mu.Lock()
@@ -159,6 +173,13 @@ func (t *Tunnels) Open() error {
 		t.mtu = t.measure()
 	}
 	t.open = true
+	return t.repair()
+}
+
+// Revive creates the devices again that have disappeared, or whose process has ended.
+func (t *Tunnels) Revive() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	return t.repair()
 }
 
@@ -200,9 +221,9 @@ func (t *Tunnels) repair() error {
 			d.engine.close()
 			d.engine = nil
 			t.cfg.Logger.Warn("a tunnel device disappeared; creating it again", "device", d.name())
-			for _, p := range t.peers { // they have sessions that the next process does not know
-				if len(t.peers) <= keptPeers || time.Since(d.shook[keyOf(p, d.epoch)]) < fresh {
-					p.wake = time.Now().Add(wakeTime)
+			for key := range d.has { // t.peers is empty until the state is known
+				if len(d.has) <= keptPeers || time.Since(d.shook[key]) < fresh {
+					d.stale[key] = true
 				}
 			}
 		}
@@ -276,23 +297,68 @@ func (t *Tunnels) Apply(s *network.State, d network.Delta) (moved []string, err 
 	return t.move(changed), err
 }
 
-// turn makes a key for the cluster's epoch. A key that no peer can have used is taken for it.
+// turn makes a second key if this node lacks one. A key that no peer can have used is taken for the cluster's epoch.
 func (t *Tunnels) turn() error {
 	d := t.newest()
-	if t.epoch <= d.epoch || len(t.devices) == 2 { // the older one has to go first
+	if len(t.devices) == 2 { // the older one has to go first
 		return nil
 	}
 	if d.engine == nil && !t.open {
-		d.epoch = t.epoch
+		d.epoch = max(d.epoch, t.epoch)
 		return nil
 	}
-	next, err := newDevice(1-d.slot, t.epoch)
+	epoch := t.lacks()
+	if epoch == d.epoch {
+		return nil
+	}
+	next, err := newDevice(1-d.slot, epoch)
 	if err != nil {
 		return err
 	}
-	t.cfg.Logger.Info("created a new tunnel key", "epoch", t.epoch, "device", next.name())
+	t.cfg.Logger.Info("created a new tunnel key", "epoch", epoch, "device", next.name())
 	t.devices = append(t.devices, next)
+	slices.SortFunc(t.devices, byEpoch)
 	return t.repair()
+}
+
+func byEpoch(a, b *device) int { return cmp.Compare(a.epoch, b.epoch) }
+
+// lacks returns the epoch of the key that a node with one key lacks; that of the key itself: none. Two nodes can speak if both have keys of one epoch, and each
+// has two keys at most. So when the cluster's epoch rises several times in a row, all nodes have to go through the same epochs, whatever they heard of first: the next one
+// is what most peers have. A node that has just joined is ahead of peers that are on their way, and makes a key for them.
+func (t *Tunnels) lacks() uint64 {
+	own := t.newest()
+	if own.epoch >= t.epoch && time.Since(own.made) > oldTime {
+		return own.epoch
+	}
+	least, next := own.epoch+1, own.epoch+1
+	if own.epoch >= t.epoch {
+		least, next = 0, own.epoch
+	}
+	votes := map[uint64]int{}
+	for _, p := range t.peers {
+		keys := p.GetKeys() // the older one first
+		if len(keys) == 0 {
+			continue
+		}
+		newest := keys[len(keys)-1].GetEpoch()
+		switch {
+		case own.epoch >= t.epoch:
+			if len(keys) > 1 && newest < own.epoch { // one with a single key makes another itself
+				votes[newest]++
+			}
+		case keyOf(p, own.epoch) == wgtypes.Key{}:
+			votes[keys[0].GetEpoch()]++
+		default:
+			votes[max(newest, own.epoch+1)]++
+		}
+	}
+	for epoch, n := range votes {
+		if epoch >= least && epoch <= t.epoch && (n > votes[next] || n == votes[next] && epoch > next) {
+			next = epoch
+		}
+	}
+	return next
 }
 
 // choose returns the device for a peer: the newest by which the two have spoken, else the one that it has.
@@ -347,6 +413,9 @@ func (t *Tunnels) set(d *device, gone map[wgtypes.Key]link, changed map[string]b
 	calls := 0
 	add := func(p *peer) {
 		if key := keyOf(p, d.epoch); key != (wgtypes.Key{}) {
+			if d.stale[key] {
+				p.wake = time.Now().Add(wakeTime)
+			}
 			want[key] = t.link(d, p, &calls)
 		}
 	}
@@ -409,8 +478,8 @@ func (t *Tunnels) Mend() (moved []string, err error) {
 	for _, d := range t.devices {
 		err = errors.Join(err, d.look())
 	}
+	err = errors.Join(err, t.retire(), t.turn()) // before move: routes follow a move only after Mend has returned
 	moved = t.move(nil)
-	err = errors.Join(err, t.retire(), t.turn())
 	for _, d := range t.devices {
 		err = errors.Join(err, t.set(d, nil, nil))
 	}
@@ -438,6 +507,7 @@ func (t *Tunnels) retire() error {
 	if time.Since(next.made) < oldTime {
 		for _, p := range t.peers {
 			if p.way == old {
+				old.quiet = time.Now()
 				return nil
 			}
 		}
@@ -457,7 +527,10 @@ func (t *Tunnels) retire() error {
 // does not answer.
 func (t *Tunnels) Check(ctx context.Context, nodeID string) *api.NetworkFinding {
 	finding, began := t.begin(nodeID), time.Now()
-	for finding != nil && finding.GetClass() == silent && time.Since(began) < checkTime && ctx.Err() == nil {
+	if finding != nil {
+		finding.PeerId = nodeID
+	}
+	for (finding.GetClass() == api.FindingSilent || finding.GetClass() == noRoute) && time.Since(began) < checkTime && ctx.Err() == nil {
 		select {
 		case <-time.After(checkPause):
 		case <-ctx.Done():
@@ -466,11 +539,16 @@ func (t *Tunnels) Check(ctx context.Context, nodeID string) *api.NetworkFinding 
 			return nil
 		}
 	}
+	if finding.GetClass() == api.FindingSilent && t.hears(nodeID) {
+		finding.Class = api.FindingOneWay
+		finding.Text = fmt.Sprintf("UDP packets arrive from node %s, but packets to it are lost", nodeID)
+		finding.Hint = fmt.Sprintf("open UDP ports %d and %d in the firewall of that node, and in the firewalls between the two", ports[0], ports[1])
+	}
 	return finding
 }
 
-// silent is the class of a finding that is gone when the node answers.
-const silent = "tunnel-closed"
+// noRoute is the class of a finding that is gone when the node answers: it may know a better way than this one.
+const noRoute = "no-route"
 
 // begin forgets the session with a node and calls it. It returns what is wrong if it does not answer.
 func (t *Tunnels) begin(nodeID string) *api.NetworkFinding {
@@ -496,7 +574,12 @@ func (t *Tunnels) begin(nodeID string) *api.NetworkFinding {
 	if err != nil {
 		return &api.NetworkFinding{Class: "no-tunnel", Text: err.Error()}
 	}
-	return &api.NetworkFinding{Class: silent, Text: fmt.Sprintf("node %s does not answer at %s (UDP)", nodeID, p.way.has[key].endpoint),
+	to := p.way.has[key].endpoint
+	if _, err := netlink.RouteGet(to.Addr().AsSlice()); to.IsValid() && errors.Is(err, unix.ENETUNREACH) {
+		return &api.NetworkFinding{Class: noRoute, Text: fmt.Sprintf("this node has no route to node %s at %s, so their tasks cannot reach each other", nodeID, to.Addr()),
+			Hint: "give both nodes addresses of the same family, IPv4 or IPv6, or add the route"}
+	}
+	return &api.NetworkFinding{Class: api.FindingSilent, Text: fmt.Sprintf("node %s does not answer at %s (UDP)", nodeID, to),
 		Hint: fmt.Sprintf("if the node is up, open UDP ports %d and %d in the firewalls of both nodes and between them", ports[0], ports[1])}
 }
 
@@ -506,6 +589,20 @@ func (t *Tunnels) speaks(nodeID string) bool {
 	defer t.mu.Unlock()
 	p := t.peers[nodeID]
 	return p != nil && p.way != nil && p.way.look() == nil && !p.way.shook[keyOf(p, p.way.epoch)].IsZero()
+}
+
+// hears reports whether anything came from a node since begin, though no session came of it.
+func (t *Tunnels) hears(nodeID string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.peers[nodeID]
+	if p == nil || p.way == nil || p.way.engine == nil {
+		return false
+	}
+	state, err := p.way.engine.read()
+	return err == nil && slices.ContainsFunc(state.Peers, func(o wgtypes.Peer) bool {
+		return o.PublicKey == keyOf(p, p.way.epoch) && o.ReceiveBytes > 0
+	})
 }
 
 // Remove removes the devices and their keys, and creates new keys.

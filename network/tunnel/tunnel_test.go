@@ -1,6 +1,7 @@
 package tunnel
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -43,15 +44,19 @@ func (h *host) block() string { return fmt.Sprintf("10.192.%d.0/26", h.Number) }
 // newHosts returns hosts without tunnels to one another yet.
 func newHosts(t *testing.T, count int) (hosts []*host) {
 	for _, w := range wire.Hosts(t, count) {
-		h := &host{Host: w, t: t, dir: t.TempDir(), died: make(chan struct{}, 10)}
-		h.begin()
-		t.Cleanup(func() {
-			h.in(func() error { return h.Remove() })
-			wire.Until(t, "the processes end with their devices", func() bool { return processOf(h, devices[0])+processOf(h, devices[1]) == 0 })
-		})
-		hosts = append(hosts, h)
+		hosts = append(hosts, newHost(t, w))
 	}
 	return hosts
+}
+
+func newHost(t *testing.T, w wire.Host) *host {
+	h := &host{Host: w, t: t, dir: t.TempDir(), died: make(chan struct{}, 10)}
+	h.begin()
+	t.Cleanup(func() {
+		h.in(func() error { return h.Remove() })
+		wire.Until(t, "the processes end with their devices", func() bool { return processOf(h, devices[0])+processOf(h, devices[1]) == 0 })
+	})
+	return h
 }
 
 // begin starts the host's tunnels, as a process does that finds what another has left.
@@ -68,8 +73,11 @@ func (h *host) begin() {
 }
 
 // tell has each host know the others as they are, as managers do.
-func tell(hosts []*host, epoch uint64) {
-	for _, h := range hosts {
+func tell(hosts []*host, epoch uint64) { tellSome(hosts, hosts, epoch) }
+
+// tellSome is tell for some of the hosts.
+func tellSome(some, hosts []*host, epoch uint64) {
+	for _, h := range some {
 		peers := &api.NetworkScope{Id: network.PeersScope("default"), Whole: true}
 		for _, p := range hosts {
 			ip := p.IP()
@@ -141,6 +149,40 @@ func (h *host) open() { h.in(func() error { return errors.Join(h.Open(), h.route
 // firstTime is enough for two nodes that begin at the same moment, and so try again after 5 s.
 const firstTime = 12 * time.Second
 
+// meet returns when all hosts have sessions with one another. The first packet comes from the host that begins the handshake anyway. One from the
+// other host would begin a second handshake: both fail if they cross, and the tries that follow every 5 s may cross again.
+func meet(hosts []*host) {
+	for i, higher := range hosts {
+		higher.t.Helper()
+		for _, lower := range hosts[:i] {
+			if !speaks(higher, lower, firstTime) {
+				higher.t.Fatalf("node %d does not reach node %d", higher.Number, lower.Number)
+			}
+		}
+	}
+}
+
+// connected returns hosts that have met.
+func connected(t *testing.T, count int) []*host {
+	t.Helper()
+	hosts := newHosts(t, count)
+	tell(hosts, 0)
+	for _, h := range hosts {
+		h.open()
+	}
+	meet(hosts)
+	return hosts
+}
+
+// makeRoom lets a socket keep all that a test sends, however late its reader runs.
+func makeRoom(c *net.UDPConn) error {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20) })
+}
+
 // rate is how many datagrams flow sends a second: few enough for the queues on the way to hold those of a second in which a busy machine runs
 // something else.
 const rate = 200
@@ -151,23 +193,17 @@ func flow(from, to *host) (end func() (sent, came int)) {
 	var in, out net.PacketConn
 	to.in(func() (err error) { in, err = net.ListenPacket("udp4", to.own()+":9000"); return err })
 	from.in(func() (err error) { out, err = net.ListenPacket("udp4", from.own()+":0"); return err })
-	stop, done, all := make(chan struct{}), make(chan int), make(chan int)
-	go func() { // ends with in
-		count, b := 0, make([]byte, 100)
-		for {
-			if _, _, err := in.ReadFrom(b); err != nil {
-				all <- count
-				return
-			}
-			count++
-		}
-	}()
-	go func() { // ends by stop
+	if err := makeRoom(in.(*net.UDPConn)); err != nil {
+		to.t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(from.t.Context())
+	done := make(chan int, 1)
+	go func() { // ends with ctx
 		tick := time.NewTicker(time.Second / rate)
 		defer tick.Stop()
 		for n := 0; ; n++ {
 			select {
-			case <-stop:
+			case <-ctx.Done():
 				done <- n
 				return
 			case <-tick.C:
@@ -175,13 +211,18 @@ func flow(from, to *host) (end func() (sent, came int)) {
 			}
 		}
 	}()
-	return func() (int, int) {
-		close(stop)
-		sent := <-done
-		_ = in.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
-		came := <-all
-		in.Close()
-		out.Close()
+	return func() (sent, came int) {
+		defer in.Close()
+		defer out.Close()
+		stop()
+		sent = <-done
+		_, _ = out.WriteTo([]byte("last"), in.LocalAddr()) // a tunnel keeps the order
+		_ = in.SetReadDeadline(time.Now().Add(firstTime))
+		for b := make([]byte, 10); came < sent; came++ {
+			if n, _, err := in.ReadFrom(b); err != nil || string(b[:n]) == "last" {
+				break
+			}
+		}
 		return sent, came
 	}
 }
@@ -232,6 +273,45 @@ func processOf(h *host, device string) int {
 	return 0
 }
 
+// TestBurst: when thousands of connections send at once, and the process that encrypts is not running at this moment, all their packets wait for it.
+func TestBurst(t *testing.T) {
+	const burst = 3000
+	hosts := connected(t, 2)
+	from, to := hosts[0], hosts[1]
+	var in, out *net.UDPConn
+	to.in(func() (err error) {
+		in, err = net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(to.own())})
+		return err
+	})
+	defer in.Close()
+	from.in(func() (err error) { out, err = net.DialUDP("udp4", nil, in.LocalAddr().(*net.UDPAddr)); return err })
+	defer out.Close()
+	err := makeRoom(in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	process := processOf(from, devices[0])
+	if err := unix.Kill(process, unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	for range burst {
+		_, err = out.Write([]byte("x"))
+		if err != nil {
+			break
+		}
+	}
+	if err := errors.Join(err, unix.Kill(process, unix.SIGCONT)); err != nil {
+		t.Fatal(err)
+	}
+	came := 0
+	_ = in.SetReadDeadline(time.Now().Add(firstTime))
+	for b := make([]byte, 1); came < burst; came++ {
+		if _, err := in.Read(b); err != nil {
+			t.Fatalf("%d of %d packets came: %v", came, burst, err)
+		}
+	}
+}
+
 func TestTunnels(t *testing.T) {
 	hosts := newHosts(t, 3)
 	a, b, c := hosts[0], hosts[1], hosts[2]
@@ -245,6 +325,7 @@ func TestTunnels(t *testing.T) {
 	for _, h := range hosts {
 		h.open()
 	}
+	meet(hosts)
 	for _, pair := range [][2]*host{{a, b}, {b, a}, {a, c}, {c, b}} {
 		if !speaks(pair[0], pair[1], firstTime) {
 			t.Errorf("node %d does not reach node %d", pair[0].Number, pair[1].Number)
@@ -263,14 +344,8 @@ func TestTunnels(t *testing.T) {
 
 // TestDeath holds that the death of a tunnel's process, and of the one that keeps the tunnels, is mended, and costs no key.
 func TestDeath(t *testing.T) {
-	hosts := newHosts(t, 2)
+	hosts := connected(t, 2)
 	a, b := hosts[0], hosts[1]
-	tell(hosts, 0)
-	a.open()
-	b.open()
-	if !speaks(a, b, firstTime) {
-		t.Fatal("no tunnel")
-	}
 	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", processOf(a, devices[0])))
 	if want := fmt.Sprintf("Max data size             %d", memoryMax); err != nil || !strings.Contains(string(limits), want) {
 		t.Errorf("limits of the process = %s, %v; want %q", limits, err, want)
@@ -309,15 +384,7 @@ func TestDeath(t *testing.T) {
 
 // TestKeptOpen holds that both ends of a tunnel keep it open: firewalls of both hosts may let in nothing but answers, and forget a flow soon.
 func TestKeptOpen(t *testing.T) {
-	hosts := newHosts(t, 2)
-	tell(hosts, 0)
-	for _, h := range hosts {
-		h.open()
-	}
-	a, b := hosts[0], hosts[1]
-	if !speaks(a, b, firstTime) {
-		t.Fatal("no tunnel")
-	}
+	hosts := connected(t, 2)
 	for _, h := range hosts {
 		h.mu.Lock()
 		h.looked = time.Time{}
@@ -349,33 +416,96 @@ func TestRotation(t *testing.T) {
 	}
 	tell(hosts, 0)
 	a, b, c := hosts[0], hosts[1], hosts[2]
-	if !speaks(a, b, firstTime) || !speaks(b, c, firstTime) || !speaks(c, a, firstTime) {
-		t.Fatal("no tunnel")
+	meet(hosts)
+	ends := []func() (int, int){flow(a, b), flow(b, c), flow(c, a)}
+	old := a.Keys()[0].String()
+	tell(hosts, 1) // all make a key
+	tell(hosts, 1) // all know it
+	wire.Until(t, "the old keys go", func() bool {
+		done := true
+		for _, h := range hosts {
+			h.mend()
+			done = done && len(h.Keys()) == 1
+		}
+		tell(hosts, 1)
+		return done
+	})
+	if now := a.Keys()[0]; now.String() == old || now.GetEpoch() != 1 {
+		t.Errorf("key in epoch 1 = %v, want a new one", now)
 	}
-	for epoch := uint64(1); epoch <= 2; epoch++ {
-		ends := []func() (int, int){flow(a, b), flow(b, c), flow(c, a)}
-		old := a.Keys()[0].String()
-		tell(hosts, epoch) // all make a key
-		tell(hosts, epoch) // all know it
-		wire.Until(t, "the old keys go", func() bool {
+	for i, end := range ends {
+		if sent, came := end(); sent != came {
+			t.Errorf("flow %d: %d of %d datagrams were lost while keys changed", i, sent-came, sent)
+		}
+	}
+}
+
+// TestRoutesMoveFirst: a node that only sends hears nothing on its old device. The device stays until the routes have left it, and what waits in it is sent.
+func TestRoutesMoveFirst(t *testing.T) {
+	hosts := connected(t, 2)
+	a, b := hosts[0], hosts[1]
+	tell(hosts, 1) // both make a key
+	tell(hosts, 1) // both know it
+	old, next := a.devices[0], a.devices[1]
+	wire.Until(t, "the nodes have spoken by the new devices", func() bool {
+		a.in(func() error { return errors.Join(old.look(), next.look()) })
+		return !next.shook[keyOf(a.peers[b.id()], 1)].IsZero()
+	})
+	old.quiet, next.made = old.quiet.Add(-quietTime), next.made.Add(-quietTime)
+	for i := range 2 {
+		a.mend()
+		if way, keys := a.Way(b.id()), len(a.Keys()); way != next.name() || keys != 2 {
+			t.Fatalf("after call %d of Mend: way %s and %d keys, want %s and 2", i+1, way, keys, next.name())
+		}
+	}
+}
+
+// TestRotationsInARow: when keys change again before all nodes have made the last ones, a node that joins meanwhile reaches the others, a node that has heard of the last
+// change alone goes on, and all end with one key, without a loss.
+func TestRotationsInARow(t *testing.T) {
+	defer func(d time.Duration) { quietTime = d }(quietTime)
+	quietTime = 3 * time.Second
+	all := newHosts(t, 4)
+	old := all[:3]
+	a, b, c, joins := all[0], all[1], all[2], all[3]
+	for _, h := range old {
+		h.open()
+	}
+	tell(old, 0)
+	meet(old)
+	ends := []func() (int, int){flow(a, b), flow(b, c), flow(c, a)}
+	tellSome(old[:1], old, 1) // the others hear of two changes at once
+	tellSome(old[1:], old, 2)
+	tellSome(all[3:], all, 2)
+	joins.open()
+	tell(all, 2) // all make a key that they lack
+	tell(all, 2) // all know it
+	for _, h := range old {
+		if !speaks(joins, h, firstTime) {
+			t.Errorf("the node that joined does not reach node %d: it has the keys %v, the other %v", h.Number, joins.Keys(), h.Keys())
+		}
+	}
+	until := func(what string, holds func(keys []*api.TunnelKey) bool) {
+		t.Helper()
+		wire.Until(t, what, func() bool {
 			done := true
-			for _, h := range hosts {
+			for _, h := range all {
 				h.mend()
-				done = done && len(h.Keys()) == 1
+				done = done && holds(h.Keys())
 			}
-			tell(hosts, epoch)
+			tell(all, 2)
 			return done
 		})
-		if now := a.Keys()[0]; now.String() == old || now.GetEpoch() != epoch {
-			t.Errorf("key in epoch %d = %v, want a new one", epoch, now)
+	}
+	until("the first keys go", func(keys []*api.TunnelKey) bool { return keys[0].GetEpoch() > 0 })
+	until("all have one key, of the last change", func(keys []*api.TunnelKey) bool { return len(keys) == 1 && keys[0].GetEpoch() == 2 })
+	for i, end := range ends {
+		if sent, came := end(); sent != came {
+			t.Errorf("flow %d: %d of %d datagrams were lost while keys changed", i, sent-came, sent)
 		}
-		for i, end := range ends {
-			sent, came := end()
-			t.Logf("epoch %d, flow %d: %d datagrams sent, %d lost", epoch, i, sent, sent-came)
-			if sent != came {
-				t.Errorf("%d of %d datagrams were lost while keys changed", sent-came, sent)
-			}
-		}
+	}
+	if !speaks(joins, a, firstTime) {
+		t.Error("the node that joined does not reach another in the end")
 	}
 }
 
@@ -398,7 +528,7 @@ func TestIPv6(t *testing.T) {
 		})
 	}
 	tell(hosts, 0)
-	if !speaks(hosts[0], hosts[1], firstTime) {
+	if !speaks(hosts[1], hosts[0], firstTime) {
 		t.Error("no tunnel over IPv6")
 	}
 }
@@ -409,7 +539,7 @@ func TestEngine(t *testing.T) {
 	h.in(func() error {
 		var asked netlink.Link
 		has := maker{dir: h.dir, addLink: func(l netlink.Link) error { asked = l; return nil }}
-		e, err := has.engine(devices[0], mtuMax)
+		e, err := has.engine(h.newest(), mtuMax)
 		if _, ok := e.(*kernel); !ok || asked.Type() != "wireguard" || asked.Attrs().Name != devices[0] {
 			return fmt.Errorf("engine of a kernel that made a device of type %s = %T, %v, want the kernel's", asked.Type(), e, err)
 		}
@@ -435,12 +565,13 @@ func TestCheck(t *testing.T) {
 	a.open()
 	b.open()
 	tell(hosts, 0)
+	meet(hosts[:2])
 	var toB, toC *api.NetworkFinding
 	a.in(func() error { toB, toC = a.Check(t.Context(), b.id()), a.Check(t.Context(), c.id()); return nil })
 	if toB != nil {
 		t.Errorf("Check(a node that answers) = %v, want nil", toB)
 	}
-	if toC.GetClass() != silent || !strings.Contains(toC.GetText(), "10.99.0.3:51820") {
+	if toC.GetClass() != api.FindingSilent || !strings.Contains(toC.GetText(), "10.99.0.3:51820") {
 		t.Errorf("Check(a node that does not) = %v, want its address", toC)
 	}
 }

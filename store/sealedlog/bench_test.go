@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"warden"
 	"warden/store/sealedlog"
 	"warden/store/storetest"
 )
@@ -50,6 +51,7 @@ func BenchmarkReseal(b *testing.B) {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { l.Close() })
+	must(b, l.Require(warden.ApplyVersion))
 	next := uint64(1)
 	for next <= 16384 {
 		var es []*raft.Log
@@ -98,7 +100,7 @@ func BenchmarkReseal(b *testing.B) {
 func BenchmarkStoreLogs(b *testing.B) {
 	for _, batch := range []uint64{1, 16, 128, 512} {
 		b.Run(fmt.Sprintf("batch%d", batch), func(b *testing.B) {
-			l := openLog(b, b.TempDir(), storetest.NewKeyring(b))
+			l := journaled(b, b.TempDir(), storetest.NewKeyring(b), 0)
 			next := uint64(1)
 			for b.Loop() {
 				var es []*raft.Log

@@ -25,7 +25,7 @@ import (
 // logFile is the name of the bbolt file in the raft directory.
 const logFile = "log.db"
 
-// The buckets: the header (whose the file is, in clear and sealed, and the sealed extent), the log (index to term and sealed
+// The buckets: the header (whose the file is, in clear and sealed, the journal's epoch and the sealed extent), the log (index to term and sealed
 // record) and the stable values (name to sealed value).
 var (
 	bucketHeader = []byte("header")
@@ -33,6 +33,7 @@ var (
 	bucketStable = []byte("stable")
 	keyClear     = []byte("clear")
 	keySealed    = []byte("sealed")
+	keyEpoch     = []byte("epoch")
 	keyExtent    = []byte("extent")
 )
 
@@ -57,6 +58,8 @@ type Log struct {
 	mu   sync.RWMutex
 	db   *bbolt.DB
 	file *os.File // of db
+
+	journal journal
 
 	resealing sync.Mutex    // held across Reseal
 	rewound   atomic.Uint64 // lowest index replaced, or deleted at the log's end, since Reseal looked
@@ -104,7 +107,12 @@ func Open(dir, clusterID, nodeID string, s Sealer, logger *slog.Logger) (*Log, e
 		l.Close()
 		return nil, warden.Recode(warden.CodeInternal, "removing an interrupted resealing", err)
 	}
-	logger.Info("opened raft log", "path", l.path, "entries", entries, "took", time.Since(start))
+	more, err := l.openJournal()
+	if err != nil {
+		l.Close()
+		return nil, err
+	}
+	logger.Info("opened raft log", "path", l.path, "entries", entries+more, "took", time.Since(start))
 	return l, nil
 }
 
@@ -119,8 +127,14 @@ func (l *Log) settle() error {
 func (l *Log) create() error {
 	const op = "creating raft log"
 	tmp := l.path + ".tmp"
-	if err := os.Remove(tmp); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return warden.Recode(warden.CodeInternal, op, err)
+	for _, left := range []string{tmp, l.journalPath()} { // the journal of a log whose removal was interrupted
+		err := os.Remove(left)
+		if err == nil {
+			err = syncDir(filepath.Dir(left))
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return warden.Recode(warden.CodeInternal, op, err)
+		}
 	}
 	db, err := bbolt.Open(tmp, 0o600, &bbolt.Options{Timeout: time.Second})
 	if err != nil {
@@ -166,10 +180,18 @@ func (l *Log) header() ([]byte, error) {
 
 // Require has the file say that its entries want the rules of an apply version: a build that does not know them refuses the file from then on,
 // and says so. It never lowers that. The sealed header stays as it was made, since it tells under which key the file was begun (Stale).
-// Errors: those of the disk; then it may be called again.
+// From journalFormat on, the log has a journal. Errors: those of the disk; then it may be called again.
 func (l *Log) Require(version uint32) error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+	err := l.raiseFormat(version)
+	if err == nil && version >= journalFormat {
+		l.beginJournal()
+	}
+	return err
+}
+
+func (l *Log) raiseFormat(version uint32) error {
 	old := l.format.Load()
 	if int32(version) <= old {
 		return nil
@@ -177,7 +199,7 @@ func (l *Log) Require(version uint32) error {
 	l.format.Store(int32(version)) // before the transaction: a copy that Reseal finishes after it has it, too
 	clear, err := l.header()
 	if err == nil {
-		err = l.update("raising the format of "+l.path, func(tx *bbolt.Tx) error { return tx.Bucket(bucketHeader).Put(keyClear, clear) })
+		err = l.updateUpTo(0, "raising the format of "+l.path, func(tx *bbolt.Tx) error { return tx.Bucket(bucketHeader).Put(keyClear, clear) })
 	}
 	if err != nil {
 		l.format.Store(old)
@@ -258,13 +280,13 @@ func (l *Log) scan(tx *bbolt.Tx) (entries int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if !bytes.Equal(got, want) {
+	if epoch := header.Get(keyEpoch); !bytes.Equal(got, want) || epoch != nil && number(epoch) == 0 { // a longer epoch could stand in for the indexes
 		return 0, corrupt(l.path, "log entries are missing at an end, or a stable value is missing or old")
 	}
 	return entries, nil
 }
 
-// extent returns what a file must hold as a whole: first and last index of the log, and a hash over names and sealed bytes of all
+// extent returns what a file must hold as a whole: first and last index of the log, the journal's epoch, and a hash over names and sealed bytes of all
 // stable values, of which there are few. Each change seals it anew, so that an end cut off, or a vote forgotten, is seen at Open.
 func extent(tx *bbolt.Tx) ([]byte, error) {
 	var b []byte
@@ -274,6 +296,7 @@ func extent(tx *bbolt.Tx) ([]byte, error) {
 		k, _ = c.Last()
 		b = append(b, k...)
 	}
+	b = append(b, tx.Bucket(bucketHeader).Get(keyEpoch)...)
 	sum := sha256.New()
 	err := tx.Bucket(bucketStable).ForEach(func(k, v []byte) error {
 		for _, s := range [][]byte{k, v} {
@@ -304,6 +327,7 @@ func (l *Log) Close() error {
 	defer l.resealing.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.closeJournal()
 	if l.broken.Load() || l.db == nil {
 		if l.file != nil {
 			l.file.Close() // lets go of the lock; what is mapped stays so until the process ends
@@ -320,7 +344,12 @@ func (l *Log) IsMonotonic() bool { return true }
 func (l *Log) FirstIndex() (uint64, error) { return l.end((*bbolt.Cursor).First) }
 
 // LastIndex returns the highest index in the log, 0 if it is empty.
-func (l *Log) LastIndex() (uint64, error) { return l.end((*bbolt.Cursor).Last) }
+func (l *Log) LastIndex() (uint64, error) {
+	if t := l.journal.tail.Load(); t != nil {
+		return t.last(), nil
+	}
+	return l.end((*bbolt.Cursor).Last)
+}
 
 func (l *Log) end(to func(*bbolt.Cursor) ([]byte, []byte)) (index uint64, err error) {
 	err = l.view("reading "+l.path, func(tx *bbolt.Tx) error {
@@ -334,6 +363,9 @@ func (l *Log) end(to func(*bbolt.Cursor) ([]byte, []byte)) (index uint64, err er
 
 // GetLog fills out with the entry at index. Errors: raft.ErrLogNotFound as it is, since raft compares it; CodeCorrupt.
 func (l *Log) GetLog(index uint64, out *raft.Log) error {
+	if t := l.journal.tail.Load(); t != nil && index >= t.first && index <= t.last() {
+		return l.openEntry(index, t.values[index-t.first], out)
+	}
 	found := false
 	err := l.view("reading "+l.path, func(tx *bbolt.Tx) error {
 		v := tx.Bucket(bucketLog).Get(logKey(index))
@@ -374,6 +406,9 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 			return warden.Recode(warden.CodeInternal, op, err)
 		}
 	}
+	if l.appendJournal(first, values) {
+		return nil
+	}
 	replaced := false
 	defer func() {
 		if replaced {
@@ -395,14 +430,18 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 				}
 			}
 		}
-		b.FillPercent = logFill
-		for i, v := range values {
-			if err := b.Put(logKey(first+uint64(i)), v); err != nil {
-				return err
-			}
-		}
-		return nil
+		return putEntries(b, first, values)
 	})
+}
+
+func putEntries(b *bbolt.Bucket, first uint64, values [][]byte) error {
+	b.FillPercent = logFill
+	for i, v := range values {
+		if err := b.Put(logKey(first+uint64(i)), v); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // DeleteRange deletes the entries from index low to high, both included. raft deletes at one end of the log only; a range in the
@@ -417,7 +456,7 @@ func (l *Log) DeleteRange(low, high uint64) error {
 			l.markRewound(low)
 		}
 	}()
-	return l.update(op, func(tx *bbolt.Tx) error {
+	return l.updateUpTo(high, op, func(tx *bbolt.Tx) error {
 		b := tx.Bucket(bucketLog)
 		first, _ := b.Cursor().First()
 		last, _ := b.Cursor().Last()
@@ -453,7 +492,7 @@ func (l *Log) Set(key, val []byte) error {
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	return l.update(op, func(tx *bbolt.Tx) error { return tx.Bucket(bucketStable).Put(key, sealed) })
+	return l.updateUpTo(0, op, func(tx *bbolt.Tx) error { return tx.Bucket(bucketStable).Put(key, sealed) })
 }
 
 // Get returns a stable value. Errors: one with the text "not found", which raft compares, if it was never set; CodeCorrupt.
@@ -546,8 +585,8 @@ func (l *Log) viewHeld(op string, f func(*bbolt.Tx) error) error {
 	return l.explain(op, l.guard(func() error { return l.db.View(f) }))
 }
 
-// update runs f in a transaction that writes. mu is held.
-func (l *Log) update(op string, f func(*bbolt.Tx) error) error {
+// transact runs f in a transaction that writes. mu and journal.mu are held.
+func (l *Log) transact(op string, f func(*bbolt.Tx) error) error {
 	return l.explain(op, l.guard(func() error {
 		return l.db.Update(func(tx *bbolt.Tx) error {
 			if err := f(tx); err != nil {

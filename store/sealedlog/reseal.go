@@ -27,7 +27,7 @@ const (
 )
 
 // Stale counts the records of the log file that are not under the primary of the Sealer: entries, stable values, header and extent.
-// 0 means that no byte of the file was sealed under an older key, free pages included: a file gets its header when it is made, and only
+// 0 means that no byte of the file was sealed under an older key, free pages and the journal included: a file gets its header when it is made, and only
 // what was sealed after that gets into it. Cost: one pass over the file, nothing is opened. Errors: CodeUnsupported if the
 // Sealer is no Rotating; those of reading.
 func (l *Log) Stale() (n int, err error) {
@@ -244,6 +244,9 @@ func (c *replica) round(view func(string, func(*bbolt.Tx) error) error, last boo
 			for _, s := range stable {
 				err = errors.Join(err, tx.Bucket(bucketStable).Put(s.key, s.value))
 			}
+			if epoch := c.l.journal.epoch; epoch > 0 {
+				err = errors.Join(err, tx.Bucket(bucketHeader).Put(keyEpoch, logKey(epoch)))
+			}
 			clear, cerr := c.l.header() // Require may have raised the format meanwhile
 			return errors.Join(err, cerr, tx.Bucket(bucketHeader).Put(keyClear, clear), c.l.putExtent(tx))
 		})
@@ -283,6 +286,10 @@ func (l *Log) swap(c *replica) (old *os.File, held time.Duration, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	start := time.Now()
+	if err := l.wipeJournal(); err != nil { // before the rename, after which nothing counts as stale
+		c.discard()
+		return nil, 0, err
+	}
 	for end := false; !end; {
 		if end, err = c.round(l.viewHeld, true); err != nil {
 			c.discard()

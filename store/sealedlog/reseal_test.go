@@ -107,7 +107,7 @@ func TestResealingWantsASealerThatRotates(t *testing.T) {
 // TestResealingBesideRaft: appends, replaced ends, compactions, emptied logs and votes go on meanwhile, and none is lost.
 func TestResealingBesideRaft(t *testing.T) {
 	dir, h := t.TempDir(), storetest.NewKeyring(t)
-	l := openLog(t, dir, h)
+	l := journaled(t, dir, h, 0)
 	big := func(i, salt uint64) *raft.Log {
 		e := entry(i)
 		e.Data = bytes.Repeat(binary.BigEndian.AppendUint64(nil, i*1000+salt), 500)

@@ -1,5 +1,5 @@
-// Package sealedlog keeps a manager's raft state on disk, sealed: the log and the stable values in one bbolt file, and the
-// snapshots in a directory each.
+// Package sealedlog keeps a manager's raft state on disk, sealed: the log and the stable values in one bbolt file, the newest entries in a
+// journal beside it, and the snapshots in a directory each.
 //
 // It does not decide what is in the log, does not make or keep keys (the caller hands it a Sealer), and does not delete
 // what it cannot read: it refuses, names the file and says what can be done.
@@ -13,7 +13,8 @@
 //   - The bytes of a file are checked before they are mapped, and a fault in the mapping is an error, not a crash.
 //
 // What cannot be seen here: a file or directory that was rolled back as a whole, the loss of the last transaction together with its
-// meta page (it looks like a write that power loss cut short), and an entry that raft had replaced, put back at its index.
+// meta page or, after a crash, of the last frames of the journal (both look like writes that power loss cut short), and an entry
+// that raft had replaced, put back at its index.
 //
 // Trust: the Sealer's keys, and the operating system. The files are not trusted.
 //

@@ -79,11 +79,29 @@ func CheckLaws(t interface {
 		unique(api.Kind_KIND_NETWORK, n.Name)
 	}
 	for _, e := range v.Exposures() {
-		if v.Node(e.NodeId) == nil && v.SecretVersion(e.SecretId, e.Version) == nil {
+		if v.Node(e.NodeId) == nil && v.SecretVersion(e.SecretId, e.Version) == nil && (e.Registry == "" || !v.Tombstone(e.NodeId).GetCompromised()) {
 			t.Fatalf("exposure %s has outlived both", e.Id)
 		}
 	}
+	for _, volume := range v.Volumes() {
+		if v.Node(volume.NodeId) == nil || volume.Removing && len(v.TasksByVolume(volume.Id)) > 0 {
+			t.Fatalf("volume %s has no node, or goes while a task has it", volume.Id)
+		}
+	}
 	for _, task := range v.Tasks() {
+		for i, s := range task.States {
+			if i > 0 && (s.State <= task.States[i-1].State || s.TimeNs < task.States[i-1].TimeNs) {
+				t.Fatalf("the states of task %s are not in order: %v", task.Id, task.States)
+			}
+		}
+		if n := len(task.States); n > 0 && task.States[n-1].State != task.Status.State {
+			t.Fatalf("task %s is %s, and its last state is %v", task.Id, task.Status.State, task.States[n-1])
+		}
+		for name := range task.Volumes() {
+			if task.Holds() && v.Node(task.NodeId) != nil && v.Volume(task.NodeId, name).GetZone() != task.Spec.Zone {
+				t.Fatalf("task %s of zone %s has volume %s on node %s, and no record says so", task.Id, task.Spec.Zone, name, task.NodeId)
+			}
+		}
 		for _, r := range task.Spec.Secrets {
 			if !task.Status.State.Ended() && v.SecretVersion(r.SecretId, r.Version) == nil {
 				t.Fatalf("task %s is to have %s@%d, which is gone", task.Id, r.SecretName, r.Version)

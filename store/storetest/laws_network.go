@@ -63,8 +63,8 @@ func checkNetworks(t interface {
 			continue
 		}
 		hold(task.Address, "task "+task.Id)
-		if !in(task.Address, v.BlocksByNode(task.NodeId)) || v.TaskByAddress(netip.MustParseAddr(task.Address)) != task {
-			t.Fatalf("task %s has address %s, which is in no block of its node, or leads elsewhere", task.Id, task.Address)
+		if !in(task.Address, v.BlocksByNode(task.NodeId)) {
+			t.Fatalf("task %s has address %s, which is in no block of its node", task.Id, task.Address)
 		}
 		for _, a := range task.Spec.Network.Networks {
 			if v.Network(a.NetworkId) == nil {
@@ -94,8 +94,8 @@ func checkNetworks(t interface {
 		}
 		for _, ip := range s.VirtualIps {
 			hold(ip.Address, "service "+s.Id)
-			if !in(ip.Address, v.BlocksByNetwork(ip.NetworkId)) || v.ServiceByAddress(netip.MustParseAddr(ip.Address)) != s {
-				t.Fatalf("service %s has virtual IP %s, which is in no block of its network, or leads elsewhere", s.Id, ip.Address)
+			if !in(ip.Address, v.BlocksByNetwork(ip.NetworkId)) {
+				t.Fatalf("service %s has virtual IP %s, which is in no block of its network", s.Id, ip.Address)
 			}
 		}
 		if len(s.Ports) != len(s.Spec.Ports) {

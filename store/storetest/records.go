@@ -2,6 +2,7 @@ package storetest
 
 import (
 	"crypto/rand"
+	"fmt"
 	"time"
 
 	"warden"
@@ -114,6 +115,14 @@ func Task(s *api.Service, slot uint64) *api.Task {
 		Status: &api.TaskStatus{State: api.TaskState_TASK_PENDING}, Spec: api.Clone(s.GetSpec().GetTask()), SpecVersion: s.GetSpecVersion()}
 }
 
+// Mount gives the service's tasks volumes with these sources, and returns it.
+func Mount(s *api.Service, sources ...string) *api.Service {
+	for _, source := range sources {
+		s.Spec.Task.Mounts = append(s.Spec.Task.Mounts, &api.Mount{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: source, Target: fmt.Sprintf("/mnt/%d", len(s.Spec.Task.Mounts))})
+	}
+	return s
+}
+
 // Placed returns a copy of the task that is assigned to the node.
 func Placed(t *api.Task, nodeID string) *api.Task {
 	t = api.Clone(t)
@@ -124,7 +133,7 @@ func Placed(t *api.Task, nodeID string) *api.Task {
 // Advance returns the operation that moves the service's update to the state; one that completes has proved to work.
 func Advance(s *api.Service, to api.UpdateState) *api.Operation {
 	return &api.Operation{Of: &api.Operation_AdvanceUpdate{AdvanceUpdate: &api.AdvanceUpdate{ServiceId: s.GetId(), Index: s.GetUpdateStatus().GetIndex(),
-		State: to, Steady: to == api.UpdateState_UPDATE_COMPLETED, Message: "because"}}}
+		State: to, Steady: to == api.UpdateState_UPDATE_COMPLETED || to == api.UpdateState_UPDATE_ROLLED_BACK, Message: "because"}}}
 }
 
 // Secret returns a secret whose current version is 1; SecretVersion makes that.

@@ -25,6 +25,13 @@ func New(t testing.TB, objects ...*api.Object) *store.Store {
 // Open is New with given cluster and node IDs.
 func Open(t testing.TB, clusterID, nodeID string, objects ...*api.Object) *store.Store {
 	t.Helper()
+	return Configured(t, store.Config{ClusterID: clusterID, NodeID: nodeID}, objects...)
+}
+
+// Configured is Open with further settings. Those that say where the store is and whom it talks to are set here.
+func Configured(t testing.TB, cfg store.Config, objects ...*api.Object) *store.Store {
+	t.Helper()
+	nodeID := cfg.NodeID
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(nodeID))
 	snapshots, logs := raft.NewInmemSnapshotStore(), raft.NewInmemStore()
 	servers := []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(nodeID), Address: raft.ServerAddress(nodeID)}}
@@ -38,10 +45,8 @@ func Open(t testing.TB, clusterID, nodeID string, objects ...*api.Object) *store
 	if err := sink.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s, err := store.Open(store.Config{
-		ClusterID: clusterID, NodeID: nodeID, Transport: transport, Heartbeat: 20 * time.Millisecond,
-		Stores: &store.Stores{Logs: logs, Stable: logs, Snapshots: snapshots},
-	})
+	cfg.Transport, cfg.Heartbeat, cfg.Stores = transport, 20*time.Millisecond, &store.Stores{Logs: logs, Stable: logs, Snapshots: snapshots}
+	s, err := store.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,7 @@ type intruder struct {
 // intrude starts one that gives way to everything else. It ends with its standard input, and so with this process.
 func intrude(t testing.TB, args ...string) *intruder {
 	t.Helper()
-	cmd := exec.Command("nice", append([]string{"-n", "19", intruderBin(t)}, args...)...)
+	cmd := exec.Command("nice", append([]string{"-n", "10", intruderBin(t)}, args...)...)
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func (in *intruder) line(t testing.TB) string {
 			t.Fatal("the intruder ended early")
 		}
 		return l
-	case <-time.After(60 * time.Second):
+	case <-time.After(5 * time.Minute): // it has a low priority, and ten thousand calls to make on a machine that may be busy
 		t.Fatal("the intruder says nothing")
 		return ""
 	}

@@ -610,7 +610,7 @@ func (a *arena) demotedManager(t *testing.T) {
 	a.m[2].Kill() // and so are the floods'
 	rogue, m := thief.Steal(t, a.m[2].State), a.leader(t)
 	leader := thief.Steal(t, m.State).NodeID
-	expect := door.Expect{Root: rogue.Root, NodeID: leader, Loose: true}
+	expect := door.Expect{Trust: ca.Trust{Root: rogue.Root}, NodeID: leader, Loose: true}
 	calls := func(t *testing.T) api.PeerClient {
 		cc, err := grpc.NewClient("passthrough:///m1", grpc.WithTransportCredentials(door.Credentials()), grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return door.Dial(ctx, m.Address, warden.DoorPeer, rogue.Cert, expect)

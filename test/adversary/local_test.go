@@ -211,7 +211,7 @@ func TestContainerAgainstContainer(t *testing.T) {
 	if out, err := exec.Command("docker", "version", "--format", "{{.Server.Version}}").CombinedOutput(); err != nil {
 		t.Skipf("no Docker Engine answers: %v: %s", err, out)
 	}
-	image := "warden-adversary-" + strconv.Itoa(os.Getpid())
+	image := "127.0.0.1:5999/warden-adversary-" + strconv.Itoa(os.Getpid())
 	build := exec.Command("docker", "build", "--quiet", "--tag", image, "--file", "-", filepath.Dir(intruderBin(t)))
 	build.Stdin = strings.NewReader("FROM scratch\nCOPY intruder /intruder\nENTRYPOINT [\"/intruder\"]\n")
 	build.Env = append(os.Environ(), "DOCKER_BUILDKIT=0")
@@ -224,7 +224,7 @@ func TestContainerAgainstContainer(t *testing.T) {
 	m.Ctl("swarm", "init", "--availability", "active")
 	m.CtlIn(testcluster.Canary, "secret", "create", "password", "-")
 	m.CtlIn("mine", "secret", "create", "own", "-")
-	m.Ctl("service", "create", "--name", "victim", "--secret", "password", image, "victim")
+	m.Ctl("service", "create", "--name", "victim", "--confinement", "strict", "--secret", "password", image, "victim")
 	said(t, m, "victim", `victim: \d+ bytes of secrets, shared memory: <nil>`)
 	ids, err := exec.Command("docker", "ps", "--quiet", "--filter", "ancestor="+image).Output()
 	if err != nil || len(strings.Fields(string(ids))) != 1 {
@@ -235,7 +235,7 @@ func TestContainerAgainstContainer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Ctl(append([]string{"service", "create", "--name", "attacker", "--secret", "own", image, "task"}, append(strings.Fields(string(top))[1:], strconv.Itoa(m.Pid()))...)...)
+	m.Ctl(append([]string{"service", "create", "--name", "attacker", "--confinement", "strict", "--secret", "own", image, "task"}, append(strings.Fields(string(top))[1:], strconv.Itoa(m.Pid()))...)...)
 	out := said(t, m, "attacker", `tried \d+`)
 	if !strings.Contains(out, "I have a secret of my own of 4 bytes") {
 		t.Errorf("the attacker has no secret of its own, so the test proves nothing:\n%s", out)

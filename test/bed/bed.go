@@ -228,13 +228,15 @@ func (b *Bed) Networks() (ids []string) {
 }
 
 // Cgroups returns the directories that the daemons of the bed in dir made for their tasks, one for each controller and state
-// directory, whose hash is in its name (executor/process), and those of its engines.
+// directory, whose hash is in its name (executor/process), for their tunnels (network/tunnel), and those of its engines.
 func Cgroups(dir string) (all []string) {
 	states, _ := filepath.Glob(filepath.Join(dir, "*", "state"))
 	for _, state := range states {
-		sum := sha256.Sum256([]byte(filepath.Join(state, "tasks")))
-		found, _ := filepath.Glob("/sys/fs/cgroup/*/warden-" + hex.EncodeToString(sum[:6]))
-		all = append(all, found...)
+		for folder, rest := range map[string]string{"tasks": "", "network": "-*"} {
+			sum := sha256.Sum256([]byte(filepath.Join(state, folder)))
+			found, _ := filepath.Glob("/sys/fs/cgroup/*/warden-" + hex.EncodeToString(sum[:6]) + rest)
+			all = append(all, found...)
+		}
 	}
 	engines, _ := filepath.Glob(filepath.Join(dir, "*", engineDir))
 	for _, e := range engines {

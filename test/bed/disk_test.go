@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -22,15 +23,19 @@ func TestFullDisk(t *testing.T) {
 	m.Ctl("zone", "create", "before")
 
 	m.Fill()
-	confirmed := []string{"before"}
+	large := filepath.Join(t.TempDir(), "large")
+	if err := os.WriteFile(large, make([]byte, 400<<10), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var confirmed []string
 	testcluster.Await(t, limit, func() error { // what was allocated before may take some more
 		name := fmt.Sprintf("full-%d", len(confirmed))
-		_, stderr, code := m.Try("zone", "create", name, "--timeout", "10s")
+		_, stderr, code := m.Try("secret", "create", name, large, "--timeout", "10s")
 		if code == 0 {
 			confirmed = append(confirmed, name)
-			return errors.New("zones are created on a full disk")
+			return errors.New("secrets are created on a full disk")
 		}
-		t.Logf("zone create on a full disk: exit %d: %s", code, stderr)
+		t.Logf("secret create on a full disk: exit %d: %s", code, stderr)
 		return nil
 	})
 
@@ -49,10 +54,11 @@ func TestFullDisk(t *testing.T) {
 	m.Kill()
 	m.Start()
 	testcluster.Await(t, limit, func() error {
-		out, stderr, _ := m.Try("zone", "ls")
-		for _, name := range append(confirmed, "after") {
-			if !strings.Contains(out, name) {
-				return fmt.Errorf("zone %s, which was confirmed, is not in\n%s%s", name, out, stderr)
+		zones, stderr, _ := m.Try("zone", "ls")
+		secrets, _, _ := m.Try("secret", "ls")
+		for _, name := range append([]string{"before", "after"}, confirmed...) {
+			if !strings.Contains(zones+secrets, name) {
+				return fmt.Errorf("%s, which was confirmed, is not in\n%s%s%s", name, zones, secrets, stderr)
 			}
 		}
 		return nil

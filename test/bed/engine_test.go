@@ -18,7 +18,7 @@ import (
 )
 
 // appImage is what the containers are of: the program of testdata/app, and nothing else.
-const appImage = "warden-bed-app:1"
+const appImage = "127.0.0.1:5999/warden-bed-app:1"
 
 // app builds the program of the image.
 func app(t *testing.T) (path string) {

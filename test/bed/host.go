@@ -33,6 +33,7 @@ type Host struct {
 	isRelayed        bool   // it is not at the bridge itself, but at a relay
 	hasOwnDisk       bool
 	args, env        []string // of the daemon
+	patience         []string // the environment of callers
 	daemon           program
 	engine           *engine // nil without one
 }
@@ -174,6 +175,13 @@ func (b *Bed) Form(m, w []*Host) {
 	b.parallel(len(m)-1, func(i int) error { return m[i+1].join(manager, m[0]) })
 	b.parallel(len(w), func(i int) error { return w[i].join(worker, at[len(m)+i], m[0]) })
 	b.AwaitReady(m[0], len(m)+len(w))
+	testcluster.Await(b.t, time.Minute, func() error { // before, the loss of the leader would be that of the majority
+		out, stderr, _ := m[0].Try("node", "ls", "--format", "{{.ManagerStatus}}")
+		if strings.Count(out, "Leader")+strings.Count(out, "Reachable") != len(m) {
+			return fmt.Errorf("not all managers have a vote:\n%s%s", out, stderr)
+		}
+		return nil
+	})
 }
 
 // AwaitReady waits until n nodes show as ready at h.
@@ -324,10 +332,19 @@ func (h *Host) Root() string { return fmt.Sprintf("/proc/%d/root", h.ns.holder.P
 // State returns the path, from outside, of the daemon's state directory.
 func (h *Host) State() string { return filepath.Join(h.Root(), h.state) }
 
+// ctlTime is how long a command of wardenctl may take.
+const ctlTime = 90 * time.Second
+
 // Ctl runs wardenctl against the daemon and returns what it printed; any error ends the test.
 func (h *Host) Ctl(args ...string) string {
 	h.b.t.Helper()
-	out, stderr, code := h.Try(args...)
+	return h.CtlFor(ctlTime, args...)
+}
+
+// CtlFor is Ctl for a command that may take so long.
+func (h *Host) CtlFor(limit time.Duration, args ...string) string {
+	h.b.t.Helper()
+	out, stderr, code := h.tryFor(limit, args...)
 	if code != 0 {
 		h.b.t.Fatalf("%s: wardenctl %s = exit %d\n%s%s", h.Name, strings.Join(args, " "), code, out, stderr)
 	}
@@ -336,7 +353,11 @@ func (h *Host) Ctl(args ...string) string {
 
 // Try runs wardenctl against the daemon and returns all of it. Any goroutine may call it.
 func (h *Host) Try(args ...string) (stdout, stderr string, code int) {
-	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
+	return h.tryFor(ctlTime, args...)
+}
+
+func (h *Host) tryFor(limit time.Duration, args ...string) (stdout, stderr string, code int) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(h.b.bin, "wardenctl"), append([]string{"--host", "unix://" + h.sock}, args...)...)
 	var out, errs bytes.Buffer

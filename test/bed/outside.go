@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -238,12 +239,15 @@ func (s *Server) Open(address string) (to Answer, close func() error, err error)
 	}, nil
 }
 
+// Patience has Hold, Load and Crowd wait this long for each answer, instead of 5 s.
+func (h *Host) Patience(d time.Duration) { h.patience = []string{"ECHO_TIMEOUT=" + d.String()} }
+
 // Hold opens a connection from the host and uses it. end ends it, and returns an error if it broke before.
 func (h *Host) Hold(address string) (end func() error) {
 	h.b.t.Helper()
 	log := filepath.Join(h.dir, fmt.Sprintf("hold-%d", time.Now().UnixNano()))
 	var p program
-	if err := p.start(h, "hold "+address, Program{Path: EchoPath, Argv: []string{"echo", "hold", address}, Log: log}); err != nil {
+	if err := p.start(h, "hold "+address, Program{Path: EchoPath, Argv: []string{"echo", "hold", address}, Env: h.patience, Log: log}); err != nil {
 		h.b.t.Fatal(err)
 	}
 	said := func(want string) error {
@@ -275,31 +279,74 @@ type Load struct {
 // Load calls a server by TCP, again and again, until end is called.
 func (h *Host) Load(address string) (end func() Load) {
 	h.b.t.Helper()
-	log := filepath.Join(h.dir, fmt.Sprintf("load-%d", time.Now().UnixNano()))
+	return h.callers("load", address)
+}
+
+// Crowd keeps n connections to a server open until end is called. Each of them is in use for 10 s, or 10 ms for each of the n if that is longer; then another takes its place. It returns when all are open.
+func (h *Host) Crowd(address string, n int) (end func() Load) {
+	h.b.t.Helper()
+	return h.callers("crowd", address, strconv.Itoa(n))
+}
+
+// callers runs the program echo, which says when it is ready, and at its end what came of it.
+func (h *Host) callers(args ...string) (end func() Load) {
+	h.b.t.Helper()
+	what := strings.Join(args, " ")
+	log := filepath.Join(h.dir, fmt.Sprintf("%s-%d", args[0], time.Now().UnixNano()))
 	var p program
-	if err := p.start(h, "load on "+address, Program{Path: EchoPath, Argv: []string{"echo", "load", address}, Log: log}); err != nil {
+	if err := p.start(h, what, Program{Path: EchoPath, Argv: append([]string{"echo"}, args...), Env: h.patience, Log: log}); err != nil {
 		h.b.t.Fatal(err)
 	}
 	const ready = "ready\n"
 	testcluster.Await(h.b.t, time.Minute, func() error {
 		b, err := os.ReadFile(log)
 		if err == nil && string(b) != ready {
-			err = fmt.Errorf("%s has not begun to call: %q", h.Name, b)
+			err = fmt.Errorf("%s: %s has not begun: %q", h.Name, what, b)
 		}
 		return err
 	})
 	return func() (l Load) {
 		h.b.t.Helper()
-		p.end(h, "load on "+address, syscall.SIGTERM)
+		p.end(h, what, syscall.SIGTERM)
 		b, err := os.ReadFile(log)
 		if err == nil {
 			err = json.Unmarshal(bytes.TrimPrefix(b, []byte(ready)), &l)
 		}
 		if err != nil {
-			h.b.t.Fatalf("load on %s: %v\n%s", address, err, b)
+			h.b.t.Fatalf("%s: %v\n%s", what, err, b)
 		}
 		return l
 	}
+}
+
+// Crowd is Host.Crowd from within a task.
+func (s *Server) Crowd(address string, n int) (end func() (Load, error), err error) {
+	c, err := net.DialTimeout("unix", s.socket, 10*time.Second)
+	if err != nil {
+		return nil, err
+	}
+	r := bufio.NewReader(c)
+	_, err = fmt.Fprintln(c, "crowd", address, n)
+	if err == nil {
+		_ = c.SetReadDeadline(time.Now().Add(time.Minute + time.Duration(n)*20*time.Millisecond))
+		_, err = r.ReadString('\n') // that all are open
+	}
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return func() (l Load, err error) {
+		defer c.Close()
+		_ = c.SetDeadline(time.Now().Add(time.Minute))
+		if _, err := fmt.Fprintln(c, "end"); err != nil {
+			return l, err
+		}
+		text, err := result(r)
+		if err == nil {
+			err = json.Unmarshal([]byte(text), &l)
+		}
+		return l, err
+	}, nil
 }
 
 // Serve starts a server of echo on the host itself, as a program that has nothing to do with the daemon.

@@ -59,11 +59,11 @@ func TestEcho(t *testing.T) {
 	m := b.Hosts([]string{"m1"})
 	w := b.Hosts([]string{"w1"}, bed.WithEngine())
 	program := b.Echo(m[0], w[0])
-	w[0].Import("warden-bed-echo:1", program)
+	w[0].Import("127.0.0.1:5999/warden-bed-echo:1", program)
 	b.Form(m, w)
 	m[0].Ctl("node", "update", "--availability", "active", "m1")
 	m[0].Ctl("service", "create", "--name", "process", "--constraint", "node.hostname==m1", "host", bed.EchoPath, "serve", "process", "8080")
-	m[0].Ctl("service", "create", "--name", "docker", "--constraint", "node.hostname==w1", "warden-bed-echo:1", "/echo", "serve", "docker", "8080")
+	m[0].Ctl("service", "create", "--name", "docker", "--constraint", "node.hostname==w1", "127.0.0.1:5999/warden-bed-echo:1", "/echo", "serve", "docker", "8080")
 	for h, name := range map[*bed.Host]string{m[0]: "process", w[0]: "docker"} {
 		testcluster.AwaitRunning(t, m[0], name, 1)
 		testcluster.Await(t, limit, func() error {

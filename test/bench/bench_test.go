@@ -149,6 +149,53 @@ func BenchmarkSecretRotate(b *testing.B) {
 	b.ReportMetric((f.cpu()-nodesUsed).Seconds()/float64(i), "s-nodes-cpu/op")
 }
 
+// BenchmarkRefresh rotates a secret three times in a row that 10,000 tasks on 100 nodes get in place. ms/everywhere is from the last of these calls until
+// the last task has the newest version, s/op until the store shows it, with one manager; told/task is how often a task was told of a new version: once for
+// each that it got, and never of one that it had before. No task is replaced. Limit: a task is committed twice for each version.
+func BenchmarkRefresh(b *testing.B) {
+	const nodes, tasks, rotations = 100, 10_000, 3
+	f := newFleet(b)
+	c := newCluster(b, 1)
+	f.join(c, nodes, 64, true)
+	f.open()
+	c.awaitReady(f.ids)
+	call[api.ChangeReply](c, api.Control_CreateSecret_FullMethodName, &api.CreateSecretRequest{Name: "key", Data: []byte("value 1")})
+	reply := call[api.ChangeReply](c, api.Control_CreateService_FullMethodName,
+		service("s", tasks, "host", &api.SecretReference{SecretName: "key", Target: "key", Mode: 0o400, OnChange: api.OnChange_ON_CHANGE_SIGNAL, Signal: "SIGHUP"}))
+	c.awaitTasks(reply.GetId(), tasks, running)
+	first := map[string]bool{}
+	for _, t := range c.leader().m.Store().View().TasksByService(reply.GetId()) {
+		first[t.GetId()] = true
+	}
+	var times []float64
+	var seen RefreshedReply
+	version, i := uint64(1), 0
+	used, nodesUsed := cpu(b), f.cpu()
+	for b.Loop() {
+		i++
+		var sum [sha256.Size]byte
+		var start time.Time
+		for range rotations {
+			version++
+			value := fmt.Appendf(nil, "value %d", version)
+			sum, start = sha256.Sum256(value), time.Now()
+			call[api.RotateSecretReply](c, api.Control_RotateSecret_FullMethodName, &api.RotateSecretRequest{Reference: "key", Data: value})
+		}
+		f.call("Refreshed", HaveArgs{Sum: hex.EncodeToString(sum[:]), Tasks: tasks}, &seen)
+		times = append(times, float64(seen.At-start.UnixNano())/1e6)
+		c.awaitTasks(reply.GetId(), tasks, func(t *api.Task) bool {
+			return first[t.GetId()] && running(t) && !t.Refreshing() && t.GetSpec().GetSecrets()[0].GetVersion() == version
+		})
+	}
+	if seen.Again > 0 {
+		b.Errorf("%d times a task was told of a version that it had", seen.Again)
+	}
+	b.ReportMetric(median(times), "ms/everywhere")
+	b.ReportMetric(float64(seen.Told)/float64(tasks*i), "told/task")
+	b.ReportMetric((cpu(b)-used).Seconds()/float64(i), "s-manager-cpu/op")
+	b.ReportMetric((f.cpu()-nodesUsed).Seconds()/float64(i), "s-nodes-cpu/op")
+}
+
 // BenchmarkDispatch places one task on one of 1,000 nodes at a time. ms/start is from the commit of the placement to the
 // executor's start on the node; ms/running until the store shows it running. Limit: one set, one acknowledgement and two
 // switches of process for the first; one commit with its fsync more for the second.

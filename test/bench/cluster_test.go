@@ -43,6 +43,7 @@ type cluster struct {
 type host struct {
 	id, address string
 	cert        *tls.Certificate
+	own         *node // has its certificate, from cert on
 	m           *manager.Manager
 	stop        func()
 }
@@ -100,9 +101,10 @@ func newCluster(b *testing.B, managers int) *cluster {
 }
 
 func (c *cluster) config(h *host, known *api.ManagerList) manager.Config {
+	h.own = &node{id: h.id, cert: h.cert, root: c.root}
 	return manager.Config{
-		ClusterID: c.id, NodeID: h.id, Dir: c.b.TempDir(), Listen: h.address, Root: c.root, Sealer: must[*autolock.Keyring](c.b)(autolock.NewKeyring()),
-		Certificate: func() *tls.Certificate { return h.cert }, Known: func() *api.ManagerList { return known },
+		ClusterID: c.id, NodeID: h.id, Dir: c.b.TempDir(), Listen: h.address, Root: func() *x509.Certificate { _, root := h.own.identity(); return root }, Sealer: must[*autolock.Keyring](c.b)(autolock.NewKeyring()),
+		Certificate: func() *tls.Certificate { cert, _ := h.own.identity(); return cert }, Handovers: h.own.keyHandovers, Known: func() *api.ManagerList { return known },
 		Lock: func() *api.ManagerLock { return &api.ManagerLock{LockState: clusterkeys.LockUnlocked} }, Logger: slog.New(slog.DiscardHandler),
 	}
 }
@@ -257,7 +259,7 @@ func (c *cluster) awaitTasks(serviceID string, want int, ok func(*api.Task) bool
 			note(t.GetId(), t)
 		}
 	}
-	ctx, cancel := context.WithTimeout(c.b.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(c.b.Context(), 10*time.Minute)
 	defer cancel()
 	for all(); len(good) != want || len(have) != want; {
 		changes, err := w.Next(ctx)

@@ -145,8 +145,6 @@ func serveNodes(conn io.ReadWriteCloser) {
 type node struct {
 	nodes    *Nodes
 	id       string
-	cert     *tls.Certificate
-	root     *x509.Certificate
 	zone     string
 	managers atomic.Pointer[api.ManagerList]
 	agent    *agent.Agent
@@ -154,10 +152,17 @@ type node struct {
 	conn     atomic.Pointer[stamped]
 	evicted  atomic.Int64 // when the order came, as read from the connection
 
-	mu      sync.Mutex // guards the rest
-	tasks   map[string]*task
-	started map[string]int64 // task ID: when, Unix nanoseconds
-	secrets map[string]bool  // SHA-256 sums of the values that tasks got
+	mu        sync.Mutex // guards the rest
+	cert      *tls.Certificate
+	root      *x509.Certificate
+	pending   crypto.Signer // the key of a renewal
+	handovers [][]byte      // of a manager
+	tasks     map[string]*task
+	started   map[string]int64 // task ID: when, Unix nanoseconds
+	secrets   map[string]bool  // SHA-256 sums of the values that tasks got
+	values    map[string]int   // how many tasks have the value with this sum in place of the one that they started with
+	told      int              // how often a task was told of a new value
+	again     int              // … of one that it had before
 }
 
 // Join lets nodes join.
@@ -187,7 +192,7 @@ func (n *Nodes) Join(args JoinArgs, reply *JoinReply) error {
 				x.nodes = n
 				made[i-first] = x
 				if args.Open {
-					x.open()
+					x.open(context.Background())
 				}
 			}
 		})
@@ -226,7 +231,7 @@ func joinOne(address string, token tokens.Token, number, client int) (*node, err
 		return nil, err
 	}
 	x := &node{id: grant.NodeId, cert: &tls.Certificate{Certificate: grant.Chain, PrivateKey: crypto.Signer(key)}, root: root, zone: grant.Zone,
-		tasks: map[string]*task{}, started: map[string]int64{}, secrets: map[string]bool{}}
+		tasks: map[string]*task{}, started: map[string]int64{}, secrets: map[string]bool{}, values: map[string]int{}}
 	x.managers.Store(grant.Managers)
 	return x, nil
 }
@@ -234,12 +239,12 @@ func joinOne(address string, token tokens.Token, number, client int) (*node, err
 // dials bounds the handshakes at once: all nodes dial from one address here, and a manager takes 128 of one.
 var dials = make(chan struct{}, 64)
 
-// open starts the agent. It runs until the process ends.
-func (x *node) open() {
+// open starts the agent. It runs until ctx ends.
+func (x *node) open(ctx context.Context) {
 	x.agent = agent.New(agent.Config{
 		NodeID: x.id, Zone: func() string { return x.zone }, Executor: (*noop)(x), Describe: x.describe, Dial: x.dial,
-		Renew:       func() ([]byte, error) { return nil, errors.New("a benchmark renews nothing") },
-		Install:     func(*api.InstallRequest) error { return errors.New("a benchmark renews nothing") },
+		Renew:       x.renew,
+		Install:     x.install,
 		SetManagers: func(l *api.ManagerList) { x.managers.Store(l); x.opened.Store(true); x.nodes.tell() },
 		Evicted: func(*api.EvictRequest) {
 			x.evicted.Store(x.conn.Load().last.Load())
@@ -247,21 +252,22 @@ func (x *node) open() {
 		},
 		Logger: slog.New(slog.DiscardHandler),
 	})
-	go x.agent.Run(context.Background())
+	go x.agent.Run(ctx)
 }
 
 func (x *node) describe() *api.NodeDescription { return description() }
 
 func description() *api.NodeDescription {
-	return &api.NodeDescription{Hostname: "w", Os: "linux", Arch: "amd64", NanoCpus: 1000e9, MemoryBytes: 1 << 40, Version: "bench", Executor: "noop", SecretMounts: "detached"}
+	return &api.NodeDescription{Hostname: "w", Os: "linux", Arch: "amd64", NanoCpus: 1000e9, MemoryBytes: 1 << 40, Version: "bench", Executor: "noop", SecretMounts: "detached", ApplyVersion: warden.ApplyVersion}
 }
 
 func (x *node) dial(ctx context.Context) (net.Conn, string, error) {
 	dials <- struct{}{}
 	defer func() { <-dials }()
+	cert, root := x.identity()
 	l := x.managers.Load()
 	info := l.Managers[rand.IntN(len(l.Managers))]
-	conn, err := door.Dial(ctx, info.Address, warden.DoorNode, x.cert, peers.Expect(x.root, info, l.DistrustedIssuers, false))
+	conn, err := door.Dial(ctx, info.Address, warden.DoorNode, cert, peers.Expect(peers.Trust("", root, l), info, false))
 	if err != nil {
 		return nil, "", err
 	}
@@ -314,7 +320,7 @@ func (n *Nodes) until(ok func() bool) (int64, error) {
 func (n *Nodes) Open(_ int, _ *int) error {
 	for _, x := range n.all {
 		if x.agent == nil {
-			x.open()
+			x.open(context.Background())
 		}
 	}
 	_, err := n.until(func() bool {
@@ -375,29 +381,49 @@ func (n *Nodes) Have(args HaveArgs, at *int64) (err error) {
 	return err
 }
 
-// HaveArgs are of Have.
+// Refreshed waits until so many tasks got the value with this SHA-256 in place of an older one.
+func (n *Nodes) Refreshed(args HaveArgs, reply *RefreshedReply) (err error) {
+	reply.At, err = n.until(func() bool {
+		have := 0
+		reply.Told, reply.Again = 0, 0
+		for _, x := range n.all {
+			x.mu.Lock()
+			have += x.values[args.Sum]
+			reply.Told += x.told
+			reply.Again += x.again
+			x.mu.Unlock()
+		}
+		return have == args.Tasks
+	})
+	return err
+}
+
+// RefreshedReply says when that was, and how often tasks were told of a new value, or of one that they had before, since the start of the process.
+type RefreshedReply struct {
+	At          int64
+	Told, Again int
+}
+
+// HaveArgs are of Have and Refreshed.
 type HaveArgs struct {
-	Sum   string
-	Nodes int
+	Sum          string
+	Nodes, Tasks int
 }
 
 // noop is the node as an executor: a task "runs" from its start until it is stopped.
 type noop node
 
-func (e *noop) Name() string                  { return "noop" }
-func (e *noop) SecretMounts() string          { return "detached" }
-func (x *noop) Abilities() []executor.Ability { return nil }
+func (e *noop) Name() string                                   { return "noop" }
+func (e *noop) SecretMounts() string                           { return "detached" }
+func (x *noop) Ability(string) (a executor.Ability, able bool) { return a, false }
 
 func (e *noop) Start(_ context.Context, s executor.Spec) (executor.Task, error) {
-	t := &task{e: e, id: s.TaskID, ended: make(chan struct{})}
+	t := &task{e: e, id: s.TaskID, had: map[string]bool{}, ended: make(chan struct{})}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, f := range s.Secrets {
-		f.Data.Use(func(b []byte) error {
-			sum := sha256.Sum256(bytes.TrimSpace(b))
-			e.secrets[hex.EncodeToString(sum[:])] = true
-			return nil
-		})
+		sum := sumOf(f)
+		e.secrets[sum], t.had[sum] = true, true
 	}
 	e.tasks[t.id], e.started[t.id] = t, time.Now().UnixNano()
 	if len(s.Secrets) > 0 || s.Image == watchedImage {
@@ -416,11 +442,41 @@ type task struct {
 	id    string
 	once  sync.Once
 	ended chan struct{}
+	value string          // sum of what Refresh brought last; guarded by node.mu, as had
+	had   map[string]bool // sums of all values
+}
+
+func sumOf(f executor.SecretFile) (text string) {
+	f.Data.Use(func(b []byte) error {
+		sum := sha256.Sum256(bytes.TrimSpace(b))
+		text = hex.EncodeToString(sum[:])
+		return nil
+	})
+	return text
 }
 
 func (t *task) ID() string { return t.id }
 
 func (t *task) Netns() string { return "" }
+
+func (t *task) Health(context.Context, func(executor.Health)) error { return nil }
+
+func (t *task) Refresh(_ context.Context, secrets, _ []executor.SecretFile) error {
+	t.e.mu.Lock()
+	defer t.e.mu.Unlock()
+	for _, f := range secrets {
+		sum := sumOf(f)
+		t.e.values[t.value]--
+		t.e.values[sum]++
+		t.e.told++
+		if t.had[sum] {
+			t.e.again++
+		}
+		t.value, t.had[sum] = sum, true
+	}
+	go t.e.nodes.tell()
+	return nil
+}
 
 func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	select {

@@ -133,6 +133,7 @@ func taskPid(mark string) []int {
 // TestCore is the whole story: join by token, autolock, a secret on tmpfs in its zone, a real server that takes its password
 // from it, refusal in the wrong zone, the leader killed, everything restarted and unlocked, a node evicted.
 func TestCore(t *testing.T) {
+	t.Parallel()
 	c := newSix(t, "--autolock")
 	if c.unlockKey == "" {
 		t.Fatal("swarm init --autolock showed no unlock key")

@@ -1,19 +1,27 @@
 package e2e
 
 import (
-	"os/exec"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"warden/test/bed"
 )
 
-// firewalls start one on a host, with the defaults of its Debian package but for the ports that docs/operating.md has operators open. Their
-// files and sockets are the host's own.
+// firewallFiles is where `make setup` puts them.
+const firewallFiles = "../../bin/firewalls"
+
+// unpack gives a host the files of the firewalls, as if their packages were installed there. What the host changes of its settings is on a tmpfs.
+const unpack = `mount -t tmpfs t "$0" && mkdir "$0/etc" "$0/work" "$0/local" && mount --rbind /usr/local "$0/local" &&
+mount -t overlay o -o "lowerdir=$1/usr:/usr" /usr && mount --rbind "$0/local" /usr/local &&
+mount -t overlay o -o "lowerdir=$1/etc:/etc,upperdir=$0/etc,workdir=$0/work" /etc && `
+
+// firewalls start one on a host, with the defaults of its Debian package but for the ports that docs/operating.md has operators open.
 var firewalls = []struct{ program, start, reload string }{
-	{"ufw", `cp -a /etc/ufw "$0"/ && cp /etc/default/ufw "$0"/default && mount -t tmpfs t /etc/ufw && cp -a "$0"/ufw/. /etc/ufw/ && mount --bind "$0"/default /etc/default/ufw
-ufw allow 2377/tcp && ufw allow 51820:51821/udp && ufw --force enable`, "ufw reload"},
-	{"firewalld", `cp -a /etc/firewalld "$0"/ && mount -t tmpfs t /etc/firewalld && cp -a "$0"/firewalld/. /etc/firewalld/ && mkdir -p /run/dbus && mount -t tmpfs t /run/dbus &&
+	{"ufw", `ufw allow 2377/tcp && ufw allow 51820:51821/udp && ufw --force enable`, "ufw reload"},
+	{"firewalld", `mkdir -p /run/dbus && mount -t tmpfs t /run/dbus &&
 mount -t tmpfs t /var/log && dbus-daemon --system --fork --nopidfile && { firewalld --nofork --nopid >"$0"/firewalld.log 2>&1 & } &&
 for i in $(seq 300); do firewall-cmd --state && break; sleep 0.1; done
 firewall-cmd --permanent --add-port=2377/tcp --add-port=51820-51821/udp && firewall-cmd --reload`, "firewall-cmd --reload"},
@@ -23,24 +31,25 @@ firewall-cmd --permanent --add-port=2377/tcp --add-port=51820-51821/udp && firew
 // connection.
 func TestBesideFirewalls(t *testing.T) {
 	t.Parallel()
+	files, err := filepath.Abs(firewallFiles)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(files); err != nil {
+		t.Skipf("needs the files of ufw and firewalld (`make setup`): %v", err)
+	}
 	_, hosts, client := networkBed(t)
 	m := hosts[0]
 	reloads := map[*bed.Host]string{}
 	for i, f := range firewalls {
-		if _, err := exec.LookPath(f.program); err != nil {
-			t.Logf("%s is not installed", f.program)
-			continue
-		}
 		h := hosts[i+1]
-		if out, err := h.Run("sh", "-c", f.start, t.TempDir()); err != nil {
+		if out, err := h.Run("sh", "-c", unpack+f.start, t.TempDir(), files); err != nil {
 			t.Fatalf("starting %s: %v\n%s", f.program, err, out)
 		}
 		reloads[h] = f.reload
 	}
-	if len(reloads) == 0 {
-		t.Skip("needs ufw or firewalld")
-	}
 	serve(m, "web", 3, "-p", "80:80")
+	client.Patience(time.Minute) // TCP sends again what a firewall drops while it is loaded: see docs/operating.md
 	var held []func() error
 	for _, h := range hosts {
 		callers(t, client, "tcp", h.IP+":80", 3, client.IP)

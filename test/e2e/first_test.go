@@ -10,12 +10,13 @@ import (
 
 // TestFirstService does what `swarm init` says: until then no task runs, and a command that waits for one says why.
 func TestFirstService(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := testcluster.New(t)
 	m, w := c.Host("m1"), c.Host("w1")
 	advice := m.Ctl("swarm", "init")
 	_, stderr, code := m.Try("--timeout", "2s", "service", "create", "--detach=false", "--name", "web", "host", "sleep", "1000")
-	if code != 1 || !strings.Contains(stderr, "no suitable node (1 node paused or drained)") {
+	if code != 1 || !strings.Contains(stderr, "no suitable node (1 node paused or drained): let one take tasks with `wardenctl node update --availability active m1`") {
 		t.Errorf("service create on a fresh cluster = exit %d, %s, want 1 and the reason", code, stderr)
 	}
 

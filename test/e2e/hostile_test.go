@@ -19,6 +19,7 @@ import (
 // TestI4EvictionOfAHostileNode evicts a node whose key and agent are an attacker's: it keeps its connection and heartbeats,
 // ignores the order, dials every other manager, and tries to join with its old key.
 func TestI4EvictionOfAHostileNode(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	victim := c.Host("victim")
 	m := c.m[0]
@@ -45,7 +46,7 @@ func TestI4EvictionOfAHostileNode(t *testing.T) {
 	})
 
 	begin := time.Now()
-	out := m.Ctl("node", "rm", "--force", "--compromised", "victim")
+	out := m.Ctl("node", "rm", "--force", "--compromised", s.NodeID) // by ID: the attacker may have renamed the node by now
 	if !strings.Contains(out, "password") || strings.Contains(out, "elsewhere") {
 		t.Fatalf("node rm --compromised =\n%s\nwant the secret that it held and no other", out)
 	}
@@ -117,6 +118,7 @@ func orderedAgain(t *testing.T, s thief.Member, h *testcluster.Host) {
 
 // TestDoors tries every door with every certificate that has no business there.
 func TestDoors(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := &six{Cluster: testcluster.New(t)}
 	m1, m2, w := c.Host("m1"), c.Host("m2"), c.Host("w1")

@@ -11,6 +11,7 @@ import (
 
 // TestRenamedHost gives a host another name: the cluster, its constraints and references go by the new one, whatever its letter case.
 func TestRenamedHost(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := testcluster.New(t)
 	m, w := c.Host("m1"), c.Host("w1")

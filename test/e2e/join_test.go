@@ -22,6 +22,7 @@ import (
 
 // TestTokensRefused wants each wrong token refused with its own code and a hint, and nothing left on the joiner's disk.
 func TestTokensRefused(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := testcluster.New(t)
 	m, other, w := c.Host("m"), c.Host("other"), c.Host("w")
@@ -92,6 +93,7 @@ func withSecretOf(t testing.TB, a, b string) string {
 
 // TestUsesAreExact lets 64 joiners race for 10 uses over three managers.
 func TestUsesAreExact(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.awaitVoters(t, c.m[0], 3)
 	limited, err := tokens.Parse(c.m[0].Token("--uses", "10", "worker"))

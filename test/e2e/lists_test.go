@@ -10,6 +10,7 @@ import (
 
 // TestListsAreNew: what a command did on one manager, the next list shows, whichever manager is asked.
 func TestListsAreNew(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := testcluster.New(t)
 	m := []*testcluster.Host{c.Host("m1"), c.Host("m2"), c.Host("m3")}

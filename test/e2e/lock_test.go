@@ -103,6 +103,7 @@ func load(c *six, at *testcluster.Host) (stop func() int) {
 // killed; each manager needs the key that its disk was last sealed under, and comes to the last one by itself. DEKs and the
 // issuing CA rotate, too, and no task notices.
 func TestI9LockOfALiveCluster(t *testing.T) {
+	t.Parallel()
 	c := newSix(t)
 	m := c.m[0]
 	m.CtlIn(canary, "secret", "create", "s", "-")

@@ -11,6 +11,7 @@ import (
 
 // TestLogs follows a service from before its first task to its end: over a task that starts later, and a node that dies, which is told.
 func TestLogs(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := testcluster.New(t)
 	m, w := c.Host("m1"), c.Host("w1")

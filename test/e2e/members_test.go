@@ -17,6 +17,7 @@ import (
 // TestManagersComeAndGo grows a cluster to five managers, loses two, is refused what would lose the majority, and shrinks to
 // one, which stays the last.
 func TestManagersComeAndGo(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := &six{Cluster: testcluster.New(t)}
 	var m []*testcluster.Host
@@ -81,6 +82,7 @@ func TestManagersComeAndGo(t *testing.T) {
 
 // TestLeaderDemotesItself: the leader hands over first, and the call succeeds.
 func TestLeaderDemotesItself(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.awaitVoters(t, c.m[0], 3)
 	c.m[0].Ctl("node", "demote", "m1")
@@ -96,6 +98,7 @@ func TestLeaderDemotesItself(t *testing.T) {
 
 // TestEvictedManager: what a manager knew is replaced, and its certificate opens nothing.
 func TestEvictedManager(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	w := c.Host("w1")
 	m := c.m[0]
@@ -144,6 +147,7 @@ func TestEvictedManager(t *testing.T) {
 // TestEvictionReachesAFollowerThatWasDown: it comes back by a snapshot, whose restore fires no watch, and cuts the node all
 // the same; and a lagging follower does catch up by snapshot.
 func TestEvictionReachesAFollowerThatWasDown(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	victim := c.Host("victim")
 	m := c.m[0]

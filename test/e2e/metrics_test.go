@@ -97,6 +97,7 @@ func statusJSON(t testing.TB, h *testcluster.Host) (f facts, raw string, code in
 // TestMetrics takes a manager and its nodes from before the cluster to refusals at its doors: what they show to Prometheus is what
 // happened, what `status --json` says too, and nothing secret (I10).
 func TestMetrics(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := &six{Cluster: testcluster.New(t)}
 	atM1, atM2, atW := testcluster.Address(2378), testcluster.Address(2378), testcluster.Address(2378)
@@ -232,6 +233,7 @@ func TestMetrics(t *testing.T) {
 
 // TestMetricsOfALockedManager: a locked manager says that it is locked and which key it needs, to Prometheus and in status.
 func TestMetricsOfALockedManager(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := &six{Cluster: testcluster.New(t)}
 	at := testcluster.Address(2378)

@@ -159,7 +159,7 @@ func TestRollingUpdateUnderLoad(t *testing.T) {
 	hosts[0].Ctl("service", "update", "--detach=false", "--env-add", "ROUND=2", "web")
 	for i, end := range ends {
 		l := end()
-		if l.Failures > 0 || len(l.Answers) < 6 {
+		if l.Failures > 0 || len(l.Answers) < 4 { // of three old tasks and three new ones: on a busy machine, the first may be replaced before a client has reached it
 			t.Errorf("load on %s: %d failures, answers %v, longest %s\n%s", hosts[i].Name, l.Failures, l.Answers, l.Longest, strings.Join(l.Failed, "\n"))
 		}
 	}
@@ -238,10 +238,10 @@ func TestNetworkOutlivesItsKeepers(t *testing.T) {
 	hosts := append(slices.Clone(m), w...)
 	program := b.Echo(append(slices.Clone(hosts), client)...)
 	for _, h := range w {
-		h.Import("warden-bed-echo:1", program)
+		h.Import("127.0.0.1:5999/warden-bed-echo:1", program)
 	}
 	b.Form(m, w)
-	m[0].Ctl("service", "create", "--detach=false", "--name", "web", "--replicas", "2", "-p", "80:80", "warden-bed-echo:1", "/echo", "serve", "web", "80")
+	m[0].Ctl("service", "create", "--detach=false", "--name", "web", "--replicas", "2", "-p", "80:80", "127.0.0.1:5999/warden-bed-echo:1", "/echo", "serve", "web", "80")
 	var held []func() error
 	for _, h := range hosts {
 		callers(t, client, "tcp", h.IP+":80", 2, client.IP)

@@ -60,6 +60,7 @@ func recovererTyped(t *testing.T, h *testcluster.Host, key string, args ...strin
 // TestRecover loses two of three locked managers, goes on with the third, and has the two come back with a majority of their own: no node that
 // has spoken to the recovered cluster follows them, whatever term they have reached.
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	c := newThree(t, "--autolock")
 	m, key := c.m, c.unlockKey
 	w, away := c.Host("w1"), c.Host("away")

@@ -39,6 +39,7 @@ func leaf(t testing.TB, h *testcluster.Host) *x509.Certificate {
 // TestRenewalUnderLoad lets every node renew several times within certificates that live for seconds, while the cluster is
 // written to. No task is dropped, no node falls out.
 func TestRenewalUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := newSix(t, "--cert-expiry", "12s")
 	m := c.m[0]
 	m.CtlIn(canary, "secret", "create", "s", "-")
@@ -112,11 +113,24 @@ func TestRenewalUnderLoad(t *testing.T) {
 	c.awaitReady(t, m, 6)
 }
 
-// TestExpiredWhileOff turns everything off until all certificates have ended, and on again: nothing is lost.
+// TestExpiredWhileOff turns everything off until all certificates have ended, and on again: nothing is lost. By then managers have other keys than in
+// their last snapshots, and what came after those is applied only once there is a leader.
 func TestExpiredWhileOff(t *testing.T) {
+	t.Parallel()
 	c := newSix(t, "--cert-expiry", "10s") // of which a third is left for a renewal, on a loaded machine
 	c.m[0].Ctl("zone", "create", "kept")
 	all := append(c.m[:], c.w[:]...)
+	for range 2 {
+		for _, h := range c.m {
+			old := leaf(t, h).NotAfter
+			testcluster.Await(t, 40*time.Second, func() error {
+				if !leaf(t, h).NotAfter.After(old) {
+					return fmt.Errorf("%s has not renewed its certificate", h.Name)
+				}
+				return nil
+			})
+		}
+	}
 	for _, h := range all {
 		h.Kill()
 	}
@@ -141,6 +155,7 @@ func TestExpiredWhileOff(t *testing.T) {
 // TestLockedAtRest wants no key of a manager readable on its disk, from its first write on, for those that join or are
 // promoted, too.
 func TestLockedAtRest(t *testing.T) {
+	t.Parallel()
 	c := newSix(t, "--autolock")
 	c.m[0].Ctl("node", "promote", "w1")
 	c.awaitVoters(t, c.m[0], 4)
@@ -176,6 +191,7 @@ func TestLockedAtRest(t *testing.T) {
 // TestForeignAndBrokenState wants a state directory that was tampered with to stop the start, with the name of the file and
 // what can be done, and to be left as it is.
 func TestForeignAndBrokenState(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := testcluster.New(t)
 	a, b := c.Host("a"), c.Host("b")

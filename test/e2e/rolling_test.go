@@ -89,6 +89,7 @@ func awaitSays(t testing.TB, at *testcluster.Host, service, line string, n int) 
 // of a leader; what pins a version keeps it; what the operator can't want is refused; a version in use stays; a compromised node
 // takes its secrets' values with it.
 func TestRolling(t *testing.T) {
+	t.Parallel()
 	c := newSix(t)
 	m := c.m[0]
 	mark := func(n int) string { return fmt.Sprintf("%d.%d", 80000+n, os.Getpid()) }

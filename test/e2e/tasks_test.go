@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,8 +17,9 @@ import (
 )
 
 // TestTasksMove: tasks leave a drained node and a node that is down, come to no other zone, and one that fails is replaced
-// later each time.
+// later each time. One with a volume stays with its data, and waits for its node.
 func TestTasksMove(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	c := &six{Cluster: testcluster.New(t)}
 	m := c.Host("m1")
@@ -39,10 +41,21 @@ func TestTasksMove(t *testing.T) {
 		t.Errorf("three tasks run on %v, want them spread over three nodes", nodes)
 	}
 
+	m.Ctl("volume", "create", "--node", "w1", "data")
+	m.Ctl("service", "create", "--name", "db", "--mount", "source=data,target=/data", "host", "sh", "-c", "echo line >>/data/file; wc -l </data/file; exec sleep 1000")
+	testcluster.AwaitRunning(t, m, "db", 1)
+
 	m.Ctl("node", "update", "--availability", "drain", "w1")
 	testcluster.Await(t, 40*time.Second, func() error {
 		if nodes := testcluster.AwaitRunning(t, m, "app", 3); slices.Contains(nodes, "w1") {
 			return fmt.Errorf("tasks on %v", nodes)
+		}
+		return nil
+	})
+
+	testcluster.Await(t, 40*time.Second, func() error {
+		if out := m.Ctl("service", "ps", "db", "--no-trunc", "--filter", "desired-state=running"); !strings.Contains(out, `volume "data" is on node w1; 1 node paused or drained`) {
+			return errors.New(out)
 		}
 		return nil
 	})
@@ -69,6 +82,34 @@ func TestTasksMove(t *testing.T) {
 		}
 		return nil
 	})
+
+	m.Ctl("node", "update", "--availability", "active", "w1")
+	if nodes := testcluster.AwaitRunning(t, m, "db", 1); nodes[0] != "w1" {
+		t.Errorf("the task with data on w1 came back on %v", nodes)
+	}
+	if _, stderr, code := m.Try("volume", "rm", "data"); code != 3 || !strings.Contains(stderr, "service db uses it") {
+		t.Errorf("removing a volume that is used = exit %d, %s", code, stderr)
+	}
+	testcluster.Await(t, 40*time.Second, func() error {
+		if out := m.Ctl("service", "logs", "db"); !strings.Contains(out, "| 2") {
+			return fmt.Errorf("after two starts, the data is: %s", out)
+		}
+		return nil
+	})
+	data := filepath.Join(w[0].State, "tasks", ".volumes", "data")
+	if _, err := os.Stat(data); err != nil {
+		t.Error(err)
+	}
+	m.Ctl("service", "rm", "db")
+	testcluster.Await(t, 40*time.Second, func() error {
+		if _, stderr, code := m.Try("volume", "rm", "data"); code != 0 {
+			return errors.New(stderr)
+		}
+		return nil
+	})
+	if _, err := os.Stat(data); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the data of a removed volume is still there: %v", err)
+	}
 
 	m.Ctl("service", "scale", "app=1")
 	testcluster.AwaitRunning(t, m, "app", 1)
@@ -104,6 +145,7 @@ func TestTasksMove(t *testing.T) {
 
 // TestI7SecretsLiveAsLongAsTheTask follows one secret through the death of its task's daemon, supervisor and program.
 func TestI7SecretsLiveAsLongAsTheTask(t *testing.T) {
+	t.Parallel()
 	c, m, w := newPair(t)
 	m.CtlIn(canary, "secret", "create", "s", "-")
 	mark := fmt.Sprintf("lives-%d", os.Getpid())
@@ -129,6 +171,7 @@ func TestI7SecretsLiveAsLongAsTheTask(t *testing.T) {
 	if s, ok := secret(); !ok || s != canary {
 		t.Fatalf("the task's secret after the daemon came back = %q, %v", s, ok)
 	}
+	t.Run("Refresh", func(t *testing.T) { refreshUnderLoad(t, c, m, w) })
 	for _, pid := range taskPid(mark) {
 		syscall.Kill(pid, syscall.SIGKILL)
 	}
@@ -159,6 +202,7 @@ func TestI7SecretsLiveAsLongAsTheTask(t *testing.T) {
 
 // TestDev runs `warden dev` as a newcomer does, and ends it by Ctrl-C.
 func TestDev(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	dir := t.TempDir()
 	cmd := exec.Command(filepath.Join(testcluster.Bin(t), "warden"), "dev", "--managers", "1", "--workers", "1", "--dir", dir)
@@ -197,6 +241,7 @@ func TestDev(t *testing.T) {
 
 // TestNodeChangesZone moves a node: its certificate follows, and only then do tasks and secrets of the new zone come.
 func TestNodeChangesZone(t *testing.T) {
+	t.Parallel()
 	_, m, w := newPair(t)
 	m.Ctl("zone", "create", "pci")
 	m.CtlIn(canary, "secret", "create", "--zone", "pci", "s", "-")

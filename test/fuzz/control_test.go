@@ -22,6 +22,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control"
+	"warden/orchestrator"
 	"warden/secrets"
 	"warden/store"
 	"warden/store/storetest"
@@ -60,7 +61,7 @@ type call struct {
 
 const (
 	controlSteps = 24 // of one sequence, at most
-	worldSteps   = 8  // kinds of what the rest of a manager does
+	worldSteps   = 9  // kinds of what the rest of a manager does
 )
 
 // baseID returns the ID of what is there at the beginning; those of the workers, 5 and 6, have their first characters in common.
@@ -179,6 +180,7 @@ func runControl(t testing.TB, s *store.Store, data []byte, outcomes map[string]i
 			return nil, warden.Errorf(warden.CodeInternal, "forwarding", "a leader forwards nothing")
 		},
 		Address: func(string, string) (string, error) { return "192.0.2.1:2377", nil },
+		Explain: orchestrator.Explain,
 		Logger:  slog.New(slog.NewTextHandler(&c.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	for i, k := range prologue() { // so that the first choices have something to meet
@@ -202,7 +204,11 @@ func (c *controlled) NodeStates(ids []string) []*api.NodeState {
 		if c.live[id] {
 			l = api.Liveness_LIVENESS_READY
 		}
-		out = append(out, &api.NodeState{NodeId: id, Liveness: l, Reachable: c.live[id]})
+		state := &api.NodeState{NodeId: id, Liveness: l, Reachable: c.live[id]}
+		if !c.live[id] {
+			state.WaitsAt = "192.0.2.7"
+		}
+		out = append(out, state)
 	}
 	return out
 }
@@ -228,13 +234,30 @@ func (c *controlled) RotateKeys(context.Context, *api.Actor, uint64) (done, todo
 	return []string{"rotated keys"}, nil, nil
 }
 
-func (c *controlled) NextIssuing(cl *api.Cluster) error { cl.IssuingGeneration++; return nil }
+func (c *controlled) RevocationList(context.Context, bool) ([]byte, error) { return nil, nil }
+func (c *controlled) RequestIssuing(cl *api.Cluster) (bool, error) {
+	cl.IssuingCsr = append(cl.IssuingCsr, 0)
+	return true, nil
+}
+func (c *controlled) NextCA(ctx context.Context, cl *api.Cluster, _ *api.RotateCARequest, _ *api.Actor) error {
+	return c.NextIssuing(ctx, cl)
+}
+func (c *controlled) NextIssuing(_ context.Context, cl *api.Cluster) error {
+	cl.IssuingGeneration++
+	return nil
+}
 
 func (c *controlled) Managers() *api.ManagerList { return &api.ManagerList{} }
 
 func (c *controlled) CheckNetwork(context.Context, string, *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
 	return &api.CheckNetworkReply{}, nil
 }
+
+func (c *controlled) NodeImages(context.Context, string, *api.ImagesRequest) (*api.ImagesReply, error) {
+	return &api.ImagesReply{}, nil
+}
+
+func (c *controlled) DeleteVolume(context.Context, string, string) error { return nil }
 
 func (c *controlled) RelayLogs(context.Context, string, *api.LogsRequest, func(*api.LogChunk) error) error {
 	return nil
@@ -446,14 +469,14 @@ func (c *controlled) follow(changed map[store.Key]bool, was, is map[store.Key]st
 		case to == nil:
 			c.gone[key] = true
 			continue
-		case c.gone[key] && key.Kind != api.Kind_KIND_EXPOSURE:
+		case c.gone[key] && key.Kind != api.Kind_KIND_EXPOSURE && key.Kind != api.Kind_KIND_ADDRESS_BLOCK: // addresses are given out again
 			t.Fatalf("%v is back", key)
 		case from != nil && key.Kind != api.Kind_KIND_TOKEN && to.GetMeta().GetVersion() <= from.GetMeta().GetVersion() && !noted(from, to):
 			t.Fatalf("%v had version %d, and has %d", key, from.GetMeta().GetVersion(), to.GetMeta().GetVersion())
 		}
 		switch r := to.(type) {
 		case *api.Secret:
-			if s, ok := from.(*api.Secret); ok && (r.CurrentVersion < s.CurrentVersion || r.Name != s.Name || !slices.Equal(r.Zones, s.Zones)) {
+			if s, ok := from.(*api.Secret); ok && (r.CurrentVersion < s.CurrentVersion || r.Name != s.Name || r.Login == nil && !slices.Equal(r.Zones, s.Zones)) { // LogIn says where a login may go
 				t.Fatalf("%v became %v", s, r)
 			}
 		case *api.Exposure:
@@ -566,6 +589,12 @@ func (c *controlled) world() {
 				ops = append(ops, store.Put(n, n.Meta.Version))
 			}
 		}
+	case 8: // updates end
+		for _, s := range v.Services() {
+			if s.GetUpdateStatus().GetState().Ongoing() {
+				ops = append(ops, storetest.Advance(s, api.UpdateState_UPDATE_COMPLETED))
+			}
+		}
 	}
 	if len(ops) == 0 {
 		return
@@ -607,7 +636,7 @@ func (c *controlled) tokenOf() tokens.Token {
 
 // controlSeeds are sequences that reach every method: the same each time, whose bytes mean nothing by themselves.
 func controlSeeds() (out [][]byte) {
-	for i := range byte(72) {
+	for i := range byte(130) {
 		b := make([]byte, 300)
 		rand.NewChaCha8([32]byte{i}).Read(b)
 		out = append(out, b)
@@ -648,7 +677,12 @@ func TestControlSeedsReachEveryMethod(t *testing.T) {
 		}
 	}
 	for i := range worldSteps {
-		if outcomes[fmt.Sprintf("world %d ", i)] == 0 {
+		done := false
+		for what := range outcomes {
+			refused, isStep := strings.CutPrefix(what, fmt.Sprintf("world %d ", i))
+			done = done || isStep && (refused == "" || i == 3) // 3 chooses a node of any zone: mostly the wrong one
+		}
+		if !done {
 			t.Errorf("step %d of the world was never done: %v", i, outcomes)
 		}
 	}

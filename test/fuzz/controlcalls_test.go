@@ -2,6 +2,7 @@ package fuzz_test
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -42,11 +43,17 @@ func init() {
 		{4, "CreateSecret", createSecret, checkCreateSecret, mayCreateSecret},
 		{4, "RotateSecret", rotateSecret, checkRotateSecret, mayRotateSecret},
 		{3, "RemoveSecret", removeSecret, checkRemoveSecret, mayRemoveSecret},
+		{2, "CreateConfig", createConfig, nil, never},
+		{2, "RotateConfig", rotateConfig, nil, never},
+		{3, "RemoveConfig", reference(api.Kind_KIND_CONFIG), checkRemoved(api.Kind_KIND_CONFIG), never},
 		{6, "CreateService", createService, checkCreateService, never},
 		{5, "UpdateService", updateService, checkUpdateService, never},
 		{2, "ScaleService", scaleService, checkScaleService, mayScaleService},
+		{2, "RollBackService", reference(api.Kind_KIND_SERVICE), nil, never},
+		{2, "RebalanceService", reference(api.Kind_KIND_SERVICE), nil, never},
 		{2, "RemoveService", reference(api.Kind_KIND_SERVICE), checkRemoved(api.Kind_KIND_SERVICE), mayFind(api.Kind_KIND_SERVICE)},
-		{3, "CreateToken", createToken, checkCreateToken, never},
+		{2, "CreateToken", createToken, checkCreateToken, never},
+		{1, "ApproveNode", reference(api.Kind_KIND_NODE), nil, never},
 		{1, "RevokeToken", reference(api.Kind_KIND_TOKEN), checkRevokeToken, mayFind(api.Kind_KIND_TOKEN)},
 		{4, "UpdateNode", updateNode, checkUpdateNode, never},
 		{2, "RemoveNode", removeNode, checkRemoveNode, never},
@@ -54,11 +61,28 @@ func init() {
 		{1, "RotateUnlockKey", rotateUnlockKey, nil, never},
 		{1, "RotateDEK", rotateDEK, checkRotateDEK, always},
 		{1, "RotateIssuing", rotateIssuing, checkRotateIssuing, always},
+		{1, "RequestIssuing", func(*controlled) proto.Message { return &api.RequestIssuingRequest{} }, nil, never},
+		{1, "RotateCA", func(c *controlled) proto.Message {
+			return &api.RotateCARequest{OnDeadline: api.OnDeadline(c.in.pick(4))}
+		}, checkRotateIssuing, never},
 		{1, "RotateTunnelKeys", rotateTunnelKeys, checkRotateTunnelKeys, always},
 		{2, "UpdateZone", updateZone, nil, never},
 		{3, "CreateNetwork", createNetwork, checkCreateNetwork, never},
 		{2, "RemoveNetwork", reference(api.Kind_KIND_NETWORK), checkRemoved(api.Kind_KIND_NETWORK), mayRemoveNetwork},
+		{3, "CreateVolume", createVolume, nil, never},
+		{3, "RemoveVolume", removeVolume, checkRemoveVolume, never},
 		{1, "DiagnoseNetwork", diagnoseNetwork, nil, never},
+		{1, "ResolveImage", resolveImage, nil, never},
+		{1, "ExplainPlacement", func(c *controlled) proto.Message {
+			if c.in.pick(2) == 1 {
+				return &api.ExplainPlacementRequest{Spec: createService(c).(*api.CreateServiceRequest).Spec}
+			}
+			return &api.ExplainPlacementRequest{Reference: c.ref(api.Kind_KIND_SERVICE)}
+		}, nil, never},
+		{2, "LogIn", logIn, nil, never},
+		{1, "Images", func(c *controlled) proto.Message {
+			return &api.NodeImagesRequest{Reference: c.ref(api.Kind_KIND_NODE), Prune: c.in.pick(2) == 1}
+		}, nil, never},
 		{2, "List", list, nil, never},
 		{1, "Status", func(*controlled) proto.Message { return &api.StatusRequest{} }, nil, never},
 	}
@@ -95,6 +119,10 @@ func (c *controlled) ref(kind api.Kind) string {
 		for _, s := range v.Secrets() {
 			refs = append(refs, [2]string{s.Id, s.Name})
 		}
+	case api.Kind_KIND_CONFIG:
+		for _, s := range v.Configs() {
+			refs = append(refs, [2]string{s.Id, s.Name})
+		}
 	case api.Kind_KIND_SERVICE:
 		for _, s := range v.Services() {
 			refs = append(refs, [2]string{s.Id, s.Spec.Name})
@@ -102,6 +130,10 @@ func (c *controlled) ref(kind api.Kind) string {
 	case api.Kind_KIND_NETWORK:
 		for _, n := range v.Networks() {
 			refs = append(refs, [2]string{n.Id, n.Name})
+		}
+	case api.Kind_KIND_VOLUME:
+		for _, o := range v.Volumes() {
+			refs = append(refs, [2]string{o.Id, o.Name})
 		}
 	case api.Kind_KIND_TOKEN:
 		for _, t := range v.Tokens() {
@@ -195,6 +227,14 @@ func updateZone(c *controlled) proto.Message {
 	if n := c.in.pick(8); n < 4 { // forbidden now and then: services need it
 		r.HostNetworkForbidden = proto.Bool(n == 0)
 	}
+	r.Confinement = api.Confinement([]int32{0, 0, 2, 2, 2, 1, 3, 0}[c.in.pick(8)])
+	if c.in.pick(4) == 0 {
+		r.CapabilityAdd, r.CapabilityDrop = []string{[]string{"NET_ADMIN", "ALL", "cap_chown", "FLY"}[c.in.pick(4)]}, []string{[]string{"RESET", "CHOWN"}[c.in.pick(2)]}
+		r.ImagesAdd = []string{[]string{"*", "host", "nginx", "nginx:1", "shop/*"}[c.in.pick(5)]}
+	}
+	if n := c.in.pick(8); n < 4 {
+		r.OfflineLimitNs = new([]int64{0, int64(warden.OfflineLimitMin), 1, -1}[n])
+	}
 	return r
 }
 
@@ -204,6 +244,28 @@ func createNetwork(c *controlled) proto.Message {
 		r.Zones = append(r.Zones, c.zone())
 	}
 	return r
+}
+
+func createVolume(c *controlled) proto.Message {
+	r := &api.CreateVolumeRequest{Name: c.name()}
+	if c.in.pick(4) > 0 {
+		r.Node = c.ref(api.Kind_KIND_NODE)
+	}
+	return r
+}
+
+func removeVolume(c *controlled) proto.Message {
+	r := &api.RemoveVolumeRequest{Reference: c.ref(api.Kind_KIND_VOLUME), Force: c.in.pick(2) == 0}
+	if c.in.pick(3) == 0 {
+		r.Node = c.ref(api.Kind_KIND_NODE)
+	}
+	return r
+}
+
+func checkRemoveVolume(c *controlled, k *call, before, after *store.View) {
+	if len(after.Volumes()) != len(before.Volumes())-1 || slices.ContainsFunc(after.Volumes(), func(v *api.Volume) bool { return v.Removing }) {
+		c.t.Fatalf("RemoveVolume(%v) = %v, and leaves %v of %v", k.req, k.reply, after.Volumes(), before.Volumes())
+	}
 }
 
 func checkCreateNetwork(c *controlled, k *call, before, after *store.View) {
@@ -219,6 +281,19 @@ func mayRemoveNetwork(v *store.View, req proto.Message) bool {
 	return found && len(v.ServicesByNetwork(id)) == 0 && !slices.ContainsFunc(v.Tasks(), func(t *api.Task) bool {
 		return !t.GetStatus().GetState().Ended() && slices.ContainsFunc(t.GetSpec().GetNetwork().GetNetworks(), func(a *api.NetworkAttachment) bool { return a.GetNetworkId() == id })
 	})
+}
+
+// The server of these calls asks no registries.
+func resolveImage(c *controlled) proto.Message {
+	return &api.ResolveImageRequest{Image: []string{"host", "registry.example/web:1", "web@sha256:1", "oci:/srv/web", "a b"}[c.in.pick(5)], Zone: c.zone()}
+}
+
+func logIn(c *controlled) proto.Message {
+	r := &api.LogInRequest{Registry: []string{"a", "registry.example", "REGISTRY.example/", "registry.example:5000"}[c.in.pick(4)], User: []string{"ci", "ci", "", "a:b"}[c.in.pick(4)], Data: c.value()}
+	if z := c.zone(); z != "" {
+		r.Zones = []string{z}
+	}
+	return r
 }
 
 func rotateTunnelKeys(*controlled) proto.Message { return &api.RotateTunnelKeysRequest{} }
@@ -267,6 +342,15 @@ func mayCreateSecret(v *store.View, req proto.Message) bool {
 		!slices.ContainsFunc(r.Zones, func(z string) bool { return v.Zone(z) == nil })
 }
 
+// A config is no secret, so that replies and logs may have its value.
+func createConfig(c *controlled) proto.Message {
+	return &api.CreateSecretRequest{Name: c.name(), Data: []byte("a config")}
+}
+
+func rotateConfig(c *controlled) proto.Message {
+	return &api.RotateSecretRequest{Reference: c.ref(api.Kind_KIND_CONFIG), Data: []byte("another value")}
+}
+
 func rotateSecret(c *controlled) proto.Message {
 	return &api.RotateSecretRequest{Reference: c.ref(api.Kind_KIND_SECRET), Data: c.value()}
 }
@@ -281,7 +365,7 @@ func checkRotateSecret(c *controlled, k *call, before, after *store.View) {
 
 func mayRotateSecret(v *store.View, req proto.Message) bool {
 	id, found := meant(v, api.Kind_KIND_SECRET, req)
-	return found && len(req.(*api.RotateSecretRequest).Data) > 0 && len(v.SecretVersions(id)) < warden.SecretVersionsMax
+	return found && v.Secret(id).GetLogin() == nil && len(req.(*api.RotateSecretRequest).Data) > 0 && len(v.SecretVersions(id)) < warden.SecretVersionsMax
 }
 
 func removeSecret(c *controlled) proto.Message {
@@ -448,8 +532,14 @@ func checkScaleService(c *controlled, k *call, _, after *store.View) {
 }
 
 func mayScaleService(v *store.View, req proto.Message) bool {
-	_, found := meant(v, api.Kind_KIND_SERVICE, req)
-	return found && req.(*api.ScaleServiceRequest).Replicas <= warden.ReplicasMax
+	id, found := meant(v, api.Kind_KIND_SERVICE, req)
+	wants := req.(*api.ScaleServiceRequest).Replicas
+	if !found || wants > warden.ReplicasMax {
+		return false
+	}
+	now := v.Service(id).GetSpec()
+	zone := v.Zone(now.GetTask().GetZone())
+	return wants <= now.GetReplicas() || !(zone.GetHostNetworkForbidden() && now.GetTask().SharesHostNetwork()) && zone.GetTaskPolicy().Check(now.GetTask(), nil) == nil
 }
 
 func createToken(c *controlled) proto.Message {
@@ -512,7 +602,7 @@ func updateNode(c *controlled) proto.Message {
 
 func checkUpdateNode(c *controlled, k *call, _, after *store.View) {
 	r, n := k.req.(*api.UpdateNodeRequest), after.Node(k.reply.(*api.ChangeReply).Id)
-	if n == nil || r.Zone != "" && n.Zone != r.Zone || r.Role != 0 && n.DesiredRole != r.Role ||
+	if n == nil || r.Zone != "" && cmp.Or(n.NextZone, n.Zone) != r.Zone || r.Role != 0 && n.DesiredRole != r.Role ||
 		r.Availability != 0 && n.Availability != r.Availability {
 		c.t.Fatalf("UpdateNode(%v) made %v", r, n)
 	}

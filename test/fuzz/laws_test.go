@@ -25,6 +25,7 @@ func records(v *store.View) map[store.Key]store.Record {
 	gather(out, api.Kind_KIND_EXPOSURE, v.Exposures())
 	gather(out, api.Kind_KIND_NETWORK, v.Networks())
 	gather(out, api.Kind_KIND_ADDRESS_BLOCK, v.AddressBlocks())
+	gather(out, api.Kind_KIND_VOLUME, v.Volumes())
 	for _, s := range v.Secrets() {
 		gather(out, api.Kind_KIND_SECRET_VERSION, v.SecretVersions(s.Id))
 	}

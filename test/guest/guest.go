@@ -2,7 +2,9 @@
 //
 // The kernel is user-mode Linux, a program that Debian's package user-mode-linux has; it needs no virtualisation. The host sees this machine's
 // files, and what it changes is in its memory alone (command boot). It has one processor, no network but loopback, and a fraction of this
-// machine's speed.
+// machine's speed. Its kernel has no packet filter for IPv4, so its tasks have no networks.
+//
+// With Own, the guest is a container of this machine's kernel instead: fast, with networks, and without limits for tasks.
 //
 // Programs are built here and run there. Whoever uses the package skips where Missing says why a guest cannot run.
 package guest
@@ -13,10 +15,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"syscall"
 	"time"
 
@@ -35,6 +39,7 @@ const (
 // Guest is a host to boot and what to do there. The folder that it is run in has its programs, with command boot as "boot".
 type Guest struct {
 	Systemd bool  // boot systemd, which runs the jobs as a service of its own; else process 1 runs them
+	Own     bool  // on this machine's kernel, in namespaces
 	Jobs    []Job // run in this order, also after one that failed
 }
 
@@ -75,15 +80,28 @@ func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, c
 	if err != nil {
 		return nil, nil, err
 	}
-	cmd := exec.CommandContext(ctx, kernel, fmt.Sprintf("mem=%dM", memory>>20), "uml_dir="+dir+"/", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro",
+	// Each process of the guest is one of this machine. They end with the kernel, which is the first of their namespace.
+	attr := &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWPID, Pdeathsig: syscall.SIGKILL, Setsid: !g.Own}
+	// All of a machine is one thread here, and other tests run beside it. With autogroups, a nice value counts only within a session: see sched(7).
+	const favoured = `test ! -e /proc/self/autogroup || echo -5 >/proc/self/autogroup; exec nice -n -5 "$@"`
+	cmd := exec.CommandContext(ctx, "sh", "-c", favoured, "sh", kernel, fmt.Sprintf("mem=%dM", memory>>20), "uml_dir="+dir+"/", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro",
 		"quiet", "con=null", "con0=fd:0,fd:1", "init="+filepath.Join(dir, "boot"), "--", dir)
+	if g.Own {
+		group, remove, err := ownGroup()
+		if err != nil {
+			return nil, nil, err
+		}
+		defer remove()
+		attr.Cloneflags |= unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC
+		attr.UseCgroupFD, attr.CgroupFD = true, int(group.Fd())
+		cmd = exec.CommandContext(ctx, filepath.Join(dir, "boot"), dir)
+	}
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	cmd.Env = append(os.Environ(), "TMPDIR="+memoryDir(dir))
-	// Each process of the guest is one of this machine. They end with the kernel, which is the first of their namespace.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWPID, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = attr
 	cmd.WaitDelay = 10 * time.Second
-	if err := cmd.Run(); err != nil {
+	if err := cmd.Run(); err != nil && (!g.Own || ctx.Err() != nil) { // a container that powers off is killed
 		return nil, out.Bytes(), errors.Join(ctx.Err(), err)
 	}
 	failed = map[string]string{}
@@ -97,6 +115,38 @@ func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, c
 		}
 	}
 	return failed, out.Bytes(), nil
+}
+
+// ownGroup makes a v2 cgroup for a container. remove takes it away with all that its systemd has made there.
+func ownGroup() (_ *os.File, remove func(), err error) {
+	top := "/sys/fs/cgroup"
+	if _, err := os.Stat(top + "/cgroup.procs"); err != nil {
+		top += "/unified" // beside the hierarchies of version 1
+	}
+	dir, err := os.MkdirTemp(top, "warden-guest-")
+	if err != nil {
+		return nil, nil, fmt.Errorf("making a cgroup: %w", err)
+	}
+	clear := func() {
+		var all []string
+		_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+			if err == nil && d.IsDir() {
+				all = append(all, path)
+			}
+			return nil
+		})
+		for _, path := range slices.Backward(all) {
+			for end := time.Now().Add(5 * time.Second); unix.Rmdir(path) == unix.EBUSY && time.Now().Before(end); { // its processes are ending
+				time.Sleep(10 * time.Millisecond)
+			}
+		}
+	}
+	group, err := os.Open(dir)
+	if err != nil {
+		clear()
+		return nil, nil, err
+	}
+	return group, func() { group.Close(); clear() }, nil
 }
 
 // memoryDir returns where the guest's memory is kept: on a tmpfs that has room, else in dir.

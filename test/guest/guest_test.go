@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"warden/executor/conformance"
 	"warden/test/guest"
 	"warden/test/leaktest"
 	"warden/test/testcluster"
@@ -24,27 +25,33 @@ const (
 	allTime  = 2 * time.Hour
 )
 
-// folder builds what guests run.
+// folder builds what guests with a kernel of their own run.
 func folder(t *testing.T) string {
 	t.Helper()
 	if why := guest.Missing(); why != "" {
 		t.Skip(why)
 	}
 	dir := t.TempDir()
-	for _, args := range [][]string{{"build", "-trimpath", "-o", "boot", "warden/test/guest/boot"}, {"build", "-trimpath", "-o", "helper", "warden/executor/process/helper"},
-		{"test", "-c", "-trimpath", "-o", "process.test", "warden/executor/process"}, {"test", "-c", "-trimpath", "-o", "guest.test", "warden/test/guest"}} {
-		for i, a := range args {
-			if args[max(i-1, 0)] == "-o" {
-				args[i] = filepath.Join(dir, a)
-			}
+	build(t, dir, programs{"boot": "test/guest/boot", "helper": "executor/process/helper", "process.test": "executor/process", "guest.test": "test/guest"})
+	return dir
+}
+
+// programs are packages by the names of the programs that are made of them: NAME.test has the tests of a package.
+type programs map[string]string
+
+func build(t *testing.T, dir string, all programs) {
+	t.Helper()
+	for name, pkg := range all {
+		args := []string{"build"}
+		if strings.HasSuffix(name, ".test") {
+			args = []string{"test", "-c"}
 		}
-		cmd := exec.Command("go", args...)
+		cmd := exec.Command("go", append(args, "-trimpath", "-o", filepath.Join(dir, name), "warden/"+pkg)...)
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("go %q: %v\n%s", args, err, out)
+			t.Fatalf("building %s: %v\n%s", name, err, out)
 		}
 	}
-	return dir
 }
 
 // run runs a guest's jobs, each as a subtest, and shows all that the guest said where one fails.
@@ -102,15 +109,54 @@ func TestSystemd(t *testing.T) {
 	}})
 }
 
-// TestAll runs all tests of the process executor on cgroup v2, with systemd and without: `make guest`. It takes long.
+// withImages has a job find images, and room for its temporary files, on an ext4 in the guest's memory: this kernel maps no ids of a tmpfs, as images
+// need it. The disk is not below /run, all of which tests search for secrets, again and again.
+func withImages(t *testing.T, dir string, job guest.Job) guest.Job {
+	t.Helper()
+	images := conformance.NewImages(t)
+	layers := ""
+	for _, name := range []string{"debian", "nginx", "redis"} {
+		img, err := images.Get(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		layers = filepath.Dir(img.Layers[0])
+	}
+	disk := filepath.Join(dir, "disk")
+	if out, err := exec.Command("mkfs.ext4", "-q", "-F", "-O", "^has_journal", "-d", layers, disk, "600M").CombinedOutput(); err != nil {
+		t.Fatalf("mkfs.ext4: %v %s", err, out)
+	}
+	const script = `set -e; mount -t tmpfs disk /mnt; cp --sparse=always ` + guest.Shared + `/disk /mnt/disk; rm ` + guest.Shared + `/disk
+		mkdir /mnt/files; mount -o loop,discard /mnt/disk /mnt/files; TMPDIR=/mnt/files ` + conformance.ImagesVar + `=/mnt/files exec "$@"`
+	job.Args = append([]string{"/bin/sh", "-c", script, "sh"}, job.Args...)
+	return job
+}
+
+// elsewhere are the tests that say nothing new here. Conformance is tried with the program that releases have, and what draws ids or splits lines is slow on any
+// kernel of this kind. Programs of the host have no volumes with owners, and with the means of an old kernel they have no mounts. The larger images find no room in a
+// guest.
+const elsewhere = `^TestConformance$|^TestClaimIDs$|^TestCopySplits$|^TestConformance(Helper|OldKernel)$/^VolumeOwners$|^TestConformanceOldKernel$/^(Volumes|VolumeFill|BindMounts|Tmpfs)$|` +
+	`^TestPrograms$/^(postgres|mariadb|rabbitmq)$`
+
+// TestAll runs the tests of the process executor on cgroup v2, with systemd and without: `make guest`. It takes long, so both guests run at once. Where no systemd
+// makes the cgroup of the process that encrypts, it tries that as well.
 func TestAll(t *testing.T) {
-	if os.Getenv("WARDEN_GUEST_ALL") == "" {
+	pattern := os.Getenv("WARDEN_GUEST_RUN")
+	if pattern == "" {
 		t.Skip("`make guest` runs it")
 	}
-	dir := folder(t)
 	for name, systemd := range map[string]bool{"systemd": true, "plain": false} {
 		t.Run(name, func(t *testing.T) {
-			run(t, dir, allTime, guest.Guest{Systemd: systemd, Jobs: []guest.Job{tests("process", "process.test", ".")}})
+			t.Parallel()
+			dir := folder(t)
+			all := tests("process", "process.test", pattern)
+			all.Args = append(all.Args, "-test.skip="+elsewhere)
+			jobs := []guest.Job{withImages(t, dir, all)}
+			if !systemd {
+				build(t, dir, programs{"tunnel.test": "network/tunnel"})
+				jobs = append([]guest.Job{tests("tunnel", "tunnel.test", "^TestGroup$")}, jobs...)
+			}
+			run(t, dir, allTime, guest.Guest{Systemd: systemd, Jobs: jobs})
 		})
 	}
 }

@@ -22,7 +22,7 @@ func pack(t *testing.T, bin, out string, env ...string) string {
 		t.Skip("no dpkg-deb: ", err)
 	}
 	cmd := exec.Command("sh", "-c", "umask $UMASK; exec ../../dist/debian/package.sh "+bin+" "+out)
-	cmd.Env = append(append(os.Environ(), "UMASK=022"), env...)
+	cmd.Env = append(append(os.Environ(), "UMASK=022", "PACKAGE_COMPRESSION=1"), env...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	path, err := cmd.Output()

@@ -294,7 +294,7 @@ func (c *client) wantOut(m *member) {
 		if left := secretsOn(m); len(left) > 0 {
 			return fmt.Errorf("I7: %s was evicted and still has %v", m.Name, left)
 		}
-		for _, name := range []string{"identity/node.key", "raft/log.db"} {
+		for _, name := range []string{"identity/node.key", "raft/log.db", "raft/log.journal"} {
 			if _, err := os.Lstat(filepath.Join(m.State(), name)); !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("I4: %s was evicted and still has %s", m.Name, name)
 			}

@@ -283,7 +283,7 @@ func (c *client) must(read func() bool) {
 // wantSameReplicas waits until all managers show the same state at one index, and wants them to.
 func (r *run) wantSameReplicas() {
 	kinds := []api.Kind{api.Kind_KIND_CLUSTER, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_ZONE, api.Kind_KIND_TOKEN, api.Kind_KIND_SERVICE, api.Kind_KIND_TASK,
-		api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_EXPOSURE, api.Kind_KIND_NETWORK, api.Kind_KIND_ADDRESS_BLOCK}
+		api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_EXPOSURE, api.Kind_KIND_NETWORK, api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_VOLUME}
 	testcluster.Await(r.t, limit, func() error {
 		var states [][]*api.ListReply
 		var indexes []uint64

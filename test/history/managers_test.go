@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/autolock"
+	"warden/ca"
 	"warden/door"
 	"warden/test/bed"
 	"warden/test/testcluster"
@@ -78,7 +79,7 @@ func knock(s thief.Member, from *bed.Host, at *member, doorName string) error {
 	defer cancel()
 	var conn *tls.Conn
 	err := inNetwork(from, func() (err error) {
-		conn, err = door.Dial(ctx, at.Address(), doorName, s.Cert, door.Expect{Root: s.Root, Loose: true})
+		conn, err = door.Dial(ctx, at.Address(), doorName, s.Cert, door.Expect{Trust: ca.Trust{Root: s.Root}, Loose: true})
 		return err
 	})
 	if err != nil {

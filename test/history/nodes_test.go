@@ -427,7 +427,7 @@ func (g *guest) open(from, at *bed.Host) (s *session, ended <-chan struct{}, sto
 func openSession(from, at *bed.Host, cert tls.Certificate, root *x509.Certificate) (s *session, ended <-chan struct{}, stop func(), err error) {
 	var conn net.Conn
 	err = inNetwork(from, func() error {
-		c, err := door.Dial(context.Background(), at.Address(), warden.DoorNode, &cert, door.Expect{Root: root, Loose: true})
+		c, err := door.Dial(context.Background(), at.Address(), warden.DoorNode, &cert, door.Expect{Trust: ca.Trust{Root: root}, Loose: true})
 		conn = c
 		return err
 	})

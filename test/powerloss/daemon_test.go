@@ -37,9 +37,9 @@ import (
 // idle is an executor that has no tasks.
 type idle struct{}
 
-func (idle) Name() string                  { return "process" }
-func (idle) SecretMounts() string          { return "detached" }
-func (idle) Abilities() []executor.Ability { return nil }
+func (idle) Name() string                                   { return "process" }
+func (idle) SecretMounts() string                           { return "detached" }
+func (idle) Ability(string) (a executor.Ability, able bool) { return a, false }
 func (idle) Start(context.Context, executor.Spec) (executor.Task, error) {
 	return nil, warden.Errorf(warden.CodeUnsupported, "starting a task", "this test has none")
 }

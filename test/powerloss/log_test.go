@@ -71,13 +71,15 @@ func set(key string, value uint64) logStep {
 	return logStep{fmt.Sprintf("set %s to %d", key, value), func(l *sealedlog.Log) error { return l.SetUint64([]byte(key), value) }, func(c *content) { c.stable[key] = value }}
 }
 
-// logSteps: votes, appends, a conflict, a compaction, a rotation of the DEK, and a log that a snapshot replaced.
+// logSteps: votes, appends, a conflict, the format that has a journal, a compaction, a rotation of the DEK, and a log that a snapshot replaced.
 var logSteps = []logStep{
 	{"open", func(*sealedlog.Log) error { return nil }, func(*content) {}},
 	set("CurrentTerm", 1), appended(1, 3, 1, 10), appended(4, 20, 1, 1000), set("LastVoteTerm", 2), deleted(15, 20), appended(15, 17, 2, 10),
-	appended(16, 18, 3, 3000), deleted(1, 10), appended(19, 40, 3, 1500),
+	{"upgrade", func(l *sealedlog.Log) error { return l.Require(warden.ApplyVersion) }, func(*content) {}},
+	appended(18, 18, 2, 10), appended(19, 20, 2, 3000), appended(21, 21, 2, 10),
+	appended(16, 18, 3, 3000), appended(19, 19, 3, 10), deleted(1, 10), appended(20, 39, 3, 1500), appended(40, 40, 3, 10),
 	{"rotate", func(l *sealedlog.Log) error { return l.Reseal(context.Background()) }, func(*content) {}},
-	appended(41, 41, 3, 10), deleted(11, 41), appended(100, 102, 4, 10), set("CurrentTerm", 5),
+	appended(41, 41, 3, 10), deleted(11, 41), appended(100, 102, 4, 10), appended(103, 103, 4, 10), set("CurrentTerm", 5), appended(104, 104, 5, 10),
 }
 
 var rotateStep = slices.IndexFunc(logSteps, func(s logStep) bool { return s.name == "rotate" })
@@ -245,6 +247,7 @@ func checkLog(base string, notes []string) error {
 		return err
 	}
 	entries, err := os.ReadDir(raftDir(base))
+	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return e.Name() == "log.journal" })
 	if err != nil || len(entries) != 1 {
 		return fmt.Errorf("left is %v, %w", entries, err)
 	}

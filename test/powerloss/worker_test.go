@@ -1,6 +1,7 @@
 package powerloss_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -211,7 +212,7 @@ func settles(base string, m, node *manage) error {
 	case n == nil: // it is told, and goes
 		return wiped(base)
 	default:
-		return nodeIs(m, node, n.DesiredRole, n.Zone)
+		return nodeIs(m, node, n.DesiredRole, cmp.Or(n.NextZone, n.Zone))
 	}
 }
 

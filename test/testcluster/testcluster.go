@@ -20,6 +20,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"warden/test/leaktest"
 )
 
@@ -73,6 +75,7 @@ const Canary = "canary-7f3a9e51c2"
 type Cluster struct {
 	t   testing.TB
 	Dir string
+	Env []string   // further variables of its daemons
 	mu  sync.Mutex // guards all and said
 	all []*Host
 	// said is all that any command or daemon printed, for the search for canaries.
@@ -174,7 +177,7 @@ func (h *Host) StartOnly() {
 	args := append([]string{"run", "--state-dir", h.State, "--socket", h.Sock, "--listen", h.Address, "--hostname", h.Name, "--log-level", "debug",
 		"--executor", "process"}, h.Args...) // the last of a flag counts
 	cmd := exec.Command(h.program(h.Daemon, "warden"), args...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), h.c.Env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		h.c.t.Fatal(err)
@@ -326,7 +329,7 @@ func (c *Cluster) searchCanary() {
 			if err != nil || !d.Type().IsRegular() {
 				return nil // gone meanwhile
 			}
-			if b, err := os.ReadFile(path); err == nil && bytes.Contains(b, []byte(Canary)) {
+			if b, err := written(path); err == nil && bytes.Contains(b, []byte(Canary)) {
 				c.t.Errorf("the canary is in %s", path)
 			}
 			return nil
@@ -347,6 +350,30 @@ func (c *Cluster) searchCanary() {
 		if f[2] == "tmpfs" || f[2] == "ramfs" {
 			c.searchMount(f[1])
 		}
+	}
+}
+
+// written returns the content of a file without its holes: a task's file system has 10 GiB of them.
+func written(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	var all bytes.Buffer
+	for at := int64(0); ; {
+		data, err := f.Seek(at, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) { // nothing but a hole is left
+			return all.Bytes(), nil
+		}
+		hole, herr := f.Seek(data, unix.SEEK_HOLE)
+		if err := errors.Join(err, herr); err != nil {
+			return nil, err
+		}
+		if _, err := io.Copy(&all, io.NewSectionReader(f, data, hole-data)); err != nil {
+			return nil, err
+		}
+		at = hole
 	}
 }
 
@@ -395,21 +422,23 @@ func (h *Host) ID() string {
 	return h.Line("swarm", "status", "--format", "{{.NodeID}}")
 }
 
-// Await asks until ask returns nil. It fails the test with the last answer when the time is over.
+// Await asks until ask returns nil. It fails the test with the last answer when the time is over. Most questions start a program, and other tests
+// run beside this one: the pause between two is three times as long as a question took.
 func Await(t testing.TB, limit time.Duration, ask func() error) {
 	t.Helper()
 	deadline := time.NewTimer(limit)
 	defer deadline.Stop()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
 	for {
+		asked := time.Now()
 		err := ask()
 		if err == nil {
 			return
 		}
+		pause := time.NewTimer(min(max(3*time.Since(asked), 20*time.Millisecond), time.Second))
 		select {
-		case <-tick.C:
+		case <-pause.C:
 		case <-deadline.C:
+			pause.Stop()
 			t.Fatalf("waited %s: %v", limit, err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"warden"
 	"warden/api"
 	"warden/test/testcluster"
 )
@@ -266,7 +267,7 @@ func TestRollingUpgrade(t *testing.T) {
 	m[2].Daemon = c.old
 	m[2].Start()
 	_, stderr, code := m[2].TryIn(c.key+"\n", "swarm", "unlock")
-	if log, _ := os.ReadFile(m[2].LogPath); code == 0 || !strings.Contains(stderr+string(log), "format 3 is not known here") {
+	if log, _ := os.ReadFile(m[2].LogPath); code == 0 || !strings.Contains(stderr+string(log), fmt.Sprintf("format %d is not known here", warden.ApplyVersion)) {
 		t.Errorf("the first release opens a log with newer rules = exit %d, %s", code, stderr)
 	}
 	c.restart(m[2], "")
@@ -283,4 +284,20 @@ func TestRollingUpgrade(t *testing.T) {
 	fresh.Join(manager, m[0])
 	c.well(m[0], 8)
 	unchanged(fresh, "at a new manager")
+
+	// The root of the first release is replaced, once no node is of that release. Such a node can join under the new root.
+	m[0].Tool = ""
+	if _, stderr, code := m[0].Try("swarm", "ca", "--rotate"); code == 0 || !strings.Contains(stderr, "cannot change its root: late, old-at-new") {
+		t.Fatalf("a root rotation beside old workers = exit %d, %s", code, stderr)
+	}
+	m[0].Ctl("node", "rm", "--force", "late", "old-at-new")
+	m[0].Ctl("swarm", "ca", "--rotate", "--detach")
+	testcluster.Await(t, 2*time.Minute, func() error {
+		if out, stderr, _ := m[0].Try("swarm", "ca", "--status"); !strings.Contains(out, "ended at") {
+			return fmt.Errorf("%s%s", out, stderr)
+		}
+		return nil
+	})
+	c.HostOf(c.old, "last").Join(m[0].Token("worker"), m[0])
+	c.well(m[0], 7)
 }

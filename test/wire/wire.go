@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/internal/netns"
+	"warden/internal/thread"
 )
 
 // inside is the name under which the tests run in their namespaces.
@@ -81,19 +82,14 @@ func NeedRoot(t testing.TB) {
 func Space(t testing.TB) string {
 	t.Helper()
 	NeedRoot(t)
-	made := make(chan *os.File)
-	go func() { // its thread ends with it
-		runtime.LockOSThread()
-		if unix.Unshare(unix.CLONE_NEWNET) != nil {
-			made <- nil
-			return
+	var f *os.File
+	if err := thread.Run(func() (err error) {
+		if err = unix.Unshare(unix.CLONE_NEWNET); err == nil {
+			f, err = os.Open("/proc/thread-self/ns/net")
 		}
-		f, _ := os.Open("/proc/thread-self/ns/net")
-		made <- f
-	}()
-	f := <-made
-	if f == nil {
-		t.Fatal("cannot make a network namespace")
+		return err
+	}); err != nil {
+		t.Fatalf("making a network namespace: %v", err)
 	}
 	t.Cleanup(func() { f.Close() })
 	return fmt.Sprint("/proc/self/fd/", f.Fd())

@@ -74,7 +74,7 @@ func TestReport(t *testing.T) {
 		{`{"Action":"pass","Package":"p","Test":"A"}` + "\n" + `{"Action":"pass","Package":"p"}`, true, "1 passed, 0 failed, 0 skipped"},
 		{`{"Action":"output","Package":"p","Test":"A","Output":"why\n"}` + "\n" + `{"Action":"fail","Package":"p","Test":"A"}`, false, "FAIL  p A\nwhy\n"},
 		{`{"Action":"output","Package":"p","Test":"A","Output":"    a_test.go:3: why\n"}` + "\n" + `{"Action":"output","Package":"p","Test":"A","Output":"a line of a log\n"}` +
-			"\n" + `{"Action":"fail","Package":"p","Test":"A"}`, false, "fail  p A\n      a_test.go:3: why\n0 passed, 1 failed"},
+			"\n" + `{"Action":"fail","Package":"p","Test":"A"}`, false, "fail  p A\n      a_test.go:3: why\n        a line of a log\n0 passed, 1 failed"},
 		{`{"Action":"output","Package":"p","Output":"leaktest: left\n"}` + "\n" + `{"Action":"pass","Package":"p","Test":"A"}` + "\n" + `{"Action":"fail","Package":"p"}`, false, "leaktest: left\n"},
 		{`{"Action":"output","Package":"p","Test":"A","Output":"needs root\n"}` + "\n" + `{"Action":"skip","Package":"p","Test":"A"}`, false, "skip  p A\n      needs root\n0 passed"},
 		{`{"Action":"pass","Package":"p","Test":"A","Elapsed":1}` + "\n" + `{"Action":"pass","Package":"p","Test":"B/part","Elapsed":8}` + "\n" +

@@ -1,6 +1,6 @@
 // Command testreport runs `go test -json …`, its arguments, and prints what a person needs: each package's result, the whole
-// output of what failed, and at the end the name and reason of every test that did not run, those that failed with what they said
-// first (their whole output may be far above, or cut by who keeps it), the slowest tests, one line with the counts, and what the tests
+// output of what failed, and at the end the name and reason of every test that did not run, those that failed with the first and
+// last of what they said (their whole output may be far above, or cut by who keeps it), the slowest tests, one line with the counts, and what the tests
 // left on the machine.
 // It exits 1 where anything failed, nothing ran, or anything is left.
 //
@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"regexp"
@@ -96,6 +97,13 @@ func report(in io.Reader, out io.Writer) bool {
 					failed++
 					fails = append(fails, id+said(output[id]))
 					fmt.Fprint(out, strings.Join(output[id], ""))
+					for _, test := range slices.Sorted(maps.Keys(output)) { // what was running when the package's program ended: its stack is there
+						if strings.HasPrefix(test, id) && test != id {
+							fails = append(fails, test+" (never ended)"+said(output[test]))
+							fmt.Fprintf(out, "FAIL  %s never ended\n%s", test, strings.Join(output[test], ""))
+							delete(output, test)
+						}
+					}
 				}
 				continue
 			}
@@ -135,29 +143,46 @@ func report(in io.Reader, out io.Writer) bool {
 }
 
 const (
-	slowest   = 20 // tests, with their subtests
-	saidLines = 5
-	saidBytes = 300 // of each line
+	slowest    = 20 // tests, with their subtests
+	saidFirst  = 3  // messages of a test that failed: what it ran with
+	saidLast   = 12 // … and why it failed
+	saidBelow  = 3  // lines of a message after its first
+	saidBytes  = 300
+	saidIndent = "\n      "
 )
 
 // where begins a message of a test or of the race detector, and what the runtime says of a panic.
 var where = regexp.MustCompile(`^\s*(\S+\.go:\d+: |WARNING: DATA RACE|panic: |fatal error: )`)
 
-// said returns the first messages of a test, each on a line of its own after the first.
-func said(lines []string) (all string) {
-	n := 0
+// said returns the first and the last messages of a test, each on a line of its own. Of a longer message it has the end, too: that is where a program that failed says why.
+func said(lines []string) string {
+	var all [][]string // of each message its lines
 	for _, l := range lines {
-		if n == saidLines {
-			break
-		}
-		if where.MatchString(l) {
-			l = strings.TrimSpace(l)
-			all += "\n      " + l[:min(len(l), saidBytes)]
-			n++
+		switch text := strings.TrimSpace(l); {
+		case where.MatchString(l):
+			all = append(all, []string{text})
+		case len(all) > 0 && text != "" && !strings.HasPrefix(text, "---") && !strings.HasPrefix(text, "==="):
+			all[len(all)-1] = append(all[len(all)-1], text)
 		}
 	}
-	return all
+	var s strings.Builder
+	for i, message := range all {
+		if left := len(all) - saidFirst - saidLast; left > 0 && i >= saidFirst && i < saidFirst+left {
+			if i == saidFirst {
+				fmt.Fprintf(&s, "%s… %d more …", saidIndent, left)
+			}
+			continue
+		}
+		s.WriteString(saidIndent + cut(message[0]))
+		for _, l := range message[max(1, len(message)-saidBelow):] {
+			s.WriteString(saidIndent + "  " + cut(l))
+		}
+	}
+	return s.String()
 }
+
+// cut returns the beginning of a line.
+func cut(l string) string { return l[:min(len(l), saidBytes)] }
 
 // reason is what a test said before it skipped itself.
 func reason(lines []string) string {

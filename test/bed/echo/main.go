@@ -5,12 +5,13 @@
 //	echo hold ADDRESS         opens a connection, sends a line each 100 ms until SIGTERM, and says whether all came back
 //	echo pour ADDRESS BYTES   sends so many by TCP, and wants them back; then datagrams of up to 8000 bytes, by UDP
 //	echo load ADDRESS         asks by TCP, again and again, until SIGTERM, and prints what came of it as JSON
+//	echo crowd ADDRESS N      keeps N connections open until SIGTERM, each of them for 10 s or more, and prints the same
 //
 // An answer is "NAME TASK CALLER ADDRESS PORT": the server's name, the host's name that the task sees, who called, and where the task was called. By TCP, each further line of
 // the caller comes back as it is. When it is told to end, a server takes no new connections and ends with the last open one.
 //
 // A server does for a test what it is told at the Unix socket /tmp/echo, which also reaches into a task without a network: "name", "call tcp ADDRESS", "call udp
-// ADDRESS", "look NAME", "open ADDRESS" (calls by TCP, sends a line each 100 ms, and tells when a line did not come back).
+// ADDRESS", "look NAME", "open ADDRESS" (calls by TCP, sends a line each 100 ms, and tells when a line did not come back), "crowd ADDRESS N" (until the caller has sent something).
 package main
 
 import (
@@ -33,12 +34,18 @@ import (
 )
 
 const (
-	orders  = "/tmp/echo"
-	deafVar = "ECHO_DEAF"     // names the environment variable of a server that takes no orders: /tmp is not its own
-	timeout = 5 * time.Second // for one answer
+	orders     = "/tmp/echo"
+	deafVar    = "ECHO_DEAF"    // names the environment variable of a server that takes no orders: /tmp is not its own
+	timeoutVar = "ECHO_TIMEOUT" // names the environment variable that changes timeout
 )
 
+// timeout is how long a caller waits for one answer.
+var timeout = 5 * time.Second
+
 func main() {
+	if d, err := time.ParseDuration(os.Getenv(timeoutVar)); err == nil {
+		timeout = d
+	}
 	if err := run(os.Args[1:]); err != nil {
 		fmt.Println(err)
 		os.Exit(1)
@@ -72,9 +79,16 @@ func run(args []string) error {
 		}
 		return errors.Join(pour(args[1], n), pourPackets(args[1]))
 	case len(args) == 2 && args[0] == "load":
-		return load(args[1])
+		fmt.Println("ready")
+		return json.NewEncoder(os.Stdout).Encode(load(args[1], told()))
+	case len(args) == 3 && args[0] == "crowd":
+		n, err := strconv.Atoi(args[2])
+		if err != nil {
+			return err
+		}
+		return json.NewEncoder(os.Stdout).Encode(crowd(args[1], n, told(), func() { fmt.Println("ready") }))
 	}
-	return errors.New("usage: echo serve NAME PORT... | call tcp|udp ADDRESS | hold ADDRESS | pour ADDRESS BYTES | load ADDRESS")
+	return errors.New("usage: echo serve NAME PORT... | call tcp|udp ADDRESS | hold ADDRESS | pour ADDRESS BYTES | load ADDRESS | crowd ADDRESS N")
 }
 
 func serve(name string, ports []string) error {
@@ -172,6 +186,19 @@ func obey(c net.Conn) {
 		text = strings.Join(found, " ")
 	case len(words) == 2 && words[0] == "open":
 		text, err = hold(words[1], c)
+	case len(words) == 3 && words[0] == "crowd":
+		var n int
+		if n, err = strconv.Atoi(words[2]); err != nil {
+			break
+		}
+		end := make(chan struct{})
+		go func() { // ends with the order's connection
+			_, _ = c.Read(make([]byte, 1))
+			close(end)
+		}()
+		var b []byte
+		b, err = json.Marshal(crowd(words[1], n, end, func() { fmt.Fprintln(c, "ready") }))
+		text = string(b)
 	default:
 		err = fmt.Errorf("no order %q", line)
 	}
@@ -290,27 +317,53 @@ func hold(address string, order net.Conn) (string, error) {
 	}
 }
 
-// result is what load prints.
+// result is what load and crowd print.
 type result struct {
 	Answers  map[string]int // of each task
 	Callers  map[string]int // as whom the tasks saw it
 	Failed   []string       // what went wrong and when, the first 20
 	Failures int
 	Longest  time.Duration // of one request
+
+	mu sync.Mutex // guards all above
 }
 
-func load(address string) error {
-	const callers = 4
-	r := result{Answers: map[string]int{}, Callers: map[string]int{}}
-	done := make(chan struct{})
-	end := make(chan os.Signal, 1)
+func newResult() *result { return &result{Answers: map[string]int{}, Callers: map[string]int{}} }
+
+// add notes a call that began at start.
+func (r *result) add(start time.Time, answer string, err error) {
+	took := time.Since(start)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if words := strings.Fields(answer); err == nil && len(words) == 5 {
+		r.Longest = max(r.Longest, took)
+		r.Answers[words[1]]++
+		r.Callers[words[2]]++
+	} else {
+		r.fail(start, took, answer, err)
+	}
+}
+
+func (r *result) fail(start time.Time, took time.Duration, answer string, err error) {
+	if r.Failures++; len(r.Failed) < 20 {
+		r.Failed = append(r.Failed, fmt.Sprintf("%s after %s: %q, %v", start.UTC().Format("15:04:05.000"), took, answer, err))
+	}
+}
+
+// told is closed by SIGTERM.
+func told() <-chan struct{} {
+	done, end := make(chan struct{}), make(chan os.Signal, 1)
 	signal.Notify(end, syscall.SIGTERM)
-	fmt.Println("ready")
 	go func() { // ends with the signal
 		<-end
 		close(done)
 	}()
-	var mu sync.Mutex // guards r
+	return done
+}
+
+func load(address string, done <-chan struct{}) *result {
+	const callers = 4
+	r := newResult()
 	var all sync.WaitGroup
 	for range callers {
 		all.Go(func() {
@@ -322,19 +375,81 @@ func load(address string) error {
 				}
 				start := time.Now()
 				answer, err := call("tcp", address)
-				took := time.Since(start)
-				mu.Lock()
-				r.Longest = max(r.Longest, took)
-				if words := strings.Fields(answer); err == nil && len(words) == 5 {
-					r.Answers[words[1]]++
-					r.Callers[words[2]]++
-				} else if r.Failures++; len(r.Failed) < 20 {
-					r.Failed = append(r.Failed, fmt.Sprintf("%s after %s: %q, %v", start.UTC().Format("15:04:05.000"), took, answer, err))
-				}
-				mu.Unlock()
+				r.add(start, answer, err)
 			}
 		})
 	}
 	all.Wait()
-	return json.NewEncoder(os.Stdout).Encode(r)
+	return r
+}
+
+// crowd keeps n connections open. Each lives for a while, in which lines come back; then another takes its place: at most 100 a second, as what is tried is how many
+// are open, not how fast a busy machine opens them.
+func crowd(address string, n int, done <-chan struct{}, ready func()) *result {
+	const lines = 4
+	life := max(10*time.Second, time.Duration(n)*10*time.Millisecond)
+	r := newResult()
+	var all, first sync.WaitGroup
+	first.Add(n)
+	go func() { // ends when each has had its first connection, or failed
+		first.Wait()
+		ready()
+	}()
+	pause := func(d time.Duration) bool {
+		select {
+		case <-done:
+			return false
+		case <-time.After(d):
+			return true
+		}
+	}
+	for i := range n {
+		all.Go(func() {
+			opened := sync.OnceFunc(first.Done)
+			defer opened()
+			for ok := pause(life * time.Duration(i) / time.Duration(n)); ok; {
+				start := time.Now()
+				ok = visit(address, r, opened, func() bool { return pause(life / lines) }, lines)
+				if time.Since(start) < life/lines { // it failed
+					ok = pause(life / lines)
+				}
+			}
+		})
+	}
+	all.Wait()
+	return r
+}
+
+// visit is one connection of a crowd. It returns whether there is to be another.
+func visit(address string, r *result, opened func(), pause func() bool, lines int) bool {
+	start := time.Now()
+	c, err := net.DialTimeout("tcp", address, timeout)
+	defer opened()
+	if err != nil {
+		r.add(start, "", err)
+		return true
+	}
+	defer c.Close()
+	in := bufio.NewReaderSize(c, 128)
+	_ = c.SetDeadline(time.Now().Add(timeout))
+	answer, err := in.ReadString('\n')
+	r.add(start, answer, err)
+	opened()
+	for i := 0; i < lines && err == nil; i++ {
+		if !pause() {
+			return false
+		}
+		line := fmt.Sprintf("line %d\n", i)
+		_ = c.SetDeadline(time.Now().Add(timeout))
+		back := ""
+		if _, err = io.WriteString(c, line); err == nil {
+			back, err = in.ReadString('\n')
+		}
+		if err != nil || back != line {
+			r.mu.Lock()
+			r.fail(start, time.Since(start), strings.TrimSpace(answer)+": "+back, err)
+			r.mu.Unlock()
+		}
+	}
+	return true
 }

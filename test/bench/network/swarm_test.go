@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	image       = "warden-bench-load:1"
+	image       = "127.0.0.1:5999/warden-bench-load:1"
 	swarmPrefix = "10.88." // of the overlay network's addresses
 )
 

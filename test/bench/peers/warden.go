@@ -114,7 +114,8 @@ func (o wardenOp) token(ctx context.Context, manager bool) (string, error) {
 
 func (o wardenOp) state(ctx context.Context) (clusterState, error) {
 	reply, err := o.ctl.Status(ctx, &api.StatusRequest{})
-	return clusterState{workers: int(reply.GetWorkersReady()), managers: int(reply.GetManagersReachable()), leader: reply.GetLeaderHostname()}, err
+	voters := slices.DeleteFunc(reply.GetNodes(), func(n *api.NodeState) bool { return !n.GetReachable() || n.GetRaft() != "voter" }) // one that has just joined is reachable, too
+	return clusterState{workers: int(reply.GetWorkersReady()), managers: len(voters), leader: reply.GetLeaderHostname()}, err
 }
 
 func (o wardenOp) create(ctx context.Context, name string, replicas int, secret string) (string, error) {
@@ -232,7 +233,7 @@ func (n *wardenNode) dial(ctx context.Context) (net.Conn, string, error) {
 	defer func() { <-dials }()
 	l := n.managers.Load()
 	info := l.Managers[mathrand.IntN(len(l.Managers))]
-	conn, err := door.Dial(ctx, info.Address, warden.DoorNode, n.cert, peers.Expect(n.root, info, l.DistrustedIssuers, false))
+	conn, err := door.Dial(ctx, info.Address, warden.DoorNode, n.cert, peers.Expect(peers.Trust("", n.root, l), info, false))
 	return conn, info.NodeId, err
 }
 
@@ -241,7 +242,7 @@ type wardenNoop struct{}
 
 func (*wardenNoop) Name() string                                   { return "noop" }
 func (*wardenNoop) SecretMounts() string                           { return "detached" }
-func (*wardenNoop) Abilities() []executor.Ability                  { return nil }
+func (*wardenNoop) Ability(string) (a executor.Ability, able bool) { return a, false }
 func (*wardenNoop) Adopt(context.Context) ([]executor.Task, error) { return nil, nil }
 func (*wardenNoop) Start(_ context.Context, s executor.Spec) (executor.Task, error) {
 	for _, f := range s.Secrets {
@@ -262,6 +263,11 @@ type wardenTask struct {
 func (t *wardenTask) ID() string { return t.id }
 
 func (t *wardenTask) Netns() string { return "" }
+
+func (t *wardenTask) Health(context.Context, func(executor.Health)) error { return nil }
+func (t *wardenTask) Refresh(context.Context, []executor.SecretFile, []executor.SecretFile) error {
+	return nil
+}
 
 func (t *wardenTask) Wait(ctx context.Context) (executor.Exit, error) {
 	select {

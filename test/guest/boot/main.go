@@ -9,9 +9,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -40,11 +42,27 @@ func main() {
 
 // boot makes the root and becomes systemd, or runs the jobs.
 func boot(dir string) error {
-	if err := enterOverlay(dir); err != nil {
+	g, err := read(dir)
+	if err != nil {
 		return err
 	}
-	g, err := read()
-	if err != nil {
+	if g.Own {
+		runtime.LockOSThread() // which becomes systemd
+		if err := unix.Unshare(unix.CLONE_NEWCGROUP); err != nil {
+			return os.NewSyscallError("unshare", err)
+		}
+		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
+			return os.NewSyscallError("leaving the mounts of the machine", err)
+		}
+		environment = append(environment, "container=warden-guest") // what systemd does not do in one would change the machine
+	} else {
+		for _, module := range []string{"fs/overlayfs/overlay.ko", "drivers/net/veth.ko", "drivers/net/tun.ko", "drivers/block/loop.ko"} {
+			if err := load(module); err != nil {
+				return err
+			}
+		}
+	}
+	if err := enterOverlay(dir, g.Own); err != nil {
 		return err
 	}
 	if g.Systemd {
@@ -61,13 +79,9 @@ func boot(dir string) error {
 
 var environment = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "TMPDIR=/run/tmp"}
 
-// enterOverlay changes the root to the machine's files, of which changes stay in memory.
-func enterOverlay(dir string) error {
-	for _, module := range []string{"fs/overlayfs/overlay.ko", "drivers/net/veth.ko"} {
-		if err := load(module); err != nil {
-			return err
-		}
-	}
+// enterOverlay changes the root to the machine's files, of which changes stay in memory. In a container nothing of the kernel can be changed but
+// what belongs to its namespaces.
+func enterOverlay(dir string, isContainer bool) error {
 	const top = "/run" // a folder that each machine has
 	if err := unix.Mount("guest", top, "tmpfs", 0, "mode=755"); err != nil {
 		return os.NewSyscallError("mounting a tmpfs", err)
@@ -81,15 +95,43 @@ func enterOverlay(dir string) error {
 	if err := unix.Mount("guest", root, "overlay", 0, "lowerdir=/,upperdir="+top+"/upper,workdir="+top+"/work"); err != nil {
 		return os.NewSyscallError("mounting the overlay", err)
 	}
-	for _, m := range []struct{ source, target, kind, data string }{
-		{"proc", "/proc", "proc", ""}, {"sysfs", "/sys", "sysfs", ""}, {"devtmpfs", "/dev", "devtmpfs", ""}, {"devpts", "/dev/pts", "devpts", ""},
-		{"tmpfs", "/dev/shm", "tmpfs", "mode=1777"}, {"tmpfs", "/run", "tmpfs", "mode=755"}, {"hostfs", guest.Shared, "hostfs", dir},
-	} {
-		if err := os.MkdirAll(root+m.target, 0o755); err != nil {
-			return err
+	type mount struct {
+		source, target, kind, data string
+		flags                      uintptr
+	}
+	devices, shared := mount{"devtmpfs", "/dev", "devtmpfs", "", 0}, mount{"hostfs", guest.Shared, "hostfs", dir, 0}
+	if isContainer {
+		devices, shared = mount{"tmpfs", "/dev", "tmpfs", "mode=755", 0}, mount{dir, guest.Shared, "", "", unix.MS_BIND}
+	}
+	mounts := []mount{{"proc", "/proc", "proc", "", 0}, {"sysfs", "/sys", "sysfs", "", 0}, devices, {"devpts", "/dev/pts", "devpts", "newinstance,ptmxmode=0666", 0},
+		{"tmpfs", "/dev/shm", "tmpfs", "mode=1777", 0}, {"tmpfs", "/run", "tmpfs", "mode=755", 0}, shared}
+	if isContainer {
+		for _, path := range []string{"/proc/sys", "/proc/sysrq-trigger", "/proc/irq", "/proc/bus"} {
+			if _, err := os.Stat(path); err != nil {
+				continue // this kernel does not have it
+			}
+			mounts = append(mounts, mount{root + path, path, "", "", unix.MS_BIND})
+			if path == "/proc/sys" {
+				mounts = append(mounts, mount{root + path + "/net", path + "/net", "", "", unix.MS_BIND})
+			}
+			mounts = append(mounts, mount{"", path, "", "", unix.MS_REMOUNT | unix.MS_BIND | unix.MS_RDONLY})
 		}
-		if err := unix.Mount(m.source, root+m.target, m.kind, 0, m.data); err != nil {
+		mounts = append(mounts, mount{"", "/sys", "", "", unix.MS_REMOUNT | unix.MS_BIND | unix.MS_RDONLY}, mount{"cgroup2", "/sys/fs/cgroup", "cgroup2", "", 0},
+			mount{"proc", "/run/proc", "proc", "", 0}) // whole, without which no user namespace of a task could mount one
+	}
+	for _, m := range mounts {
+		if _, err := os.Stat(root + m.target); errors.Is(err, fs.ErrNotExist) {
+			if err := os.MkdirAll(root+m.target, 0o755); err != nil {
+				return err
+			}
+		}
+		if err := unix.Mount(m.source, root+m.target, m.kind, m.flags, m.data); err != nil {
 			return os.NewSyscallError("mounting "+m.target, err)
+		}
+	}
+	if isContainer {
+		if err := devicesOf(root + "/dev"); err != nil {
+			return err
 		}
 	}
 	for name, target := range map[string]string{"fd": "/proc/self/fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2"} {
@@ -111,6 +153,23 @@ func enterOverlay(dir string) error {
 		return err
 	}
 	return loopback()
+}
+
+// devicesOf makes the devices that a container has.
+func devicesOf(dev string) error {
+	if err := os.Mkdir(dev+"/net", 0o755); err != nil {
+		return err
+	}
+	for _, d := range []struct {
+		name         string
+		major, minor uint32
+	}{{"null", 1, 3}, {"zero", 1, 5}, {"full", 1, 7}, {"random", 1, 8}, {"urandom", 1, 9}, {"tty", 5, 0}, {"net/tun", 10, 200}} {
+		path := dev + "/" + d.name
+		if err := errors.Join(unix.Mknod(path, unix.S_IFCHR|0o666, int(unix.Mkdev(d.major, d.minor))), os.Chmod(path, 0o666)); err != nil {
+			return fmt.Errorf("making %s: %w", path, err)
+		}
+	}
+	return os.Symlink("pts/ptmx", dev+"/ptmx")
 }
 
 // load loads a module of the kernel, where the kernel's package has put it.
@@ -190,8 +249,8 @@ func installUnits() error {
 	return os.Symlink("/lib/systemd/system/multi-user.target", etc+"/default.target")
 }
 
-func read() (g guest.Guest, err error) {
-	b, err := os.ReadFile(guest.Shared + "/guest.json")
+func read(dir string) (g guest.Guest, err error) {
+	b, err := os.ReadFile(dir + "/guest.json")
 	if err == nil {
 		err = json.Unmarshal(b, &g)
 	}
@@ -200,7 +259,7 @@ func read() (g guest.Guest, err error) {
 
 // work runs the jobs one after the other and ends the guest.
 func work() error {
-	g, err := read()
+	g, err := read(guest.Shared)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,54 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/join"
+	"warden/store"
+)
+
+// approve lets a token stand for the operator who approves a node that was away for long. The token must be one of the node's role and zone, and pays a use.
+func (r *Registrar) approve(ctx context.Context, a join.Admission) (*api.JoinGrant, error) {
+	op := "approving a node by token " + a.TokenID
+	for {
+		v, now := r.cfg.Store.View(), time.Now()
+		nodes, t := v.NodesByKey(a.KeyHash[:]), v.Token(a.TokenID)
+		i := slices.IndexFunc(nodes, func(n *api.Node) bool { return n.HasKey(a.KeyHash) })
+		switch {
+		case v.ApplyVersion() < warden.ApprovalsVersion:
+			return nil, warden.Errorf(warden.CodeUnsupported, op, "a manager runs an earlier version, which does not support this")
+		case t == nil:
+			return nil, warden.Errorf(warden.CodeUnknownToken, op, "the token does not exist")
+		case i < 0:
+			return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "no node of the token's cluster has this host's key"), "to join as a new node, run `wardenctl swarm leave` first")
+		}
+		n, role := nodes[i], nodes[i].EffectiveRole()
+		if zone := cmp.Or(t.Zone, warden.DefaultZone); t.Role != role || zone != n.Zone {
+			return nil, warden.Hint(warden.Errorf(warden.CodeBinding, op, "the token is for a %s in zone %s, but node %s is a %s in zone %s", t.Role.Word(), zone, n.Id, role.Word(), n.Zone),
+				fmt.Sprintf("create a token with `wardenctl swarm join-token --zone %s %s`", n.Zone, role.Word()))
+		}
+		grant := &api.JoinGrant{ClusterId: v.Cluster().Id, NodeId: n.Id, Role: role, Zone: n.Zone, Approved: true}
+		if n.Approved(now) {
+			return grant, nil
+		}
+		next := api.Clone(n)
+		next.ApprovedNs = now.UnixNano()
+		res, err := r.cfg.Propose(ctx, store.Command(&api.Actor{Kind: "node", Name: n.Id, Via: r.cfg.NodeID},
+			&api.Operation{Of: &api.Operation_UseToken{UseToken: &api.UseToken{TokenId: t.Id}}}, store.Put(next, n.Meta.Version)))
+		if err == nil {
+			return grant, nil
+		}
+		if warden.CodeOf(err) == warden.CodeConflict {
+			err = r.Seen(ctx, res)
+		}
+		if err != nil {
+			return nil, warden.Wrap(op, err)
+		}
+	}
+}

@@ -1,0 +1,176 @@
+package agent_test
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"warden"
+	"warden/agent"
+	"warden/api"
+	"warden/executor"
+	"warden/store"
+)
+
+// fakeOffline is what the daemon remembers, with a cut when the test says so.
+type fakeOffline struct {
+	mu    sync.Mutex
+	heard int
+	limit time.Duration
+	cut   *agent.Cut
+	next  chan struct{} // closed and replaced with each cut
+}
+
+func newFakeOffline() *fakeOffline { return &fakeOffline{next: make(chan struct{})} }
+
+func (f *fakeOffline) Heard() { f.mu.Lock(); defer f.mu.Unlock(); f.heard++ }
+
+func (f *fakeOffline) SetLimit(d time.Duration) { f.mu.Lock(); defer f.mu.Unlock(); f.limit = d }
+
+func (f *fakeOffline) Await(ctx context.Context, last *agent.Cut) *agent.Cut {
+	for {
+		f.mu.Lock()
+		cut, next := f.cut, f.next
+		f.mu.Unlock()
+		if cut != nil && cut != last {
+			return cut
+		}
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// reach makes the limit be over.
+func (f *fakeOffline) reach() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.cut = &agent.Cut{At: time.Now(), Limit: time.Hour}
+	close(f.next)
+	f.next = make(chan struct{})
+}
+
+const cutReason = "no contact with a manager for longer than 1h0m0s"
+
+// TestOfflineLimit: the limit of the zone reaches the node, also when it changes. A node that is cut off for longer ends its tasks in their own time. With the
+// next session it says why, and gets the secrets of new tasks again.
+func TestOfflineLimit(t *testing.T) {
+	var task, later *api.Task
+	offline := newFakeOffline()
+	c := newCluster(t, func(c *cluster) []*api.Object {
+		c.offline, c.offlineLimit = offline, time.Hour
+		s := c.secret("s", "swordfish")
+		id := s[0].GetSecret().GetId()
+		task, later = c.task("host", id), c.task("host", id)
+		task.Spec.StopGraceNs = int64(3 * time.Second)
+		later.NodeId, later.Status.State = "", api.TaskState_TASK_PENDING
+		return append(s, store.Wrap(task), store.Wrap(later))
+	})
+	c.run()
+	c.awaitState(task.Id, api.TaskState_TASK_RUNNING)
+	knows := func(want time.Duration) func() bool {
+		return func() bool {
+			offline.mu.Lock()
+			defer offline.mu.Unlock()
+			return offline.heard > 0 && offline.limit == want
+		}
+	}
+	c.await("the limit of the zone", knows(time.Hour))
+	zone := api.Clone(c.store.View().Zone("default"))
+	zone.OfflineLimitNs = int64(2 * time.Hour)
+	c.put(zone)
+	c.await("the new limit", knows(2*time.Hour))
+
+	c.mu.Lock()
+	c.isAway = true
+	c.mu.Unlock()
+	c.agent.Redial()
+	c.await("the end of the session", func() bool { manager, _ := c.agent.Session(); return manager == "" })
+	offline.reach()
+	ran := c.exec.task(task.Id)
+	<-ran.ended
+	c.exec.mu.Lock()
+	if ran.grace != 3*time.Second {
+		t.Errorf("the task got %s to stop, want its own 3s", ran.grace)
+	}
+	c.exec.mu.Unlock()
+
+	c.mu.Lock()
+	c.isAway = false
+	c.mu.Unlock()
+	c.awaitState(task.Id, api.TaskState_TASK_SHUTDOWN)
+	if got := c.store.View().Task(task.Id).Reason(); !strings.Contains(got, cutReason) {
+		t.Errorf("the task ended because %q, want %q in it", got, cutReason)
+	}
+	c.place(later)
+	c.awaitState(later.Id, api.TaskState_TASK_RUNNING)
+}
+
+// TestOfflineLimitInASession: a session that hangs when the limit is over ends, and the next one brings the secrets again that were wiped.
+func TestOfflineLimitInASession(t *testing.T) {
+	var task, later *api.Task
+	offline := newFakeOffline()
+	c := newCluster(t, func(c *cluster) []*api.Object {
+		c.offline = offline
+		s := c.secret("s", "swordfish")
+		id := s[0].GetSecret().GetId()
+		task, later = c.task("stubborn", id), c.task("host", id)
+		later.NodeId, later.Status.State = "", api.TaskState_TASK_PENDING
+		return append(s, store.Wrap(task), store.Wrap(later))
+	})
+	c.run()
+	c.awaitState(task.Id, api.TaskState_TASK_RUNNING)
+	offline.reach()
+	c.await("the end of the session", func() bool { c.mu.Lock(); defer c.mu.Unlock(); return len(c.served) > 0 })
+	c.place(later) // while the other task takes its time to stop, so that the manager knows that the node has the secret
+	c.awaitState(later.Id, api.TaskState_TASK_RUNNING)
+}
+
+// TestOfflineLimitAcrossRestarts: a daemon that starts when the limit is over ends the tasks that it finds before it dials, and tells those that ended for that
+// from one that had failed before.
+func TestOfflineLimitAcrossRestarts(t *testing.T) {
+	var runs, stopped, failed *api.Task
+	c := newCluster(t, func(c *cluster) []*api.Object {
+		runs, stopped, failed = c.task("host"), c.task("host"), c.task("host")
+		runs.Spec.StopGraceNs = int64(3 * time.Second)
+		return []*api.Object{store.Wrap(runs), store.Wrap(stopped), store.Wrap(failed)}
+	})
+	stop := c.run()
+	for _, task := range []*api.Task{runs, stopped, failed} {
+		c.awaitState(task.Id, api.TaskState_TASK_RUNNING)
+	}
+	stop()
+	c.exec.task(failed.Id).end(executor.Exit{Code: 3, At: time.Now().Add(-time.Minute)})
+	offline := newFakeOffline()
+	offline.reach()
+	c.exec.task(stopped.Id).end(executor.Exit{Code: 143, Signal: "SIGTERM", At: time.Now()})
+	c.offline = offline
+	c.agent = c.newAgent()
+	c.runAgent()
+	for _, task := range []*api.Task{runs, stopped} {
+		c.awaitState(task.Id, api.TaskState_TASK_SHUTDOWN)
+		if got := c.store.View().Task(task.Id).Reason(); !strings.Contains(got, cutReason) {
+			t.Errorf("the task ended because %q, want %q in it", got, cutReason)
+		}
+	}
+	c.exec.mu.Lock()
+	if got := c.exec.tasks[runs.Id].grace; got != 3*time.Second {
+		t.Errorf("the task got %s to stop, want its own 3s", got)
+	}
+	c.exec.mu.Unlock()
+	c.awaitState(failed.Id, api.TaskState_TASK_FAILED)
+	if got := c.store.View().Task(failed.Id).Reason(); got != "exit code 3" {
+		t.Errorf("a task that had failed before ended because %q, want its exit code", got)
+	}
+}
+
+// TestNoticedBeforeTheLimit: a node that loses its manager without a word has the time to find another one before the shortest limit is over.
+func TestNoticedBeforeTheLimit(t *testing.T) {
+	if worst := agent.SilenceMax + warden.HandshakeTimeout + agent.DialBackoffMax; 2*worst > warden.OfflineLimitMin {
+		t.Errorf("a node may need %s to find another manager: the shortest offline limit, %s, is less than twice that", worst, warden.OfflineLimitMin)
+	}
+}

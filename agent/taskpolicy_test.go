@@ -1,0 +1,30 @@
+package agent_test
+
+import (
+	"strings"
+	"testing"
+
+	"warden/api"
+	"warden/store"
+)
+
+// A node rejects tasks that its zone does not allow, whatever its manager has decided, and runs the others.
+func TestTaskPolicy(t *testing.T) {
+	var ordinary, more, bound, fine *api.Task
+	c := newCluster(t, func(c *cluster) []*api.Object {
+		c.taskPolicy = &api.TaskPolicy{Confinement: api.Confinement_CONFINEMENT_STRICT}
+		ordinary, more, bound, fine = c.task("web"), c.task("host"), c.task("host"), c.task("host")
+		ordinary.Spec.Container = &api.Container{Confinement: api.Confinement_CONFINEMENT_ORDINARY}
+		more.Spec.Container = &api.Container{CapabilityAdd: []string{"NET_ADMIN"}}
+		bound.Spec.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_BIND, Source: "/srv", Target: "/srv"}}
+		return []*api.Object{store.Wrap(ordinary), store.Wrap(more), store.Wrap(bound), store.Wrap(fine)}
+	})
+	c.run()
+	c.awaitState(fine.Id, api.TaskState_TASK_RUNNING)
+	for task, want := range map[*api.Task]string{ordinary: "strict confinement", more: "NET_ADMIN", bound: "/srv of their nodes"} {
+		c.awaitState(task.Id, api.TaskState_TASK_REJECTED)
+		if got := c.store.View().Task(task.Id).GetStatus().GetError(); !strings.Contains(got, want) {
+			t.Errorf("the task's error is %q, want %q in it", got, want)
+		}
+	}
+}

@@ -1,0 +1,4 @@
+package hsm
+
+// Run lets tests choose the timeout.
+var Run = run

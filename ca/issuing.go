@@ -1,0 +1,214 @@
+package ca
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"warden"
+)
+
+// NewIssuing makes an issuing CA under the root and its key: valid for IssuingTTL but never longer than the root, path
+// length 0. Each generation has a subject and a key identifier of its own, so that path building never has to choose by
+// trying. Errors: CodeInvalid; CodeWrongCluster where the root is another cluster's; CodeExpired past the root's end.
+func NewIssuing(rootDER []byte, rootKey crypto.Signer, clusterID string, generation uint64, now time.Time) (certDER []byte, key crypto.Signer, err error) {
+	if key, err = NewKey(); err != nil {
+		return nil, nil, err
+	}
+	certDER, err = SignIssuing(rootDER, rootKey, clusterID, generation, key.Public(), now)
+	return certDER, key, err
+}
+
+// SignIssuing is NewIssuing for a key that exists.
+func SignIssuing(rootDER []byte, rootKey crypto.Signer, clusterID string, generation uint64, pub crypto.PublicKey, now time.Time) ([]byte, error) {
+	op := fmt.Sprintf("creating issuing CA of generation %d", generation)
+	t, err := issuingTemplate(clusterID, generation, pub, now)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	return signIssuing(op, rootDER, rootKey, clusterID, t, now)
+}
+
+// CrossSign returns a second certificate of an issuing CA, under another root: with it, the same leaves verify under that root. Errors: those of NewIssuing.
+func CrossSign(rootDER []byte, rootKey crypto.Signer, clusterID string, issuingDER []byte, now time.Time) ([]byte, error) {
+	const op = "cross-signing the issuing CA"
+	issuing, err := parseCert(issuingDER)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	t, err := issuingTemplate(clusterID, 0, issuing.PublicKey, now)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	t.RawSubject, t.SubjectKeyId, t.NotAfter = issuing.RawSubject, issuing.SubjectKeyId, issuing.NotAfter
+	return signIssuing(op, rootDER, rootKey, clusterID, t, now)
+}
+
+// signIssuing signs the template. Under a root that Warden did not make, the certificate is constrained to the names of the cluster.
+func signIssuing(op string, rootDER []byte, rootKey crypto.Signer, clusterID string, t *x509.Certificate, now time.Time) ([]byte, error) {
+	root, err := parseCert(rootDER)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	cluster, foreign := ClusterOf(root)
+	switch {
+	case foreign == nil && cluster != clusterID:
+		return nil, warden.Errorf(warden.CodeWrongCluster, op, "the root belongs to another cluster")
+	case !SameKey(root.PublicKey, rootKey.Public()):
+		return nil, warden.Errorf(warden.CodeInvalid, op, "the root key does not belong to the root certificate")
+	case now.After(root.NotAfter):
+		return nil, warden.Errorf(warden.CodeExpired, op, "the root certificate expired at %s; the time is %s", warden.FormatTime(root.NotAfter), warden.FormatTime(now))
+	}
+	if foreign != nil {
+		constrain(t, clusterID)
+	}
+	if t.NotAfter.After(root.NotAfter) {
+		t.NotAfter = root.NotAfter
+	}
+	der, err := x509.CreateCertificate(rand.Reader, t, root, t.PublicKey, rootKey)
+	return der, signingFailed(op, err)
+}
+
+func issuingTemplate(clusterID string, generation uint64, pub crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
+	t, err := caTemplate(fmt.Sprintf("Warden issuing CA %d", generation), clusterID, pub, now, warden.IssuingTTL)
+	if err != nil {
+		return nil, err
+	}
+	t.PublicKey, t.MaxPathLenZero = pub, true
+	return t, nil
+}
+
+// constrain permits only the SPIFFE IDs of the cluster. A form of name without a constraint would be free (RFC 5280 §4.2.1.10); "invalid" never exists (RFC 6761 §6.4).
+func constrain(t *x509.Certificate, clusterID string) {
+	t.PermittedDNSDomainsCritical = true
+	t.PermittedURIDomains, t.PermittedDNSDomains, t.PermittedEmailAddresses = []string{clusterID}, []string{"invalid"}, []string{"invalid"}
+	t.ExcludedIPRanges = []*net.IPNet{{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, {IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}}
+}
+
+// IssuingCSR returns the request for the certificate of an issuing CA, DER. It asks for the extensions that SignIssuing gives it under a foreign root.
+func IssuingCSR(clusterID string, generation uint64, key crypto.Signer, now time.Time) ([]byte, error) {
+	const op = "creating the CSR of the issuing CA"
+	t, err := issuingTemplate(clusterID, generation, key.Public(), now)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	constrain(t, clusterID)
+	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key) // crypto/x509 encodes these extensions for certificates only
+	if err != nil {
+		return nil, warden.Recode(warden.CodeInternal, op, err)
+	}
+	model, err := parseCert(der)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	der, err = x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: t.Subject, ExtraExtensions: model.Extensions}, key)
+	return der, warden.Recode(warden.CodeInternal, op, err)
+}
+
+// issuesFor reports whether a certificate that the root has signed may issue for the cluster. A root that Warden did not make also signs for others, and
+// maybe for other clusters: under it, only a CA counts that is constrained to this cluster.
+func issuesFor(issuing, root *x509.Certificate, clusterID string) bool {
+	if cluster, err := ClusterOf(root); err == nil {
+		return issuing.IsCA && cluster == clusterID
+	}
+	return issuing.IsCA && slices.Equal(issuing.PermittedURIDomains, []string{clusterID}) && !bytes.Equal(issuing.RawSubject, root.RawSubject)
+}
+
+// CheckIssuing returns nil if the cluster can work with this root, issuing CA and key from now on. It tries them on a leaf. Errors: those of ParseRoot.
+func CheckIssuing(clusterID string, rootDER, issuingDER []byte, key crypto.Signer, now time.Time) error {
+	const op = "checking the certificate of the issuing CA"
+	root, err := ParseRoot(rootDER, now)
+	if err != nil {
+		return err
+	}
+	issuing, err := parseCert(issuingDER)
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
+	lacks := func(what string) error {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it lacks %s", what), "sign the CSR with the extensions that it asks for (openssl: -copy_extensions copy)")
+	}
+	const usage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+	switch err := issuing.CheckSignatureFrom(root); {
+	case !SameKey(issuing.PublicKey, key.Public()):
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is not for the key of the cluster's CSR"), "have the output of `wardenctl swarm ca csr` signed")
+	case err != nil:
+		return warden.Errorf(warden.CodeInvalid, op, "its signature by %q does not hold: %w", nameOf(root), err)
+	case !issuing.IsCA || !issuing.MaxPathLenZero:
+		return lacks("basicConstraints CA:TRUE with pathlen:0")
+	case issuing.KeyUsage&usage != usage:
+		return lacks("keyUsage keyCertSign and cRLSign")
+	case len(issuing.SubjectKeyId) == 0:
+		return lacks("a subjectKeyIdentifier")
+	case !issuesFor(issuing, root, clusterID):
+		return lacks("nameConstraints that permit URI:" + clusterID + " and no other URI")
+	}
+	if err := checkCATime(op, issuing, now); err != nil {
+		return err
+	}
+	return warden.Recode(warden.CodeInvalid, "trying the issuing CA on a certificate", tryIssuing(clusterID, root, issuing, key, now))
+}
+
+// tryIssuing finds whatever else the two certificates forbid: usages, names, unknown extensions. The key of its leaf is thrown away.
+func tryIssuing(clusterID string, root, issuing *x509.Certificate, key crypto.Signer, now time.Time) error {
+	a, err := New(clusterID, root.Raw, issuing.Raw, key)
+	if err != nil {
+		return err
+	}
+	leafKey, err := NewKey()
+	if err != nil {
+		return err
+	}
+	leaf, err := a.IssueFor(leafKey, Request{NodeID: warden.NewID(), Role: RoleManager, Zone: warden.DefaultZone, TTL: warden.LeafTTLDefault}, now)
+	if err != nil {
+		return err
+	}
+	chain, err := ParseChain(a.Chain(leaf))
+	if err != nil {
+		return err
+	}
+	_, err = Verify(chain, root, VerifyOptions{ClusterID: clusterID, Now: now})
+	return err
+}
+
+// SortChain sorts certificates that came in any order. It returns the one that has signed no other, followed by its issuer, that one's issuer and so on, as
+// far as they are there. Errors: CodeInvalid unless they make one chain; CodeTooLarge; CodeExpired and CodeClock of any of them.
+func SortChain(certs []*x509.Certificate, now time.Time) ([]*x509.Certificate, error) {
+	const op, most = "sorting the certificates", 16
+	if len(certs) > most {
+		return nil, warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "there are %d; the limit is %d", len(certs), most), "give only the certificates of one chain")
+	}
+	issued := func(c, by *x509.Certificate) bool { return c != by && bytes.Equal(c.RawIssuer, by.RawSubject) }
+	chain := slices.DeleteFunc(slices.Clone(certs), func(by *x509.Certificate) bool {
+		return slices.ContainsFunc(certs, func(c *x509.Certificate) bool { return issued(c, by) })
+	})
+	loop := warden.Hint(warden.Errorf(warden.CodeInvalid, op, "they name each other as issuers in a loop"), "leave out cross-signed certificates")
+	if len(chain) == 0 {
+		return nil, loop
+	}
+	if len(chain) > 1 {
+		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q and %q are not in one chain", nameOf(chain[0]), nameOf(chain[1])), "give all certificates of one chain, and no others")
+	}
+	for {
+		last := chain[len(chain)-1]
+		if err := checkCATime(op, last, now); err != nil {
+			return nil, err
+		}
+		i := slices.IndexFunc(certs, func(by *x509.Certificate) bool { return issued(last, by) })
+		if i < 0 {
+			return chain, nil
+		}
+		if slices.Contains(chain, certs[i]) {
+			return nil, loop
+		}
+		if err := last.CheckSignatureFrom(certs[i]); err != nil {
+			return nil, warden.Errorf(warden.CodeInvalid, op, "the signature of %q by %q does not hold: %w", nameOf(last), nameOf(certs[i]), err)
+		}
+		chain = append(chain, certs[i])
+	}
+}

@@ -1,0 +1,169 @@
+package pemfile
+
+import (
+	"bytes"
+	"encoding/asn1"
+	"encoding/base64"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+
+	"warden"
+)
+
+// block is one PEM block or DER value of a file.
+type block struct {
+	label   string
+	line    int    // 0 in a DER file
+	der     []byte // never shares memory with the file
+	dekInfo string // cipher and IV of legacy PEM encryption (RFC 1423)
+	damage  string // why der is not usable
+}
+
+// String names the block in a message.
+func (b block) String() string {
+	if b.line == 0 {
+		return "the " + string(kinds[b.label])
+	}
+	return fmt.Sprintf("the %s at line %d", kinds[b.label], b.line)
+}
+
+// find returns the blocks of one kind, at least one.
+func find(data []byte, want kind) ([]block, error) {
+	blocks, err := split(data)
+	if err != nil {
+		return nil, err
+	}
+	var found []block
+	var other kind
+	for _, b := range blocks {
+		if k := kinds[b.label]; k == want {
+			found = append(found, b)
+		} else {
+			clear(b.der)
+			if other == "" {
+				other = k
+			}
+		}
+	}
+	for _, b := range found {
+		if b.damage != "" {
+			wipe(found)
+			return nil, fail(warden.CodeInvalid, hintCopy, "%s is %s", b, b.damage)
+		}
+	}
+	switch {
+	case len(found) > 0:
+		return found, nil
+	case other != "":
+		return nil, wrongKind(other, want)
+	}
+	return nil, fail(warden.CodeInvalid, "name a PEM file, with its -----BEGIN and -----END lines, or a DER file", "the file contains no %s", want)
+}
+
+func wipe(blocks []block) {
+	for _, b := range blocks {
+		clear(b.der)
+	}
+}
+
+// split returns all blocks of a file. It tries DER first, because a field of a certificate may contain PEM text.
+func split(data []byte) ([]block, error) {
+	if len(data) > BytesMax {
+		return nil, fail(warden.CodeTooLarge, "name a file with only the CA's certificates and key", "the file has more than %d bytes", BytesMax)
+	}
+	if bytes.HasPrefix(data, []byte("\x30\x80\x02\x01\x03")) { // NSS and Java write PKCS#12 with BER's indefinite length
+		return []block{{label: "PKCS12"}}, nil
+	}
+	if labelOf(data) != "" || bytes.HasPrefix(data, []byte("\x30\x81")) || bytes.HasPrefix(data, []byte("\x30\x82")) {
+		return splitDER(data)
+	}
+	text := ascii(data)
+	defer clear(text)
+	if len(bytes.TrimSpace(text)) == 0 {
+		return nil, fail(warden.CodeInvalid, hintCopy, "the file is empty")
+	}
+	if cutMarker.Match(bytes.TrimSpace(text)) {
+		return nil, fail(warden.CodeInvalid, hintCopy, "the file is cut off: it ends inside a BEGIN line")
+	}
+	return splitPEM(text), nil
+}
+
+func splitDER(data []byte) (blocks []block, err error) {
+	for len(bytes.TrimLeft(data, "\x00\t\r\n ")) > 0 {
+		var value asn1.RawValue
+		data, err = asn1.Unmarshal(data, &value)
+		label := labelOf(value.FullBytes)
+		if err != nil || label == "" {
+			wipe(blocks)
+			return nil, fail(warden.CodeInvalid, hintCopy, "the DER data in the file is cut off or damaged")
+		}
+		blocks = append(blocks, block{label: label, der: bytes.Clone(value.FullBytes)})
+	}
+	return blocks, nil
+}
+
+// ascii returns a copy of a text without zero bytes, with a space for each byte outside ASCII, and with LF at the end of lines.
+// PEM is ASCII, so this reads UTF-8, UTF-16 and byte order marks alike, even where files in several encodings were concatenated.
+func ascii(data []byte) []byte {
+	text := make([]byte, 0, len(data)) // never grows, so that no copy of a key is left behind
+	var last byte
+	for _, c := range data {
+		switch {
+		case c == 0:
+			continue
+		case c == '\n' && last == '\r':
+		case c == '\r':
+			text = append(text, '\n')
+		case c > unicode.MaxASCII:
+			text = append(text, ' ')
+		default:
+			text = append(text, c)
+		}
+		last = c
+	}
+	return text
+}
+
+var (
+	// Dashes on one side are enough to find a marker, so that a block with a damaged one is not taken for a comment.
+	marker    = regexp.MustCompile(`\b(BEGIN|END)[ \t]+([A-Z0-9 \t]+)-|-(BEGIN|END)[ \t]+([A-Z0-9 \t]+)`)
+	cutMarker = regexp.MustCompile(`-----(B|BE|BEG|BEGI|BEGIN[A-Z0-9 ]*)$`)
+	headers   = regexp.MustCompile(`^\s*Proc-Type:\s*4,\s*ENCRYPTED\s+DEK-Info:\s*(\S+)`)
+)
+
+// splitPEM stands in for pem.Decode, which silently skips indented and damaged blocks.
+func splitPEM(text []byte) (blocks []block) {
+	line, from, open := 1, 0, false
+	for _, m := range marker.FindAllIndex(text, -1) {
+		body := text[from:m[0]]
+		line, from = line+bytes.Count(body, []byte("\n")), m[1]
+		words := strings.Fields(strings.Trim(string(text[m[0]:m[1]]), "-"))
+		begin, label := words[0] == "BEGIN", strings.Join(words[1:], " ")
+		switch {
+		case begin:
+			blocks = append(blocks, block{label: label, line: line, damage: "cut off: its END line is missing"})
+		case open && blocks[len(blocks)-1].label == label:
+			blocks[len(blocks)-1].decode(bytes.Trim(body, "- "))
+		default:
+			blocks = append(blocks, block{label: label, line: line, damage: "cut off: its BEGIN line is missing"})
+		}
+		open = begin
+	}
+	return blocks
+}
+
+// decode fills the block from the text between its markers.
+func (b *block) decode(body []byte) {
+	if m := headers.FindSubmatch(body); m != nil {
+		b.dekInfo, body = string(m[1]), body[len(m[0]):]
+	}
+	encoded := bytes.Join(bytes.Fields(body), nil)
+	defer clear(encoded)
+	var err error
+	b.damage = ""
+	if b.der, err = base64.StdEncoding.AppendDecode(nil, encoded); err != nil {
+		b.damage = "damaged: its text is not valid base64"
+	}
+}

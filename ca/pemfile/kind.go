@@ -1,0 +1,99 @@
+package pemfile
+
+import (
+	"crypto/x509"
+	"slices"
+
+	"golang.org/x/crypto/cryptobyte"
+	"golang.org/x/crypto/cryptobyte/asn1"
+
+	"warden"
+)
+
+// kind is what a block holds, as messages name it.
+type kind string
+
+const (
+	certificate kind = "certificate"
+	privateKey  kind = "private key"
+	publicKey   kind = "public key"
+	sshKey      kind = "key in OpenSSH's format"
+	request     kind = "certificate signing request (CSR)"
+	revocations kind = "revocation list (CRL)"
+	pkcs7       kind = "PKCS#7 bundle"
+	pkcs12      kind = "PKCS#12 archive"
+)
+
+const (
+	labelCertificate = "CERTIFICATE"
+	labelPKCS8       = "PRIVATE KEY"
+	labelPKCS1       = "RSA PRIVATE KEY"
+	labelSEC1        = "EC PRIVATE KEY"
+	labelEncrypted   = "ENCRYPTED PRIVATE KEY"
+)
+
+// kinds has the kind of each PEM label.
+var kinds = map[string]kind{
+	labelCertificate: certificate, "X509 CERTIFICATE": certificate, "TRUSTED CERTIFICATE": certificate,
+	labelPKCS8: privateKey, labelPKCS1: privateKey, labelSEC1: privateKey, labelEncrypted: privateKey, "DSA PRIVATE KEY": privateKey,
+	"PUBLIC KEY": publicKey, "RSA PUBLIC KEY": publicKey, "OPENSSH PRIVATE KEY": sshKey,
+	"CERTIFICATE REQUEST": request, "NEW CERTIFICATE REQUEST": request,
+	"X509 CRL": revocations, "PKCS7": pkcs7, "CMS": pkcs7, "PKCS12": pkcs12,
+}
+
+// labelOf returns the PEM label that fits the outline of the first DER value, or "".
+func labelOf(der []byte) string {
+	var body, field cryptobyte.String
+	if s := cryptobyte.String(der); !s.ReadASN1(&body, asn1.SEQUENCE) {
+		return ""
+	}
+	var tags []asn1.Tag
+	for !body.Empty() {
+		var tag asn1.Tag
+		if !body.ReadAnyASN1(&field, &tag) {
+			return ""
+		}
+		tags = append(tags, tag)
+	}
+	starts := func(want ...asn1.Tag) bool { return len(tags) >= len(want) && slices.Equal(tags[:len(want)], want) }
+	switch {
+	case starts(asn1.SEQUENCE, asn1.SEQUENCE, asn1.BIT_STRING):
+		if _, err := x509.ParseCertificateRequest(der); err == nil {
+			return "CERTIFICATE REQUEST"
+		}
+		if _, err := x509.ParseRevocationList(der); err == nil {
+			return "X509 CRL"
+		}
+		return labelCertificate
+	case starts(asn1.SEQUENCE, asn1.OCTET_STRING):
+		return labelEncrypted
+	case starts(asn1.SEQUENCE, asn1.BIT_STRING):
+		return "PUBLIC KEY"
+	case starts(asn1.INTEGER, asn1.SEQUENCE, asn1.OCTET_STRING):
+		return labelPKCS8
+	case starts(asn1.INTEGER, asn1.SEQUENCE):
+		return "PKCS12"
+	case starts(asn1.INTEGER, asn1.INTEGER, asn1.INTEGER):
+		return labelPKCS1
+	case starts(asn1.INTEGER, asn1.OCTET_STRING):
+		return labelSEC1
+	case starts(asn1.OBJECT_IDENTIFIER, asn1.Tag(0).ContextSpecific().Constructed()):
+		return "PKCS7"
+	}
+	return ""
+}
+
+func wrongKind(got, want kind) error {
+	hint := "name the file that contains the " + string(want)
+	switch {
+	case got == pkcs12:
+		hint = "convert it with `openssl pkcs12 -in FILE -out ca.pem`"
+	case got == pkcs7 && want == certificate:
+		hint = "convert it with `openssl pkcs7 -print_certs -in FILE -out ca.pem`; add `-inform DER` for a binary file"
+	case got == request && want == certificate:
+		hint = "have your CA sign the request, and use the certificate that it returns"
+	case got == sshKey && want == privateKey:
+		hint = "convert a copy with `ssh-keygen -p -m PKCS8 -f COPY`"
+	}
+	return fail(warden.CodeInvalid, hint, "the file contains a %s, not a %s in PEM or DER", got, want)
+}

@@ -1,0 +1,51 @@
+// Package pemfile reads the certificate and key files that operators bring, and writes the file of an offline root.
+//
+// A file may be PEM, however an editor or a shell has saved it, or DER. A damaged block of the wanted kind is an error and is never
+// skipped. No error quotes a key. The caller checks signatures, key sizes, and whether a key belongs to a certificate.
+package pemfile
+
+import (
+	"crypto/x509"
+	"encoding/asn1"
+	"slices"
+
+	"warden"
+)
+
+// BytesMax is the size of the largest file that is read.
+const BytesMax = 1 << 20
+
+// Certificates returns the certificates of a file in its order, without duplicates, at least one. It ignores other blocks.
+// Errors: CodeInvalid, CodeTooLarge. The caller adds the name of the file.
+func Certificates(data []byte) ([]*x509.Certificate, error) {
+	blocks, err := find(data, certificate)
+	if err != nil {
+		return nil, err
+	}
+	var certs []*x509.Certificate
+	for _, b := range blocks {
+		if b.label == "TRUSTED CERTIFICATE" { // OpenSSL's trust settings follow the certificate
+			var first asn1.RawValue
+			if _, err := asn1.Unmarshal(b.der, &first); err == nil {
+				b.der = first.FullBytes
+			}
+		}
+		cert, err := x509.ParseCertificate(b.der)
+		if err != nil {
+			if k := kinds[labelOf(b.der)]; k != "" && k != certificate {
+				return nil, wrongKind(k, certificate)
+			}
+			return nil, fail(warden.CodeInvalid, hintCopy, "%s is damaged or breaks the rules of X.509 (%w)", b, err)
+		}
+		if !slices.ContainsFunc(certs, cert.Equal) {
+			certs = append(certs, cert)
+		}
+	}
+	return certs, nil
+}
+
+const hintCopy = "copy the whole file again from its source"
+
+func fail(code warden.Code, hint, format string, args ...any) error {
+	return warden.Hint(warden.Errorf(code, "", format, args...), hint)
+}

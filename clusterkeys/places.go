@@ -1,0 +1,148 @@
+package clusterkeys
+
+import (
+	"context"
+	"crypto"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/ca/hsm"
+	"warden/secrets"
+)
+
+// CA is a root with an issuing CA that is known to work, and that no record has yet.
+type CA struct {
+	place         api.RootPlace
+	root, issuing []byte
+	rootKey       crypto.Signer // in the state or an HSM
+	uri           string        // in an HSM
+	issuingKey    crypto.Signer
+}
+
+// FirstCA returns the ID and the CA of a new cluster. Errors: those of ca.CheckIssuing; CodeUnsupported where an HSM does not answer.
+func FirstCA(ctx context.Context, r *api.InitRequest, now time.Time) (clusterID string, first *CA, err error) {
+	if len(r.RootCert) == 0 {
+		ask := &api.RotateCARequest{}
+		if r.RootKms != "" {
+			ask.Place, ask.Data = api.RootPlace_ROOT_PLACE_HSM, []byte(r.RootKms)
+		}
+		clusterID = warden.NewID()
+		first, err = newCA(ctx, clusterID, 1, ask, now)
+		return clusterID, first, err
+	}
+	if r.RootKms != "" {
+		return "", nil, warden.Errorf(warden.CodeInvalid, "", "the root key cannot be both offline and in an HSM")
+	}
+	root, err := ca.ParseRoot(r.RootCert, now)
+	if err != nil {
+		return "", nil, err
+	}
+	if clusterID, err = ca.ClusterOf(root); err != nil {
+		return "", nil, err
+	}
+	first = &CA{place: api.RootPlace_ROOT_PLACE_FILE, root: r.RootCert, issuing: r.IssuingCert}
+	if first.issuingKey, err = ca.ParseKey(r.IssuingKey); err != nil {
+		return "", nil, err
+	}
+	return clusterID, first, first.check(clusterID, now)
+}
+
+// newCA makes the CA of a request whose root key is in the state or in an HSM.
+func newCA(ctx context.Context, clusterID string, generation uint64, r *api.RotateCARequest, now time.Time) (a *CA, err error) {
+	a = &CA{place: r.Place, root: r.RootCert}
+	if len(a.root) > 0 {
+		if _, err := ca.ParseRoot(a.root, now); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case len(r.IssuingCert)+len(r.CrossCert) > 0:
+		err = warden.Errorf(warden.CodeInvalid, "", "a cluster that has the root key at hand makes its issuing CA itself")
+	case r.Place == api.RootPlace_ROOT_PLACE_HSM:
+		open := hsm.Ensure
+		if len(a.root) > 0 {
+			open = hsm.Open
+		}
+		a.uri = string(r.Data)
+		a.rootKey, err = open(ctx, a.uri)
+	case len(a.root)+len(r.Data) > 0:
+		a.rootKey, err = ca.ParseRootKey(r.Data)
+	default:
+		a.rootKey, err = ca.NewKey()
+	}
+	if err == nil && len(a.root) == 0 {
+		a.root, err = ca.SignRoot(clusterID, a.rootKey, now)
+	}
+	if err == nil {
+		a.issuing, a.issuingKey, err = ca.NewIssuing(a.root, a.rootKey, clusterID, generation, now)
+	}
+	if err != nil {
+		return nil, notAtHand(err)
+	}
+	return a, a.check(clusterID, now)
+}
+
+// signedCA takes the key that waits for its certificate out of the record, and returns it as the CA of a request whose root key is outside the cluster.
+func signedCA(c *api.Cluster, ks *secrets.Keyset, r *api.RotateCARequest, now time.Time) (a *CA, err error) {
+	if len(c.SealedNextKey) == 0 {
+		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "no CSR waits for a certificate: each serves once, and the removal of a manager ends it"),
+			"have the output of `wardenctl swarm ca csr` signed")
+	}
+	a = &CA{place: r.Place, root: r.RootCert, issuing: r.IssuingCert}
+	if a.issuingKey, err = openKey(ks, c.Id, c.SealedNextKey, purposeNext); err != nil {
+		return nil, err
+	}
+	c.SealedNextKey, c.IssuingCsr = nil, nil
+	return a, a.check(c.Id, now)
+}
+
+func (a *CA) check(clusterID string, now time.Time) error {
+	return ca.CheckIssuing(clusterID, a.root, a.issuing, a.issuingKey, now)
+}
+
+// put makes it the CA of the record.
+func (a *CA) put(c *api.Cluster, ks *secrets.Keyset) (err error) {
+	c.RootCert, c.IssuingCert, c.RootPlace = a.root, a.issuing, a.place
+	c.SealedRootKey, c.SealedRootKms, c.RootKms = nil, nil, ""
+	switch a.place {
+	case api.RootPlace_ROOT_PLACE_STATE:
+		c.SealedRootKey, err = sealKey(ks, c.Id, a.rootKey, purposeRoot)
+	case api.RootPlace_ROOT_PLACE_HSM:
+		c.RootKms = hsm.Redact(a.uri)
+		c.SealedRootKms, err = ks.Seal([]byte(a.uri), c.Id, purposeKMS)
+	}
+	if err == nil {
+		c.SealedIssuingKey, err = sealKey(ks, c.Id, a.issuingKey, purposeIssuing)
+	}
+	return err
+}
+
+// rootKey returns the key of the record's root. Errors: CodeUnsupported where it is not at hand; others of hsm.Open.
+func rootKey(ctx context.Context, c *api.Cluster) (crypto.Signer, error) {
+	if len(c.GetSealedRootKey())+len(c.GetSealedRootKms()) == 0 {
+		return nil, warden.Errorf(warden.CodeUnsupported, "", "the cluster does not have the root key")
+	}
+	ks, err := secrets.ParseKeyset(c.Keyset)
+	if err != nil {
+		return nil, err
+	}
+	if len(c.SealedRootKey) > 0 {
+		return openKey(ks, c.Id, c.SealedRootKey, purposeRoot)
+	}
+	uri, err := ks.Open(c.SealedRootKms, c.Id, purposeKMS)
+	if err != nil {
+		return nil, err
+	}
+	key, err := hsm.Open(ctx, string(uri))
+	return key, notAtHand(err)
+}
+
+// notAtHand recodes the error of an HSM that does not answer. Callers take CodeUnavailable to mean that a change may have been made, and repeat it.
+func notAtHand(err error) error {
+	if warden.CodeOf(err) == warden.CodeUnavailable {
+		return warden.Recode(warden.CodeUnsupported, "", err)
+	}
+	return err
+}

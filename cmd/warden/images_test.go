@@ -1,0 +1,14 @@
+package main
+
+import (
+	"os"
+	"testing"
+
+	"warden/executor/process"
+	"warden/test/leaktest"
+)
+
+func TestMain(m *testing.M) {
+	process.Main(os.Args)
+	leaktest.Main(m)
+}

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"warden"
+	"warden/executor/mounts"
+	"warden/test/testcluster"
+)
+
+// TestWithoutImages: a node that cannot keep images runs programs of the host, and says why it runs nothing else.
+func TestWithoutImages(t *testing.T) {
+	testcluster.Root(t)
+	dir := filepath.Join(t.TempDir(), "tasks")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, imagesDir), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	e, err := newProcess(dir, mounts.Node{}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	host, runs := e.Ability(warden.KindHost)
+	image, knows := e.Ability(warden.KindImage)
+	if !runs || host.Trouble != "" || !knows || image.Trouble == "" {
+		t.Errorf("Ability() = %+v, %t and %+v, %t, want both kinds, and trouble with images alone", host, runs, image, knows)
+	}
+}
+
+// TestImagesAreTriedWhereTheyRun: a node whose Docker Engine runs all images does not try at its start whether it could do without.
+func TestImagesAreTriedWhereTheyRun(t *testing.T) {
+	testcluster.Root(t)
+	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "none"))
+	for chosen, tries := range map[string]bool{"auto": false, "process": true} {
+		dir := filepath.Join(t.TempDir(), "tasks")
+		ctx, cancel := context.WithCancel(t.Context())
+		e, err := options{executor: chosen}.newExecutor(ctx, dir, slog.New(slog.DiscardHandler))
+		cancel()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, kind := range []string{warden.KindHost, warden.KindImage} {
+			e.Ability(kind)
+		}
+		if all, two := e.(both); two {
+			e = all.process
+		}
+		e.(imaged).store.Close()
+		if made, err := filepath.Glob(dir + "/.layer-*"); err != nil || len(made) > 0 != tries {
+			t.Errorf("with --executor %s the trial left %q, %v; want one: %t", chosen, made, err, tries)
+		}
+	}
+}

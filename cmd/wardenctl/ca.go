@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"encoding/pem"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+)
+
+func caCommand(c *cli) *cobra.Command {
+	var rotate, issuing, status, cross bool
+	r := &rotation{c: c, files: keyFiles{c: c}}
+	cmd := &cobra.Command{
+		Use:   "ca",
+		Short: "Print the root certificate, or rotate the root or the issuing CA",
+		Long: `Print the root certificate of the cluster in PEM format. During a rotation, the old root follows it.
+
+--rotate replaces the root. Every node gets a new certificate for a new key; sessions and tasks continue. Both roots are trusted until all nodes have
+followed, or until the deadline. Then the old root leaves, and with it the join tokens that name it. Other flags say where the new root key is:
+
+  none, or --store-root-key        a new key in the replicated state
+  --ca-cert FILE --ca-key FILE     your CA, with its key in the replicated state
+  --root-out FILE                  a new key that is in this file only, sealed with a passphrase
+  --root-kms URI [--ca-cert FILE]  a key in an HSM, which is created if it does not exist
+
+--root-in FILE brings the present root key back from its file. Alone, it keeps that root and signs a new issuing CA. Beside --root-out, it cross-signs.
+
+--rotate-issuing creates a new issuing CA under the same root. Every node then gets a new certificate, and join tokens stay valid. A certificate of the
+old issuing CA is accepted only with a key that the cluster has on record, so a stolen key of the old CA cannot create nodes.`,
+		Example: `  wardenctl swarm ca > root.pem
+  wardenctl swarm ca --rotate --deadline 2h --on-deadline expel
+  wardenctl swarm ca --status
+  wardenctl swarm ca --rotate --root-in root-key.pem`,
+		Args: takes(0, 0),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			for _, name := range []string{"ca-cert", "ca-key", "root-out", "root-kms", "store-root-key", "deadline", "on-deadline", "detach", "quiet", "root-in", "passphrase-file"} {
+				if cmd.Flags().Changed(name) && !rotate && !(issuing && (name == "root-in" || name == "passphrase-file")) {
+					return usage(cmd, "--%s needs --rotate", name)
+				}
+			}
+			if rotate || cmd.Flags().Changed("root-in") {
+				return r.rotate(cmd)
+			}
+			return c.reading(func(ctx context.Context, d *daemon, _ []string) error {
+				if issuing {
+					if _, err := d.control.RotateIssuing(ctx, &api.RotateIssuingRequest{}); err != nil {
+						return err
+					}
+				}
+				now, err := d.cluster(ctx)
+				switch {
+				case err != nil:
+					return err
+				case issuing:
+					return c.writeIssuing(now)
+				case status:
+					return c.writeCAStatus(ctx, d, now)
+				case cross:
+					return c.writeCross(now)
+				}
+				return c.writeRoots(now)
+			})(cmd, args)
+		},
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&rotate, "rotate", false, "replace the root CA; every node then gets a new certificate")
+	flags.BoolVar(&issuing, "rotate-issuing", false, "create a new issuing CA; every node then gets a new certificate")
+	flags.BoolVar(&status, "status", false, "show the CA, its rotation, and the state and last error of each node")
+	flags.BoolVar(&cross, "cross-signed", false, "print the issuing CA as the previous root has signed it, for programs that trust only that root")
+	flags.StringVar(&r.caCert, "ca-cert", "", "`FILE` with the certificate of the new root")
+	flags.StringVar(&r.caKey, "ca-key", "", "`FILE` with the key of --ca-cert")
+	flags.StringVar(&r.rootIn, "root-in", "", "`FILE` with the present root key, as --root-out wrote it")
+	flags.BoolVar(&r.store, "store-root-key", false, "keep the new root key in the replicated state, although the present one is elsewhere")
+	r.files.add(cmd)
+	r.add(cmd)
+	cmd.MarkFlagsMutuallyExclusive("rotate", "rotate-issuing", "status", "cross-signed")
+	cmd.MarkFlagsMutuallyExclusive("ca-key", "root-out", "root-kms", "store-root-key")
+	cmd.MarkFlagsMutuallyExclusive("ca-key", "root-in", "root-kms", "store-root-key")
+	cmd.AddCommand(crlCommand(c), caCSRCommand(c), caInstallCommand(c))
+	return cmd
+}
+
+func (c *cli) writePEM(kind string, der []byte) error {
+	return writeFailed(pem.Encode(c.stdout, &pem.Block{Type: kind, Bytes: der}))
+}
+
+// writeRoots prints the roots that the cluster trusts, the present one first.
+func (c *cli) writeRoots(now *api.Cluster) error {
+	err := c.writePEM("CERTIFICATE", now.GetRootCert())
+	for _, old := range now.GetOldRoots() {
+		if old.GetLeftNs() == 0 && err == nil {
+			err = c.writePEM("CERTIFICATE", old.GetCert())
+		}
+	}
+	return err
+}
+
+func (c *cli) writeCross(now *api.Cluster) error {
+	if len(now.GetCrossCert()) == 0 {
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "no earlier root has signed the present issuing CA"), "give programs outside the cluster the present root: `wardenctl swarm ca`")
+	}
+	return c.writePEM("CERTIFICATE", now.GetCrossCert())
+}
+
+func (c *cli) writeIssuing(now *api.Cluster) error {
+	_, err := fmt.Fprintf(c.stdout, "The issuing CA has generation %d. Every node gets a new certificate; \"wardenctl status\" counts the nodes that still have the old one.\n", now.GetIssuingGeneration())
+	return writeFailed(err)
+}

@@ -1,0 +1,181 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/ca/pemfile"
+	"warden/internal/durable"
+)
+
+// Length of a passphrase: at least so many characters for a new file, and at most so many bytes.
+const (
+	passphraseMin = 8
+	passphraseMax = 1000
+)
+
+// keyFiles reads and writes the files of CA keys. A root key that is offline is opened here and never reaches a daemon.
+type keyFiles struct {
+	c              *cli
+	rootOut, kms   string
+	passphraseFile string
+	given          []byte // the passphrase from that file, which serves for all keys
+	sealWith       []byte // the passphrase for rootOut
+}
+
+func (k *keyFiles) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&k.rootOut, "root-out", "", "write the new root key to this new `FILE`, sealed with a passphrase; the cluster never has it")
+	flags.StringVar(&k.kms, "root-kms", "", "keep the new root key in the HSM at this PKCS #11 `URI`; each manager needs warden-kms")
+	flags.StringVar(&k.passphraseFile, "passphrase-file", "", "`FILE` with the passphrase of key files (default: standard input, which a terminal does not show)")
+}
+
+// passphrase returns a copy that the caller wipes. A terminal asks for each one.
+func (k *keyFiles) passphrase(ctx context.Context, what string) (text []byte, err error) {
+	from := cmp.Or(k.passphraseFile, "-")
+	if from == "-" && k.c.terminal() != nil {
+		return k.c.readText(ctx, what, from, passphraseMax)
+	}
+	if k.given == nil {
+		k.given, err = k.c.readText(ctx, what, from, passphraseMax)
+	}
+	return bytes.Clone(k.given), err
+}
+
+func (k *keyFiles) wipe() { clear(k.given); clear(k.sealWith) }
+
+// prepare checks the flags and asks for the passphrase of --root-out. It comes before the first call, so that typing does not count against --timeout.
+func (k *keyFiles) prepare(cmd *cobra.Command) (err error) {
+	for _, name := range []string{"root-out", "root-kms", "root-in", "ca-cert", "ca-key"} { // an unset variable in a script must not choose another place for the key
+		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
+			return usage(cmd, "--%s is empty", name)
+		}
+	}
+	if k.rootOut == "" {
+		return nil
+	}
+	if _, err := os.Lstat(k.rootOut); err == nil {
+		return warden.Hint(warden.Errorf(warden.CodeExists, "writing the root key", "%s exists already", k.rootOut), "name a new file: a key is never overwritten")
+	}
+	if k.sealWith, err = k.passphrase(cmd.Context(), "passphrase for "+clean(k.rootOut)); err != nil {
+		return err
+	}
+	if utf8.RuneCount(k.sealWith) < passphraseMin {
+		return warden.Errorf(warden.CodeInvalid, "", "the passphrase needs at least %d characters", passphraseMin)
+	}
+	again, err := k.passphrase(cmd.Context(), "passphrase again")
+	defer clear(again)
+	if err == nil && !bytes.Equal(again, k.sealWith) {
+		err = warden.Errorf(warden.CodeInvalid, "", "the two passphrases differ")
+	}
+	return err
+}
+
+func (k *keyFiles) readKey(ctx context.Context, path string) (crypto.Signer, error) {
+	data, err := readFile("reading a key", path, pemfile.BytesMax)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(data)
+	key, err := pemfile.Key(data, func() ([]byte, error) { return k.passphrase(ctx, "passphrase of "+clean(path)) })
+	return key, warden.Wrap(path, err)
+}
+
+// readCertificates returns the certificates of all files, each once.
+func readCertificates(paths ...string) (all []*x509.Certificate, err error) {
+	for _, path := range paths {
+		data, err := readFile("reading certificates", path, pemfile.BytesMax)
+		if err != nil {
+			return nil, err
+		}
+		certs, err := pemfile.Certificates(data)
+		if clear(data); err != nil { // a key may be in the same file
+			return nil, warden.Wrap(path, err)
+		}
+		all = append(all, slices.DeleteFunc(certs, func(c *x509.Certificate) bool { return slices.ContainsFunc(all, c.Equal) })...)
+	}
+	return all, nil
+}
+
+// withNewRoot makes a root, has it safe in the file of --root-out, and only then calls use. The file goes again where it is certain that the cluster has refused it.
+func (k *keyFiles) withNewRoot(clusterID string, use func(root []byte, key crypto.Signer) error) error {
+	root, key, err := ca.NewRoot(clusterID, time.Now())
+	if err != nil {
+		return err
+	}
+	sealed, err := pemfile.Seal(root, key, k.sealWith)
+	if err != nil {
+		return err
+	}
+	if err := writeNew(k.rootOut, sealed); err != nil {
+		return warden.Recode(warden.CodeInvalid, "writing the root key", err)
+	}
+	switch err = use(root, key); {
+	case err == nil:
+		fmt.Fprintf(k.c.stderr, "wardenctl: note: the root key is in %s and nowhere else. Move the file off this host: you need it and its passphrase after the removal of a manager\n", clean(k.rootOut))
+	case certain(warden.CodeOf(api.FromError(err))):
+		os.Remove(k.rootOut)
+	default:
+		k.c.warn("it is not known whether the cluster uses the root in %s: keep the file if `wardenctl swarm ca` prints its certificate", k.rootOut)
+	}
+	return err
+}
+
+// writeNew makes a file that only its owner can read, and syncs it to disk.
+func writeNew(path string, data []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err = errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(path))); err != nil {
+		os.Remove(path)
+	}
+	return err
+}
+
+// init creates a cluster whose root key is where the flags say.
+func (k *keyFiles) init(ctx context.Context, d *daemon, r *api.InitRequest) (reply *api.InitReply, err error) {
+	if r.RootKms = k.kms; k.rootOut+k.kms != "" {
+		info, err := d.local.Info(ctx, &api.InfoRequest{})
+		if err != nil {
+			return nil, err
+		}
+		if info.GetApplyVersion() < warden.RootsVersion {
+			return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that always keeps the root key in the replicated state"), "restart it with the version of this wardenctl")
+		}
+	}
+	if k.rootOut == "" {
+		return d.local.Init(ctx, r)
+	}
+	id := warden.NewID()
+	err = k.withNewRoot(id, func(root []byte, rootKey crypto.Signer) error {
+		issuing, key, err := ca.NewIssuing(root, rootKey, id, 1, time.Now())
+		if err != nil {
+			return err
+		}
+		r.RootCert, r.IssuingCert = root, issuing
+		if r.IssuingKey, err = ca.MarshalKey(key); err != nil {
+			return err
+		}
+		defer clear(r.IssuingKey)
+		reply, err = d.local.Init(ctx, r)
+		return err
+	})
+	return reply, err
+}

@@ -1,0 +1,189 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+)
+
+// rotation is a change of the CA as flags ask for it.
+type rotation struct {
+	c                     *cli
+	files                 keyFiles
+	caCert, caKey, rootIn string
+	store, quiet, detach  bool
+	deadline              time.Duration
+	request               api.RotateCARequest
+}
+
+// add declares the flags of each command that can begin a root rotation.
+func (r *rotation) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flagOf(flags, &r.deadline, "deadline", "duration", "how long a new root waits for nodes that are down (default 24h)", parseDuration)
+	flagOf(flags, &r.request.OnDeadline, "on-deadline", "re-enrol|expel|wait", "whether those nodes then need an approval, are removed, or are waited for (default re-enrol)", parseOnDeadline)
+	flags.BoolVarP(&r.quiet, "quiet", "q", false, "show no progress")
+	flags.BoolVarP(&r.detach, "detach", "d", false, "return at once, instead of waiting until the old root has left")
+}
+
+func parseOnDeadline(s string) (api.OnDeadline, error) {
+	for n := range api.OnDeadline_name {
+		if word := api.OnDeadline(n).Word(); strings.EqualFold(s, word) || word == "re-enrol" && strings.EqualFold(s, "re-enroll") {
+			return api.OnDeadline(n), nil
+		}
+	}
+	return 0, errors.New("want re-enrol, expel or wait")
+}
+
+// rotate is `swarm ca --rotate`.
+func (r *rotation) rotate(cmd *cobra.Command) (err error) {
+	defer r.files.wipe()
+	defer func() { clear(r.request.Data) }()
+	switch {
+	case r.caKey != "" && r.caCert == "":
+		return usage(cmd, "--ca-key needs --ca-cert")
+	case r.caCert != "" && r.caKey+r.files.kms == "":
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--ca-cert needs --ca-key or --root-kms"), "to keep the key of your CA out of the cluster, see `wardenctl swarm ca csr --help`")
+	}
+	var present crypto.Signer
+	if r.rootIn != "" {
+		if present, err = r.files.readKey(cmd.Context(), r.rootIn); err != nil {
+			return err
+		}
+	}
+	if err := r.files.prepare(cmd); err != nil {
+		return err
+	}
+	if r.files.kms != "" {
+		r.request.Place, r.request.Data = api.RootPlace_ROOT_PLACE_HSM, []byte(r.files.kms)
+	}
+	if r.caCert != "" {
+		if err := r.readCA(cmd.Context()); err != nil {
+			return err
+		}
+	}
+	return r.run(cmd, func(ctx context.Context, d *daemon, before *api.Cluster) error {
+		if r.rootIn+r.files.rootOut != "" {
+			return r.offline(ctx, d, before, present)
+		}
+		if r.caCert+r.files.kms == "" && !r.store && before.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE {
+			return warden.Hint(warden.Errorf(warden.CodeUsage, "rotating the CA", "the root key is %s: say where the new one is to be", before.RootKeyPlace()),
+				"give --root-out, --root-kms, --ca-key or --store-root-key. To keep the root and replace the issuing CA, "+before.HowToRotateIssuing())
+		}
+		return r.send(ctx, d)
+	})
+}
+
+// readCA puts --ca-cert and --ca-key into the request. Of several certificates it takes the one of the key, or without a key the lowest of their chain.
+func (r *rotation) readCA(ctx context.Context) error {
+	certs, err := readCertificates(r.caCert)
+	if err != nil {
+		return err
+	}
+	if r.caKey != "" {
+		key, err := r.files.readKey(ctx, r.caKey)
+		if err != nil {
+			return err
+		}
+		if certs = slices.DeleteFunc(certs, func(c *x509.Certificate) bool { return !ca.SameKey(c.PublicKey, key.Public()) }); len(certs) == 0 {
+			return warden.Errorf(warden.CodeInvalid, "", "the key in %s belongs to no certificate in %s", r.caKey, r.caCert)
+		}
+		if r.request.Data, err = x509.MarshalPKCS8PrivateKey(key); err != nil {
+			return warden.Recode(warden.CodeInvalid, r.caKey, err)
+		}
+		certs = []*x509.Certificate{slices.MaxFunc(certs, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })}
+	} else if certs, err = ca.SortChain(certs, time.Now()); err != nil {
+		return warden.Wrap(r.caCert, err)
+	}
+	r.request.RootCert = certs[0].Raw
+	_, err = ca.ParseRoot(certs[0].Raw, time.Now())
+	return warden.Wrap(r.caCert, err)
+}
+
+// offline signs the cluster's next issuing CA here: with a new root, or else with the present one. present is the key of that one, or nil.
+func (r *rotation) offline(ctx context.Context, d *daemon, before *api.Cluster, present crypto.Signer) error {
+	if root, err := x509.ParseCertificate(before.GetRootCert()); err == nil && present != nil && !ca.SameKey(root.PublicKey, present.Public()) {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the key in %s is not that of the cluster's root", r.rootIn), "the right file has the certificate that `wardenctl swarm ca` prints")
+	}
+	now, err := d.requestIssuing(ctx)
+	if err != nil {
+		return err
+	}
+	csr, err := ca.ParseCSR(now.GetIssuingCsr())
+	if err != nil {
+		return err
+	}
+	sign := func(root []byte, key crypto.Signer) (err error) {
+		q := &r.request
+		q.Place, q.RootCert = api.RootPlace_ROOT_PLACE_FILE, root
+		if q.IssuingCert, err = ca.SignIssuing(root, key, now.GetId(), now.GetIssuingGeneration()+1, csr.Public, time.Now()); err != nil {
+			return err
+		}
+		if present != nil && r.files.rootOut != "" {
+			if q.CrossCert, err = ca.CrossSign(now.GetRootCert(), present, now.GetId(), q.IssuingCert, time.Now()); err != nil {
+				r.c.warn("%v", err)
+			}
+		}
+		return r.send(ctx, d)
+	}
+	if r.files.rootOut == "" {
+		return sign(now.GetRootCert(), present)
+	}
+	return r.files.withNewRoot(now.GetId(), sign)
+}
+
+func (r *rotation) send(ctx context.Context, d *daemon) error {
+	r.request.DeadlineNs = int64(r.deadline)
+	_, err := d.control.RotateCA(ctx, &r.request)
+	return err
+}
+
+// run makes the change, waits as the flags say, and says what came of it.
+func (r *rotation) run(cmd *cobra.Command, change func(ctx context.Context, d *daemon, before *api.Cluster) error) error {
+	return r.c.with(func(ctx context.Context, d *daemon, _ []string) error {
+		if err := d.needs(ctx, warden.RootsVersion, "rotating the root CA"); err != nil {
+			return err
+		}
+		before, err := d.cluster(ctx)
+		if err != nil {
+			return err
+		}
+		if err := change(ctx, d, before); err != nil {
+			return err
+		}
+		now, err := d.cluster(ctx)
+		switch root := r.request.RootCert; {
+		case err != nil:
+			return err
+		case len(root) > 0 && !bytes.Equal(root, now.GetRootCert()):
+			return errSuperseded
+		case len(root) > 0 && bytes.Equal(root, before.GetRootCert()):
+			fmt.Fprint(r.c.stdout, "The root stays. ")
+			return r.c.writeIssuing(now)
+		}
+		if roots, err := ca.ParseChain([][]byte{before.GetRootCert(), r.request.RootCert}); err == nil && ca.SameKey(roots[0].PublicKey, roots[1].PublicKey) {
+			r.c.warn("the new root has the key of the old one: whoever has that key can still sign")
+		}
+		if before.GetRootRotation().UnderWay() && !bytes.Equal(before.GetRootCert(), now.GetRootCert()) {
+			r.c.warn("another rotation had not ended: this one takes its place")
+		}
+		if !cmd.Flags().Changed("timeout") { // the rotation has a deadline of its own
+			ctx, d.patience = cmd.Context(), r.c.timeout
+		}
+		if err := r.await(ctx, d, now.GetRootRotation()); err != nil {
+			return err
+		}
+		return r.c.writePEM("CERTIFICATE", now.GetRootCert())
+	})(cmd, nil)
+}

@@ -1,0 +1,154 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/x509"
+	"fmt"
+	"time"
+
+	"warden"
+	"warden/api"
+)
+
+const rotationGoesOn = "the rotation continues: see `wardenctl swarm ca --status`"
+
+var errSuperseded = ongoing{warden.Hint(warden.Errorf(warden.CodeConflict, "rotating the CA", "a later rotation has taken the place of this one"), "see `wardenctl swarm ca --status`")}
+
+// certificateState says how far a node has followed the CA. Pure.
+func certificateState(c *api.Cluster, n *api.Node, st *api.NodeState) string {
+	switch r := c.GetRootRotation(); {
+	case st.GetWaitsAt() != "":
+		return "needs approval"
+	case len(n.GetNextKeyHash()) > 0:
+		return "issued, not proved"
+	case n.GetLeafGeneration() == c.GetIssuingGeneration():
+		return "current"
+	case r.Reached(n):
+		return "old issuing CA"
+	case r.UnderWay():
+		return "old root"
+	}
+	return "missed the rotation"
+}
+
+// atDeadline says what becomes of the nodes that a rotation does not reach. Pure.
+func atDeadline(r *api.RootRotation) string {
+	if r.GetOnDeadline() == api.OnDeadline_ON_DEADLINE_WAIT {
+		return "it waits for all nodes"
+	}
+	return fmt.Sprintf("deadline %s, then %s", moment(r.GetDeadlineNs()), r.GetOnDeadline().Word())
+}
+
+// writeCAStatus is `swarm ca --status`.
+func (c *cli) writeCAStatus(ctx context.Context, d *daemon, now *api.Cluster) error {
+	nodes, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE})
+	if err != nil {
+		return err
+	}
+	line := func(head, text string) { fmt.Fprintf(c.stdout, "%-13s%s\n", head, clean(text)) }
+	about := func(der []byte) string {
+		cert, err := x509.ParseCertificate(der)
+		if err != nil {
+			return "cannot be read"
+		}
+		return cmp.Or(cert.Subject.CommonName, cert.Subject.String()) + ", valid until " + warden.FormatTime(cert.NotAfter)
+	}
+	line("Root:", about(now.GetRootCert()))
+	line("", fmt.Sprintf("sha256:%x", sha256.Sum256(now.GetRootCert())))
+	line("Root key:", now.RootKeyPlace())
+	line("Issuing CA:", about(now.GetIssuingCert()))
+	if now.GetIssuingExposed() {
+		line("", "a removed manager knows its key: "+now.HowToRotateIssuing())
+	}
+	if len(now.GetIssuingCsr()) > 0 {
+		line("", "a CSR waits for `wardenctl swarm ca install`")
+	}
+	switch r := now.GetRootRotation(); {
+	case r == nil:
+		line("Rotation:", "none so far")
+	case r.UnderWay():
+		line("Rotation:", "under way since "+moment(r.GetStartedNs())+"; "+atDeadline(r))
+	default:
+		line("Rotation:", "ended at "+moment(r.GetEndedNs()))
+	}
+	fmt.Fprintln(c.stdout)
+	fields := []string{"ID", "Hostname", "Status", "Certificate", "Error"}
+	return new(listFlags).print(c, listing{fields: fields, shown: fields, rows: nodes.rows(func(l *api.Line) row {
+		r := nodeRow(l, "", true)
+		r["Certificate"], r["Error"] = certificateState(now, l.GetObject().GetNode(), l.GetNode()), l.GetNode().GetRenewError()
+		return r
+	})})
+}
+
+// progress is one look at a root rotation.
+type progress struct {
+	rotation *api.RootRotation
+	nodes    int
+	late     []string // a line for each node that it has not reached
+}
+
+func (p progress) String() string {
+	return fmt.Sprintf("%d of %d nodes have a certificate under the new root", p.nodes-len(p.late), p.nodes)
+}
+
+func (d *daemon) rotationProgress(ctx context.Context) (p progress, err error) {
+	now, err := d.cluster(ctx)
+	if err != nil {
+		return p, err
+	}
+	nodes, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE})
+	if err != nil {
+		return p, err
+	}
+	p.rotation = now.GetRootRotation()
+	for l, err := range nodes.each() {
+		if err != nil {
+			return p, err
+		}
+		p.nodes++
+		if n, st := l.GetObject().GetNode(), l.GetNode(); !p.rotation.Reached(n) {
+			p.late = append(p.late, clean(fmt.Sprintf("  %s (%s): %s", n.GetHostname(), st.GetLiveness().Word(), cmp.Or(st.GetRenewError(), certificateState(now, n, st)))))
+		}
+	}
+	return p, nil
+}
+
+// await waits until the rotation has ended. Errors: CodeTimeout, CodeUnavailable; CodeConflict where a later
+// rotation takes its place.
+func (r *rotation) await(ctx context.Context, d *daemon, own *api.RootRotation) error {
+	const op = "waiting for the rotation"
+	if r.detach {
+		if !r.quiet {
+			fmt.Fprintf(r.c.stderr, "wardenctl: note: %s\n", rotationGoesOn)
+		}
+		return nil
+	}
+	w, shown, now := wait{ctx: ctx}, display{out: terminalOf(r.c.stderr)}, "no manager answers"
+	if r.quiet {
+		shown.out = nil
+	}
+	for {
+		began := time.Now()
+		switch p, err := d.rotationProgress(w.ctx); {
+		case err != nil && w.ctx.Err() == nil && !api.Transient(err):
+			return err
+		case err != nil:
+		case p.rotation.GetGeneration() != own.GetGeneration():
+			return errSuperseded
+		case !p.rotation.UnderWay():
+			shown.show([]string{p.String() + "; the old root has left"})
+			if len(p.late) > 0 {
+				r.c.warn("the rotation has ended without %s: see `wardenctl swarm ca --status`. A worker needs `wardenctl node approve` when it comes back. A manager comes back by itself, so remove one that you do not trust", plural(len(p.late), "node", "nodes"))
+			}
+			return nil
+		default:
+			now = p.String()
+			shown.show(append([]string{now, atDeadline(own) + "; Ctrl-C ends only the wait"}, p.late[:min(len(p.late), shown.rows()-2)]...))
+		}
+		if err := w.pause(max(pollPeriod, 2*time.Since(began)), began, op, now, rotationGoesOn); err != nil {
+			return err
+		}
+	}
+}

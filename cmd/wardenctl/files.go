@@ -1,0 +1,142 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+)
+
+// fileKind is what tells secrets and configs apart, which have the same commands.
+type fileKind struct {
+	kind   api.Kind
+	noun   string
+	get    func(*api.Object) *api.Secret
+	read   func(c *cli, ctx context.Context, what, path string) ([]byte, error) // a value
+	create func(api.ControlClient, context.Context, *api.CreateSecretRequest, ...grpc.CallOption) (*api.ChangeReply, error)
+	rotate func(api.ControlClient, context.Context, *api.RotateSecretRequest, ...grpc.CallOption) (*api.RotateSecretReply, error)
+	remove func(api.ControlClient, context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error)
+}
+
+var (
+	secretFiles = fileKind{api.Kind_KIND_SECRET, "secret", (*api.Object).GetSecret, (*cli).readValue, api.ControlClient.CreateSecret, api.ControlClient.RotateSecret, api.ControlClient.RemoveSecret}
+	configFiles = fileKind{api.Kind_KIND_CONFIG, "config", (*api.Object).GetConfig, (*cli).readConfig, api.ControlClient.CreateConfig, api.ControlClient.RotateConfig, api.ControlClient.RemoveConfig}
+)
+
+// known refuses configs where managers do not know them.
+func (k fileKind) known(ctx context.Context, d *daemon, command string) error {
+	if k.kind != api.Kind_KIND_CONFIG {
+		return nil
+	}
+	return d.needs(ctx, warden.ContainersVersion, "config "+command)
+}
+
+// creates completes the command "create", which has its help.
+func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
+	request, labels := &api.CreateSecretRequest{}, pairs{}
+	cmd.Use, cmd.Args = "create [flags] NAME FILE|-", takes(2, 2)
+	cmd.ValidArgsFunction = func(_ *cobra.Command, given []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		return nil, map[bool]cobra.ShellCompDirective{true: noFiles, false: files}[len(given) == 0] // NAME is new, FILE is there
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		data, err := k.read(c, cmd.Context(), "value of the "+k.noun, args[1])
+		if err != nil {
+			return err
+		}
+		defer clear(data)
+		request.Name, request.Data, request.Labels = args[0], data, labels
+		return c.with(func(ctx context.Context, d *daemon, _ []string) error {
+			if err := k.known(ctx, d, "create"); err != nil {
+				return err
+			}
+			reply, err := k.create(d.control, ctx, request)
+			if err != nil {
+				return err
+			}
+			c.changed(reply)
+			fmt.Fprintln(c.stdout, reply.GetId())
+			return nil
+		})(cmd, args)
+	}
+	cmd.Flags().VarP(labels, "label", "l", "set a label of the "+k.noun+" (repeatable)")
+	cmd.Flags().StringArrayVar(&request.Zones, "zone", nil, "`ZONE` whose nodes may receive the "+k.noun+" (repeatable)")
+	return cmd
+}
+
+// rotates completes the command "rotate", which has its help.
+func rotates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
+	cmd.Use, cmd.Args, cmd.ValidArgsFunction = "rotate NAME FILE|-", takes(2, 2), name(c, k.kind, files)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		data, err := k.read(c, cmd.Context(), "new value of the "+k.noun, args[1])
+		if err != nil {
+			return err
+		}
+		defer clear(data)
+		return c.with(func(ctx context.Context, d *daemon, _ []string) error {
+			if err := k.known(ctx, d, "rotate"); err != nil {
+				return err
+			}
+			reply, err := k.rotate(d.control, ctx, &api.RotateSecretRequest{Reference: args[0], Data: data})
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(c.stdout, "%s: %s\n", clean(args[0]), rotated(reply))
+			return nil
+		})(cmd, args)
+	}
+	return cmd
+}
+
+// lists returns the command "ls".
+func lists(c *cli, k fileKind, example string) *cobra.Command {
+	var flags listFlags
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List " + k.noun + "s",
+		Example: example,
+		Args:    takes(0, 0),
+		RunE: c.reading(func(ctx context.Context, d *daemon, _ []string) error {
+			r, err := flags.request(k.kind)
+			if err != nil {
+				return err
+			}
+			if err := k.known(ctx, d, "ls"); err != nil {
+				return err
+			}
+			found, err := d.browse(ctx, r)
+			if err != nil {
+				return err
+			}
+			return flags.print(c, secretListing(found.only(isNoLogin), time.Now()))
+		}),
+	}
+	flags.add(cmd, api.FilterKeys(k.kind)...)
+	return cmd
+}
+
+// removes returns the command "rm".
+func removes(c *cli, k fileKind, example string) *cobra.Command {
+	noun := k.noun
+	return &cobra.Command{
+		Use:     "rm " + strings.ToUpper(noun) + "[@VERSION]...",
+		Aliases: []string{"remove"},
+		Short:   fmt.Sprintf("Remove unused %[1]ss, or unused versions of %[1]ss", noun),
+		Long: fmt.Sprintf(`Remove %ss with all their versions, or single versions. A version that is in use cannot be removed: the current
+version, a version that a service pins, and a version that a task uses, until the task has ended.`, noun),
+		Example:           example,
+		Args:              takes(1, -1),
+		ValidArgsFunction: names(c, k.kind),
+		RunE: c.with(removal(c, func(d *daemon) func(context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error) {
+			return func(ctx context.Context, r *api.ReferenceRequest, o ...grpc.CallOption) (*api.ChangeReply, error) {
+				return k.remove(d.control, ctx, r, o...)
+			}
+		})),
+	}
+}

@@ -1,0 +1,270 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"warden/dockerview"
+)
+
+// prettyFormat is the --format that --pretty stands for, as in Docker.
+const prettyFormat = "pretty"
+
+// fact is a line of --pretty: its label, and the path of its value in what inspect shows as JSON. What is not set has no line.
+type fact struct {
+	label string           // "": the path
+	path  string           // "": the object itself
+	text  func(any) string // nil: textOf
+	below []fact           // of the object there, or of each in a list
+}
+
+// The facts of each kind are in Docker's order and have Docker's words; those that only Warden has are beside their like.
+var (
+	serviceFacts = []fact{
+		{path: "ID"},
+		{label: "Name", path: "Spec.Name"},
+		{label: "Labels", path: "Spec.Labels"},
+		{label: "Service Mode", path: "Spec.Mode", text: memberName},
+		{label: " Replicas", path: "Spec.Mode.Replicated.Replicas"},
+		{label: " Total Completions", path: "Spec.Mode.ReplicatedJob.TotalCompletions"},
+		{label: " Max Concurrent", path: "Spec.Mode.ReplicatedJob.MaxConcurrent"},
+		{label: " Running", path: "UpdateStatus.Running"},
+		{label: " Completed", path: "UpdateStatus.Completed", text: notZero},
+		{path: "UpdateStatus", below: []fact{{path: "State"}, {label: "Started", path: "StartedAt"}, {label: "Ended", path: "CompletedAt"}, {path: "Message"}}},
+		{label: "Placement", path: "Spec.TaskTemplate.Placement", below: []fact{{path: "Zone"}, {path: "Constraints"},
+			{label: "Preferences", path: "Preferences.Spread.SpreadDescriptor", text: spreads}, {label: "Max Replicas Per Node", path: "MaxReplicas", text: notZero},
+			{path: "Affinities"}, {label: "Anti-Affinities", path: "AntiAffinities"}, {path: "Strategy"}}},
+		{label: "UpdateConfig", path: "Spec.UpdateConfig", below: policyFacts("Update order")},
+		{label: "RollbackConfig", path: "Spec.RollbackConfig", below: policyFacts("Rollback order")},
+		{label: "ContainerSpec", path: "Spec.TaskTemplate.ContainerSpec", below: []fact{{path: "Image"}, {path: "Command", text: words}, {path: "Args", text: words},
+			{path: "Env", text: words}, {path: "Dir"}, {path: "User"}}},
+		{label: "Mounts", path: "Spec.TaskTemplate.ContainerSpec.Mounts", below: []fact{{path: "Target"}, {path: "Source"}, {path: "ReadOnly"}, {path: "Type"}}},
+		{label: "Configs", path: "Spec.TaskTemplate.ContainerSpec.Configs", below: fileFacts("ConfigName")},
+		{label: "Secrets", path: "Spec.TaskTemplate.ContainerSpec.Secrets", below: fileFacts("SecretName")},
+		{label: "Resources", path: "Spec.TaskTemplate.Resources", below: []fact{{path: "Reservations", below: resourceFacts}, {path: "Limits", below: resourceFacts}}},
+		{label: "Networks", path: "Spec.TaskTemplate.Networks.Name"},
+		{label: "Endpoint Mode", path: "Spec.EndpointSpec.Mode"},
+		{label: "Ports", path: "Endpoint.Ports", below: []fact{{path: "PublishedPort"}, {path: "Protocol"}, {path: "TargetPort"}, {path: "PublishMode"}, {path: "Zones"}}},
+		{label: "Healthcheck", path: "Spec.TaskTemplate.ContainerSpec.Healthcheck", below: []fact{{path: "Interval"}, {path: "Retries", text: notZero},
+			{path: "StartPeriod"}, {path: "StartInterval"}, {path: "Timeout"}, {path: "Test", text: words}}},
+	}
+	nodeFacts = []fact{
+		{path: "ID"},
+		{label: "Labels", path: "Spec.Labels"},
+		{path: "Hostname"},
+		{label: "Joined at", path: "CreatedAt"},
+		{path: "Role", text: titled},
+		{label: "Zone", path: "Spec.Zone"},
+		{label: "Zone Move", path: "ZoneMove.Message"},
+		{label: "Status", below: []fact{{label: "State", path: "Status.State", text: titled}, {label: "Message", path: "Status.Message"}, {label: "Availability", path: "Spec.Availability", text: titled},
+			{label: "Address", path: "Status.Addr"}}},
+		{label: "Manager Status", path: "ManagerStatus", below: []fact{{label: "Address", path: "Addr"}, {label: "Raft Status", path: "Reachability", text: titled}, {path: "Leader", text: yesNo}}},
+		{label: "Platform", path: "Description.Platform", below: []fact{{label: "Operating System", path: "OS"}, {path: "Architecture"}}},
+		{label: "Resources", path: "Description.Resources", below: []fact{{label: "CPUs", path: "NanoCPUs", text: cpus}, {label: "Memory", path: "MemoryBytes", text: memory}, genericFact}},
+		{label: "Abilities", path: "Description.Abilities", below: []fact{{path: "Image"}, {path: "Executor"}, {path: "Trouble"}}},
+		{label: "Engine Version", path: "Description.Engine.EngineVersion"},
+		{label: "Engine Labels", path: "Description.Engine.Labels"},
+		{path: "Certificate", below: []fact{{label: "Valid until", path: "NotAfter"}}},
+	}
+	secretFacts = []fact{
+		{path: "ID"},
+		{label: "Name", path: "Spec.Name"},
+		{label: "Version", path: "CurrentVersion"},
+		{label: "Labels", path: "Spec.Labels"},
+		{label: "Zones", path: "Spec.Zones"},
+		{label: "Registry", path: "Spec.Login.Registry"},
+		{label: "User", path: "Spec.Login.User"},
+		{label: "Created at", path: "CreatedAt"},
+		{label: "Updated at", path: "UpdatedAt"},
+		{path: "Versions", below: []fact{{path: "Version"}, {label: "Created at", path: "CreatedAt"}, {path: "Services"}, {path: "Tasks"}}},
+	}
+	resourceFacts = []fact{{label: "CPU", path: "NanoCPUs", text: cpus}, {label: "Memory", path: "MemoryBytes", text: memory}, {path: "Pids", text: notZero}, genericFact}
+	genericFact   = fact{label: "Generic", path: "GenericResources", text: genericCounts}
+)
+
+func policyFacts(order string) []fact {
+	return []fact{{path: "Parallelism"}, {path: "Delay"}, {label: "On failure", path: "FailureAction"}, {label: "Monitoring Period", path: "Monitor"},
+		{label: "Max failure ratio", path: "MaxFailureRatio"}, {label: order, path: "Order"}}
+}
+
+func fileFacts(source string) []fact {
+	return []fact{{label: "Target", path: "File.Name"}, {label: "Source", path: source}, {path: "Version", text: notZero}}
+}
+
+// prettyFlag adds --pretty, which is refused beside --format.
+func prettyFlag(cmd *cobra.Command, format *string, help string) {
+	pretty := cmd.Flags().Bool("pretty", false, help)
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if *pretty && *format != "" {
+			return usage(cmd, "give --pretty or --format, not both")
+		}
+		if *pretty {
+			*format = prettyFormat
+		}
+		return nil
+	}
+}
+
+// writeFacts prints the facts of each object, one a line, and an empty line between objects.
+func writeFacts(w io.Writer, objects []dockerview.Object, facts []fact) error {
+	var b strings.Builder
+	for i, o := range objects {
+		if i > 0 {
+			b.WriteByte('\n')
+		}
+		lines := factLines(o, facts)
+		width := 0
+		for _, l := range lines {
+			width = max(width, utf8.RuneCountInString(l[0]))
+		}
+		for _, l := range lines {
+			b.WriteString(strings.TrimRight(fmt.Sprintf("%-*s %s", width, l[0], l[1]), " ") + "\n")
+		}
+	}
+	_, err := io.WriteString(w, b.String())
+	return writeFailed(err)
+}
+
+// factLines returns labels and values. Pure, as all below.
+func factLines(o dockerview.Object, facts []fact) (lines [][2]string) {
+	for _, f := range facts {
+		v, label := valueAt(o, f.path), cmp.Or(f.label, f.path)+":"
+		if v == nil {
+			continue
+		}
+		if f.below == nil {
+			text := textOf
+			if f.text != nil {
+				text = f.text
+			}
+			if s := text(v); s != "" {
+				lines = append(lines, [2]string{label, clean(s)})
+			}
+			continue
+		}
+		list, isList := v.([]dockerview.Object)
+		if one, ok := v.(dockerview.Object); ok {
+			list = []dockerview.Object{one}
+		}
+		var below [][2]string
+		for _, each := range list {
+			for i, l := range factLines(each, f.below) {
+				indent := " "
+				if isList && i > 0 { // the first line begins an element
+					indent = "  "
+				}
+				below = append(below, [2]string{indent + l[0], l[1]})
+			}
+		}
+		if len(below) > 0 {
+			lines = append(append(lines, [2]string{label}), below...)
+		}
+	}
+	return lines
+}
+
+// valueAt returns what is at the path, nil for nothing; below a list, the texts of all its elements.
+func valueAt(v any, path string) any {
+	if path == "" {
+		return v
+	}
+	switch v := v.(type) {
+	case dockerview.Object:
+		name, rest, _ := strings.Cut(path, ".")
+		if i := slices.IndexFunc(v, func(m dockerview.Member) bool { return m.Key == name }); i >= 0 {
+			return valueAt(v[i].Value, rest)
+		}
+	case []dockerview.Object:
+		texts := make([]string, len(v))
+		for i, each := range v {
+			texts[i] = textOf(valueAt(each, path))
+		}
+		return texts
+	}
+	return nil
+}
+
+func textOf(v any) string {
+	switch v := v.(type) {
+	case nil:
+		return ""
+	case []string:
+		return strings.Join(v, ", ")
+	case map[string]string:
+		return labelText(v)
+	}
+	return fmt.Sprint(v)
+}
+
+func titled(v any) string { return title(textOf(v)) }
+
+func notZero(v any) string {
+	if s := textOf(v); s != "0" {
+		return s
+	}
+	return ""
+}
+
+func yesNo(v any) string {
+	if v == true {
+		return "Yes"
+	}
+	return "No"
+}
+
+func words(v any) string {
+	list, _ := v.([]string)
+	return strings.Join(list, " ")
+}
+
+func spreads(v any) string {
+	keys, _ := v.([]string)
+	all := make([]string, len(keys))
+	for i, key := range keys {
+		all[i] = "spread=" + key
+	}
+	return textOf(all)
+}
+
+// genericCounts returns generic resources as --generic-resource takes them.
+func genericCounts(v any) string {
+	list, _ := v.([]dockerview.Object)
+	all := make([]string, len(list))
+	for i, o := range list {
+		all[i] = fmt.Sprintf("%v=%v", valueAt(o, "DiscreteResourceSpec.Kind"), valueAt(o, "DiscreteResourceSpec.Value"))
+	}
+	return textOf(all)
+}
+
+// memberName returns the name of the one member that an object has, such as "Replicated".
+func memberName(v any) string {
+	if o, _ := v.(dockerview.Object); len(o) > 0 {
+		return o[0].Key
+	}
+	return ""
+}
+
+func cpus(v any) string {
+	n, _ := v.(int64)
+	return notZero(strconv.FormatFloat(float64(n)/1e9, 'f', -1, 64))
+}
+
+// memory returns a size as parseMemory reads it.
+func memory(v any) string {
+	n, _ := v.(int64)
+	size, unit := float64(n), 0
+	for ; size >= 1024 && unit < 4; unit++ {
+		size /= 1024
+	}
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%.4g%s", size, []string{"B", "KiB", "MiB", "GiB", "TiB"}[unit])
+}

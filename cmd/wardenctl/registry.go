@@ -1,0 +1,196 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+func registryCommand(c *cli) *cobra.Command {
+	return group("registry", "Manage logins for image registries", "  wardenctl registry login registry.example --username ci\n  wardenctl registry ls",
+		registryLoginCommand(c), registryListCommand(c), registryLogoutCommand(c))
+}
+
+func registryLoginCommand(c *cli) *cobra.Command {
+	request, fromInput, onLine := &api.LogInRequest{}, false, ""
+	cmd := &cobra.Command{
+		Use:   "login [flags] [REGISTRY]",
+		Short: "Let nodes get images from a private registry",
+		Long: `Store the user and password for a registry in the cluster, like "docker login" for a single host. Without REGISTRY, this is Docker Hub.
+
+The password is stored as a secret. A node receives it only while it gets an image from this registry for one of its tasks. Tasks never see it, and it is never written
+to the disk of a worker. With --zone, only nodes in these zones receive it.
+
+The manager asks the registry whether the password is right. Another login for the same registry replaces the first one.`,
+		Example: `  wardenctl registry login --username ci registry.example:5000
+  wardenctl registry login --username ci --password-stdin registry.example:5000 < token.txt`,
+		Args: takes(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if onLine != "" {
+				return warden.Hint(usage(cmd, "a password on the command line is visible to all users of this host"), "pass it with --password-stdin, or let the command ask for it")
+			}
+			if !fromInput && c.terminal() == nil {
+				return warden.Hint(usage(cmd, "there is no terminal to ask for the password"), "pass it with --password-stdin")
+			}
+			if len(args) > 0 {
+				request.Registry = args[0]
+			}
+			registry, err := taskspec.RegistryHost(request.Registry)
+			if err != nil {
+				return warden.Recode(warden.CodeUsage, "", err)
+			}
+			request.Registry = registry
+			if request.Data, err = c.readText(cmd.Context(), "password of "+request.User+" for "+registry, "-", warden.LoginBytesMax); err != nil {
+				return err
+			}
+			defer clear(request.Data)
+			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
+				if err := d.needs(ctx, warden.ContainersVersion, "registry login"); err != nil {
+					return err
+				}
+				reply, err := d.control.LogIn(ctx, request)
+				if err != nil {
+					return err
+				}
+				c.changed(reply)
+				done := "logged in as"
+				if len(reply.GetWarnings()) > 0 { // the registry may not have been asked
+					done = "stored the login of"
+				}
+				fmt.Fprintf(c.stdout, "%s: %s %s\n", registry, done, clean(request.User))
+				return nil
+			})(cmd, args)
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVarP(&request.User, "username", "u", "", "`NAME` of the user")
+	flags.BoolVar(&fromInput, "password-stdin", false, "read the password from standard input")
+	flags.StringArrayVar(&request.Zones, "zone", nil, "`ZONE` whose nodes may receive the password (repeatable; default: as before, or any zone)")
+	flags.StringVarP(&onLine, "password", "p", "", "refused")
+	flags.MarkHidden("password")
+	cmd.MarkFlagRequired("username")
+	return cmd
+}
+
+func registryListCommand(c *cli) *cobra.Command {
+	var flags listFlags
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List the registries that nodes can log in to",
+		Example: "  wardenctl registry ls",
+		Args:    takes(0, 0),
+		RunE: c.reading(func(ctx context.Context, d *daemon, _ []string) error {
+			found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET, Local: flags.local})
+			if err != nil {
+				return err
+			}
+			now := time.Now()
+			return flags.print(c, listing{
+				fields: []string{"ID", "Registry", "User", "Zones", "CreatedAt", "UpdatedAt"},
+				shown:  []string{"Registry", "User", "Zones", "UpdatedAt"},
+				rows: found.only(isLogin).rows(func(line *api.Line) row {
+					s := line.GetObject().GetSecret()
+					return row{"ID": s.GetId(), "Registry": s.GetLogin().GetRegistry(), "User": s.GetLogin().GetUser(), "Zones": strings.Join(s.GetZones(), ","),
+						"CreatedAt": ago(s.GetMeta().GetCreatedNs(), now), "UpdatedAt": ago(s.GetMeta().GetUpdatedNs(), now)}
+				}),
+			})
+		}),
+	}
+	flags.add(cmd)
+	return cmd
+}
+
+func registryLogoutCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use:     "logout [REGISTRY]...",
+		Short:   "Remove the logins for registries",
+		Long:    `Remove the logins for registries; without REGISTRY, the one for Docker Hub. Running tasks continue. Nodes keep the images that they have.`,
+		Example: "  wardenctl registry logout registry.example:5000",
+		Args:    takes(0, -1),
+		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			d, err := c.connect()
+			if err != nil {
+				return nil, noFiles
+			}
+			defer d.conn.Close()
+			ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
+			defer cancel()
+			var words []string
+			logins, _ := d.logins(ctx, true) // none where nobody answers
+			for registry := range logins {
+				if strings.HasPrefix(registry, begun) && !slices.Contains(given, registry) {
+					words = append(words, registry)
+				}
+			}
+			slices.Sort(words)
+			return words, noFiles
+		},
+		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
+			if len(args) == 0 {
+				args = []string{""}
+			}
+			logins, err := d.logins(ctx, false)
+			if err != nil {
+				return err
+			}
+			return c.each(args, func(ref string) (string, error) {
+				registry, err := taskspec.RegistryHost(ref)
+				if err != nil {
+					return "", warden.Recode(warden.CodeUsage, "", err)
+				}
+				if logins[registry] == nil {
+					return "", warden.Hint(warden.Errorf(warden.CodeNotFound, "", "there is no login for registry %s", registry), "see `wardenctl registry ls`")
+				}
+				reply, err := d.control.RemoveSecret(ctx, &api.ReferenceRequest{Reference: logins[registry].GetId()})
+				if err != nil {
+					return "", err
+				}
+				c.changed(reply)
+				return registry, nil
+			})
+		}),
+	}
+}
+
+// logins returns the secrets that have logins, by registry.
+func (d *daemon) logins(ctx context.Context, local bool) (map[string]*api.Secret, error) {
+	found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET, Local: local})
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]*api.Secret{}
+	for line, err := range found.only(isLogin).each() {
+		if err != nil {
+			return nil, err
+		}
+		s := line.GetObject().GetSecret()
+		all[s.GetLogin().GetRegistry()] = s
+	}
+	return all, nil
+}
+
+func isLogin(line *api.Line) bool { return line.GetObject().GetSecret().GetLogin() != nil }
+
+func isNoLogin(line *api.Line) bool { return !isLogin(line) }
+
+// checkLogin honours --with-registry-auth: nodes log in by themselves where the cluster has a login.
+func (u *serviceChange) checkLogin(ctx context.Context, d *daemon, image string) error {
+	registry := taskspec.Registry(image)
+	if !u.withLogin || registry == "" {
+		return nil
+	}
+	logins, err := d.logins(ctx, false)
+	if err != nil || logins[registry] != nil {
+		return err
+	}
+	return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "--with-registry-auth: there is no login for registry %s", registry), "log in first: `wardenctl registry login --username USER "+registry+"`")
+}

@@ -1,0 +1,287 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/docker/go-units"
+	"github.com/spf13/pflag"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// containerChange is what flags change of a task's container.
+type containerChange struct {
+	confinement                            api.Confinement
+	readOnly, tty, init                    bool
+	user, hostname, workdir, stopSignal    string
+	entrypoint                             []string
+	limitPids                              int64
+	groups, dns, dnsSearch, dnsOptions     listChange
+	capabilityAdd, capabilityDrop          []string
+	sysctlAdd                              pairs
+	sysctlRemove, ulimitRemove, hostRemove []string
+	ulimits                                []*api.Ulimit
+	hosts                                  []*api.HostEntry
+}
+
+// listChange adds to a list of texts and removes from it.
+type listChange struct{ add, remove []string }
+
+// containerFlags are the flags that change a task's container; the lists exist with "-add" or "-rm" on update.
+var containerFlags = []string{"confinement", "read-only", "tty", "user", "hostname", "workdir", "stop-signal", "entrypoint", "limit-pids", "cap-add", "cap-drop",
+	"group", "dns", "dns-search", "dns-option", "sysctl", "ulimit", "host"}
+
+func (u *serviceChange) addContainer(c *cli, flags *pflag.FlagSet) {
+	k, short := &u.container, func(string) string { return "" }
+	if u.create {
+		short = func(letter string) string { return letter }
+	}
+	k.sysctlAdd = pairs{}
+	flagOf(flags, &k.confinement, "confinement", "ordinary|strict", "what tasks may do beside their own work: as images expect it, or nothing"+map[bool]string{true: ` (default strict for "host", else ordinary)`}[u.create], parseConfinement)
+	flags.BoolVar(&k.readOnly, "read-only", false, "mount the root of tasks read-only")
+	flags.BoolVarP(&k.tty, "tty", short("t"), false, "give tasks a terminal")
+	flags.BoolVar(&k.init, "init", true, "run an init process in tasks; they always have one")
+	flags.StringVarP(&k.user, "user", short("u"), "", "run the program as `USER`[:GROUP], names or numbers")
+	flags.StringVar(&k.hostname, "hostname", "", "`NAME` of the host that tasks see")
+	flags.StringVarP(&k.workdir, "workdir", short("w"), "", "`FOLDER` that the program starts in")
+	flagOf(flags, &k.stopSignal, "stop-signal", "signal", "signal that asks the program to end", parseSignal)
+	flagOf(flags, &k.entrypoint, "entrypoint", "command", "run this instead of the image's entrypoint, split at spaces outside quotes; an empty string: no entrypoint", parseEntrypoint)
+	flagOf(flags, &k.limitPids, "limit-pids", "n", fmt.Sprintf("processes and threads that each task may have (0: %d, and %d with strict confinement)", taskspec.PidsOrdinary, taskspec.PidsStrict), parseCount)
+	flags.StringArrayVar(&k.capabilityAdd, "cap-add", nil, "allow `CAPABILITY`, such as NET_ADMIN, or ALL (repeatable)")
+	flags.StringArrayVar(&k.capabilityDrop, "cap-drop", nil, "take `CAPABILITY` away, or ALL (repeatable)")
+	for _, l := range []struct {
+		list       *listChange
+		name, help string
+	}{
+		{&k.groups, "group", "further `GROUP` of the program's user"}, {&k.dns, "dns", "`ADDRESS` of a DNS server for names outside the cluster"},
+		{&k.dnsSearch, "dns-search", "search `DOMAIN` for names outside the cluster"}, {&k.dnsOptions, "dns-option", "`OPTION` of resolv.conf"},
+	} {
+		flags.StringArrayVar(&l.list.add, u.adds(l.name), nil, l.help+" (repeatable)")
+		if !u.create {
+			flags.StringArrayVar(&l.list.remove, l.name+"-rm", nil, "remove it again: "+l.help+" (repeatable)")
+		}
+	}
+	flags.Var(k.sysctlAdd, u.adds("sysctl"), "set a kernel parameter of the tasks' own namespaces (repeatable)")
+	flags.Var(&eachOf{kind: "ulimit", take: k.addUlimit}, u.adds("ulimit"), "limit of the program: NAME=SOFT[:HARD], such as nofile=65536 (repeatable)")
+	host := &eachOf{kind: "host", take: k.addHost}
+	if u.create {
+		host.take = func(text string) error {
+			if strings.Contains(text, "://") { // the daemon's socket, as for every other command
+				c.host = text
+				return nil
+			}
+			return k.addHost(text)
+		}
+		flags.VarP(host, "host", "H", "line of the tasks' /etc/hosts: NAME:ADDRESS (repeatable); unix:///path is the address of the daemon's socket, as for all commands")
+		return
+	}
+	flags.Var(host, "host-add", "line of the tasks' /etc/hosts: NAME:ADDRESS (repeatable)")
+	flags.StringArrayVar(&k.hostRemove, "host-rm", nil, "remove `NAME`[:ADDRESS] from the tasks' /etc/hosts (repeatable)")
+	flags.StringArrayVar(&k.sysctlRemove, "sysctl-rm", nil, "remove the kernel parameter `NAME` (repeatable)")
+	flags.StringArrayVar(&k.ulimitRemove, "ulimit-rm", nil, "remove the limit `NAME` (repeatable)")
+}
+
+// eachOf is a flag that may be given several times, each text being taken at once.
+type eachOf struct {
+	kind string
+	all  []string
+	take func(string) error
+}
+
+func (e *eachOf) String() string { return strings.Join(e.all, ",") }
+func (e *eachOf) Type() string   { return e.kind }
+func (e *eachOf) Set(text string) error {
+	e.all = append(e.all, text)
+	return e.take(text)
+}
+
+func parseConfinement(s string) (api.Confinement, error) {
+	for _, c := range []api.Confinement{api.Confinement_CONFINEMENT_ORDINARY, api.Confinement_CONFINEMENT_STRICT} {
+		if s == c.Word() {
+			return c, nil
+		}
+	}
+	return 0, errors.New("want ordinary or strict")
+}
+
+func parseSignal(s string) (string, error) {
+	name := taskspec.SignalName(s)
+	if s != "" && taskspec.SignalNumber(name) == 0 {
+		return "", errors.New("want the name of a signal, such as SIGQUIT")
+	}
+	return name, nil
+}
+
+// parseEntrypoint returns one empty word for no entrypoint: none at all would be the image's.
+func parseEntrypoint(s string) ([]string, error) {
+	words, err := splitWords(s)
+	if err == nil && len(words) == 0 {
+		words = []string{""}
+	}
+	return words, err
+}
+
+func parseCount(s string) (int64, error) {
+	n, err := strconv.ParseUint(s, 10, 32)
+	if err != nil {
+		return 0, errors.New("want a number")
+	}
+	return int64(n), nil
+}
+
+func (k *containerChange) addUlimit(text string) error {
+	u, err := units.ParseUlimit(strings.TrimSpace(text))
+	if err != nil {
+		return errors.New("want NAME=SOFT[:HARD], such as nofile=1024:65536")
+	}
+	k.ulimits = append(k.ulimits, &api.Ulimit{Name: u.Name, Soft: u.Soft, Hard: u.Hard})
+	return nil
+}
+
+// addHost takes NAME:ADDRESS; an address of IPv6 has colons of its own, and may stand in brackets.
+func (k *containerChange) addHost(text string) error {
+	name, address, ok := strings.Cut(strings.TrimSpace(text), ":")
+	if equal := strings.IndexByte(text, '='); !ok || equal >= 0 && equal < len(name) {
+		name, address, ok = strings.Cut(strings.TrimSpace(text), "=")
+	}
+	address = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
+	if !ok || name == "" || address == "" {
+		return errors.New("want NAME:ADDRESS")
+	}
+	k.hosts = append(k.hosts, &api.HostEntry{Name: name, Address: address})
+	return nil
+}
+
+// contains returns the flag that names a change of the container; "" where none does.
+func (u *serviceChange) contains() string {
+	for _, flag := range containerFlags {
+		for _, name := range []string{flag, flag + "-add", flag + "-rm"} {
+			if name == "host" && len(u.container.hosts) == 0 {
+				continue // it was the daemon's socket
+			}
+			if u.given(name) {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+// refreshes returns the flag that asks for a secret or config to be replaced in place; "" where none does.
+func (u *serviceChange) refreshes() string {
+	for noun, refs := range map[string][]string{"secret": u.secretAdd, "config": u.configAdd} {
+		for _, s := range refs {
+			if r, err := parseSecretReference(s); err == nil && r.InPlace() {
+				return u.adds(noun) + " with on-change"
+			}
+		}
+	}
+	return ""
+}
+
+// checkContainer refuses what no service can have. Errors: CodeUsage.
+func (u *serviceChange) checkContainer() error {
+	if u.given("init") && !u.container.init {
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "tasks always run under an init process"), "leave out --init=false; a program that is an init itself works, too")
+	}
+	return nil
+}
+
+// contain changes what the tasks find around them, and returns what it should have removed and did not find. Pure.
+func (u *serviceChange) contain(t *api.TaskSpec) (missing []string) {
+	if u.contains() == "" {
+		return nil
+	}
+	k, c := &u.container, t.GetContainer()
+	if c == nil {
+		c = &api.Container{}
+	}
+	set(u, "confinement", &c.Confinement, k.confinement)
+	set(u, "read-only", &c.ReadOnly, k.readOnly)
+	set(u, "tty", &c.Tty, k.tty)
+	set(u, "user", &c.User, k.user)
+	set(u, "hostname", &c.Hostname, k.hostname)
+	set(u, "workdir", &c.Workdir, k.workdir)
+	set(u, "stop-signal", &c.StopSignal, k.stopSignal)
+	set(u, "entrypoint", &c.Entrypoint, k.entrypoint)
+	if u.given("limit-pids") {
+		if t.Resources == nil {
+			t.Resources = &api.Resources{}
+		}
+		t.Resources.LimitPids = k.limitPids
+	}
+	c.CapabilityAdd, c.CapabilityDrop = taskspec.ChangeCapabilities(c.CapabilityAdd, c.CapabilityDrop, k.capabilityAdd, k.capabilityDrop)
+	missing = append(missing, k.groups.change(&c.Groups, "group")...)
+	missing = append(missing, k.dns.change(&c.DnsServers, "DNS server")...)
+	missing = append(missing, k.dnsSearch.change(&c.DnsSearches, "DNS search domain")...)
+	missing = append(missing, k.dnsOptions.change(&c.DnsOptions, "DNS option")...)
+	missing = append(missing, relabel(&c.Sysctls, "sysctl", k.sysctlRemove, k.sysctlAdd)...)
+	ulimit := func(name string) func(*api.Ulimit) bool {
+		return func(l *api.Ulimit) bool { return l.GetName() == name }
+	}
+	for _, name := range k.ulimitRemove {
+		if !slices.ContainsFunc(c.Ulimits, ulimit(name)) {
+			missing = append(missing, "ulimit "+name)
+		}
+		c.Ulimits = slices.DeleteFunc(c.Ulimits, ulimit(name))
+	}
+	for _, l := range k.ulimits {
+		c.Ulimits = append(slices.DeleteFunc(c.Ulimits, ulimit(l.GetName())), l)
+	}
+	for _, text := range k.hostRemove {
+		name, address, _ := strings.Cut(text, ":")
+		fits := func(h *api.HostEntry) bool {
+			return h.GetName() == name && (address == "" || h.GetAddress() == address)
+		}
+		if !slices.ContainsFunc(c.Hosts, fits) {
+			missing = append(missing, "host "+text)
+		}
+		c.Hosts = slices.DeleteFunc(c.Hosts, fits)
+	}
+	for _, h := range k.hosts {
+		if !slices.ContainsFunc(c.Hosts, func(o *api.HostEntry) bool { return o.GetName() == h.GetName() && o.GetAddress() == h.GetAddress() }) {
+			c.Hosts = append(c.Hosts, h)
+		}
+	}
+	t.Container = c
+	return missing
+}
+
+// change makes the change in a list.
+func (l listChange) change(list *[]string, what string) (missing []string) {
+	for _, s := range l.remove {
+		if !slices.Contains(*list, s) {
+			missing = append(missing, what+" "+s)
+		}
+		*list = slices.DeleteFunc(*list, func(have string) bool { return have == s })
+	}
+	for _, s := range l.add {
+		if !slices.Contains(*list, s) {
+			*list = append(*list, s)
+		}
+	}
+	return missing
+}
+
+// knowsContainers reports whether the cluster's managers give a task's container a meaning. Where they do not, flags that ask for it are refused.
+func (u *serviceChange) knowsContainers(ctx context.Context, d *daemon) (bool, error) {
+	if len(u.mounts.add) > 0 {
+		return true, d.needs(ctx, warden.ContainersVersion, "--"+u.adds("mount"))
+	}
+	if flag := cmp.Or(u.contains(), u.checks(), u.refreshes(), u.replaces(), u.places()); flag != "" {
+		return true, d.needs(ctx, warden.ContainersVersion, "--"+flag)
+	}
+	if !u.create {
+		return false, nil
+	}
+	cluster, err := d.cluster(ctx)
+	return cluster.GetApplyVersion() >= warden.ContainersVersion, err
+}

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// policyChange is what the flags of one kind, "update" or "rollback", change of how tasks are replaced.
+type policyChange struct {
+	kind           string
+	parallelism    uint32
+	delay, monitor time.Duration
+	action         api.FailureAction
+	order          api.UpdateOrder
+	failureRatio   float64
+}
+
+func (p *policyChange) add(flags *pflag.FlagSet, kind, when string, create bool) {
+	p.kind = kind
+	byDefault, parallelism := func(string) string { return "" }, uint32(0) // an update of the service keeps what is not given
+	if create {
+		byDefault, parallelism = func(value string) string { return " (default " + value + ")" }, defaultParallelism
+	}
+	actions, parse := "pause|continue", parseOne("want pause or continue", api.FailureAction.Word, api.FailureAction_FAILURE_ACTION_PAUSE, api.FailureAction_FAILURE_ACTION_CONTINUE)
+	if kind == "update" {
+		actions = "pause|continue|rollback"
+		parse = parseOne("want pause, continue or rollback", api.FailureAction.Word, api.FailureAction_FAILURE_ACTION_PAUSE, api.FailureAction_FAILURE_ACTION_CONTINUE, api.FailureAction_FAILURE_ACTION_ROLLBACK)
+	}
+	flags.Uint32Var(&p.parallelism, kind+"-parallelism", parallelism, "replace `N` tasks at once when the service is "+when+" (0: all)")
+	flagOf(flags, &p.delay, kind+"-delay", "duration", "when a new task runs, wait this long before replacing the next old task", zeroOr(parseDuration))
+	flagOf(flags, &p.monitor, kind+"-monitor", "duration", "a new task that ends sooner than this counts as failed"+byDefault(warden.UpdateMonitor.String()), zeroOr(parseDuration))
+	flagOf(flags, &p.failureRatio, kind+"-max-failure-ratio", "ratio", "part of the tasks, from 0 to 1, that may fail before the failure action is taken"+byDefault("0"), parseRatio)
+	flagOf(flags, &p.action, kind+"-failure-action", actions, "what to do when more new tasks fail than that"+byDefault(taskspec.ActionPause), parse)
+	flagOf(flags, &p.order, kind+"-order", "stop-first|start-first", "stop the old task before the new one starts, or once the new one takes connections"+byDefault(taskspec.OrderStopFirst),
+		parseOne("want stop-first or start-first", api.UpdateOrder.Word, api.UpdateOrder_UPDATE_ORDER_STOP_FIRST, api.UpdateOrder_UPDATE_ORDER_START_FIRST))
+}
+
+// replaces returns the flag about how tasks are replaced that older managers would ignore; "" where none is given.
+func (u *serviceChange) replaces() string {
+	for _, flag := range []string{"mode", "max-concurrent", "restart-window", "update-monitor", "update-max-failure-ratio", "update-failure-action", "update-order",
+		"rollback-parallelism", "rollback-delay", "rollback-monitor", "rollback-max-failure-ratio", "rollback-failure-action", "rollback-order"} {
+		if u.given(flag) {
+			return flag
+		}
+	}
+	return ""
+}
+
+// change makes the change in a policy, and returns nil for the one that a service without any has.
+func (p *policyChange) change(u *serviceChange, policy *api.UpdatePolicy) *api.UpdatePolicy {
+	plain := &api.UpdatePolicy{Parallelism: defaultParallelism}
+	if policy == nil {
+		policy = api.Clone(plain)
+	}
+	set(u, p.kind+"-parallelism", &policy.Parallelism, p.parallelism)
+	set(u, p.kind+"-delay", &policy.DelayNs, int64(p.delay))
+	set(u, p.kind+"-monitor", &policy.MonitorNs, int64(p.monitor))
+	set(u, p.kind+"-max-failure-ratio", &policy.MaxFailureRatio, p.failureRatio)
+	set(u, p.kind+"-failure-action", &policy.FailureAction, unlessFirst(p.action))
+	set(u, p.kind+"-order", &policy.Order, unlessFirst(p.order))
+	if proto.Equal(policy, plain) {
+		return nil
+	}
+	return policy
+}
+
+// unlessFirst gives the default its one spelling in specs, which is to be left out.
+func unlessFirst[T ~int32](value T) T {
+	if value == 1 {
+		return 0
+	}
+	return value
+}
+
+// parseOne understands the words of the values.
+func parseOne[T any](want string, word func(T) string, values ...T) func(string) (T, error) {
+	return func(s string) (T, error) {
+		for _, v := range values {
+			if word(v) == s {
+				return v, nil
+			}
+		}
+		var none T
+		return none, errors.New(want)
+	}
+}
+
+func parseRatio(s string) (float64, error) {
+	f, err := strconv.ParseFloat(s, 64)
+	if err != nil || !(f >= 0 && f <= 1) {
+		return 0, errors.New(`want a number from 0 to 1, such as "0.2"`)
+	}
+	return f, nil
+}

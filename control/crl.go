@@ -1,0 +1,21 @@
+package control
+
+import (
+	"context"
+
+	"warden/api"
+)
+
+// crlPart is how much of a revocation list one message has.
+const crlPart = 1 << 20
+
+// revocationList sends a revocation list.
+func (s *call) revocationList(ctx context.Context, r *api.RevocationListRequest, send func(*api.RevocationListPart) error) error {
+	der, err := s.cfg.Cluster.RevocationList(ctx, r.Root)
+	for len(der) > 0 && err == nil {
+		n := min(len(der), crlPart)
+		err = send(&api.RevocationListPart{Data: der[:n]})
+		der = der[n:]
+	}
+	return err
+}

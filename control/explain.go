@@ -1,0 +1,59 @@
+package control
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+)
+
+// explainPlacement says which nodes would take one more task of a service, as this replica and the leader's view of the nodes' sessions have it.
+func (s *call) explainPlacement(ctx context.Context, r *api.ExplainPlacementRequest) (*api.ExplainPlacementReply, error) {
+	const op = "explaining the placement"
+	if (r.Reference == "") == (r.Spec.GetTask() == nil) {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "want a service, or the spec of a new one")
+	}
+	if s.cfg.Explain == nil {
+		return nil, warden.Errorf(warden.CodeUnsupported, op, "this manager places no tasks")
+	}
+	if err := s.catchUp(ctx); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	v := s.cfg.Store.View()
+	service := &api.Service{Id: warden.NewID(), SpecVersion: 1}
+	if r.Reference != "" {
+		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		if err != nil {
+			return nil, err
+		}
+		service = v.Service(id)
+	} else {
+		service.Spec = api.Clone(r.Spec)
+		if err := warden.CheckName("service", service.Spec.Name); err != nil {
+			return nil, err
+		}
+		if v.ServiceByName(service.Spec.Name) != nil {
+			return nil, warden.Errorf(warden.CodeExists, op, "a service named %s exists", service.Spec.Name)
+		}
+		if err := checkService(v, op, service.Spec, nil); err != nil {
+			return nil, err
+		}
+		service.Ports = service.Spec.Ports
+	}
+	states, err := s.nodeStates(ctx, v)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	known := statesByID(states)
+	reply := &api.ExplainPlacementReply{Nodes: s.cfg.Explain(v, func(id string) api.Liveness { return known[id].GetLiveness() }, service)}
+	bytes := 0
+	for i, n := range reply.Nodes {
+		if bytes += proto.Size(n) + 8; bytes > warden.MessageMax/2 {
+			reply.Nodes, reply.LeftOut = reply.Nodes[:i], uint32(len(reply.Nodes)-i)
+			break
+		}
+	}
+	return reply, nil
+}

@@ -1,0 +1,168 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+	"warden/taskspec"
+)
+
+// Bounds of what a manager asks registries for callers.
+const (
+	resolveFor     = 5 * time.Second
+	silentFor      = time.Minute // a registry that did not answer is not asked again
+	resolvesAtOnce = 8
+)
+
+// resolveImage finds the digest of what an image's tag names at present. The caller names the registry, so this manager asks only one whose images
+// the service's zone allows, and tells of the answer nothing but the digest, or why there is none. What else is wrong with the image or the zone,
+// the call that stores the service says.
+func (s *call) resolveImage(ctx context.Context, r *api.ResolveImageRequest) (*api.ResolveImageReply, error) {
+	reply := &api.ResolveImageReply{Image: r.Image}
+	if taskspec.IsPinned(r.Image) {
+		return reply, nil
+	}
+	if taskspec.Registry(r.Image) == "" {
+		reply.Warning = "it is not an image of a registry"
+		return reply, nil
+	}
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	v := s.cfg.Store.View()
+	zone := v.Zone(cmp.Or(r.Zone, warden.DefaultZone))
+	if zone == nil || !zone.TaskPolicy.Values().MayAllow(r.Image) {
+		return reply, nil
+	}
+	pinned, platforms, err := s.askRegistry(ctx, v, r.Image, zone.Name)
+	log := s.cfg.Logger.With("subject", s.actor.Kind+":"+s.actor.Name, "via", s.actor.Via, "image", r.Image)
+	if err != nil {
+		log.Info("could not find the digest of an image", "error", err)
+		reply.Warning = withHint(err)
+		return reply, nil
+	}
+	log.Info("found the digest of an image", "pinned", pinned)
+	reply.Image, reply.Platforms = pinned, platforms
+	return reply, nil
+}
+
+// askRegistry returns the image with its digest, and the platforms that it is made for, where the registry names them.
+func (s *call) askRegistry(ctx context.Context, v *store.View, ref, zone string) (pinned string, platforms []string, err error) {
+	if s.cfg.Resolve == nil {
+		return "", nil, warden.Errorf(warden.CodeUnsupported, "", "this manager asks no registries")
+	}
+	registry := taskspec.Registry(ref)
+	if ago, is := s.silent.since(registry, time.Now()); is {
+		return "", nil, noAnswer("registry %s did not answer %s ago; it is asked again in %s", registry, ago.Round(time.Second), (silentFor - ago).Round(time.Second))
+	}
+	ctx, cancel := context.WithTimeout(ctx, resolveFor)
+	defer cancel()
+	done, err := s.mayAsk(ctx)
+	if err != nil {
+		return "", nil, err
+	}
+	defer done()
+	login, err := loginFor(v, registry, zone)
+	if err != nil {
+		return "", nil, err
+	}
+	defer login.Password.Wipe()
+	pinned, platforms, err = s.cfg.Resolve(ctx, ref, login)
+	if err != nil && ctx.Err() != nil {
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			s.silent.add(registry, time.Now())
+		}
+		return "", nil, noAnswer("registry %s did not answer within %s", registry, resolveFor)
+	}
+	return pinned, platforms, err
+}
+
+func noAnswer(format string, args ...any) error {
+	return warden.Hint(warden.Errorf(warden.CodeTimeout, "", format, args...), "with --no-resolve-image, it is not asked")
+}
+
+// silent remembers for silentFor which registries did not answer, so that of many services without a way to the registry only the first one waits.
+type silent struct {
+	mu sync.Mutex
+	at map[string]time.Time // guarded by mu
+}
+
+// since returns how long ago the registry did not answer, and whether that counts.
+func (s *silent) since(registry string, now time.Time) (ago time.Duration, is bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at, is := s.at[registry]
+	return now.Sub(at), is && now.Sub(at) < silentFor
+}
+
+func (s *silent) add(registry string, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.at, func(_ string, at time.Time) bool { return now.Sub(at) >= silentFor })
+	if s.at == nil {
+		s.at = map[string]time.Time{}
+	}
+	s.at[registry] = now
+}
+
+// mayAsk waits until this manager may ask one more registry for a caller, which ends with done. Errors: CodeLimited.
+func (s *call) mayAsk(ctx context.Context) (done func(), err error) {
+	select {
+	case s.resolving <- struct{}{}:
+		return func() { <-s.resolving }, nil
+	case <-ctx.Done():
+		return nil, warden.Errorf(warden.CodeLimited, "", "this manager asks too many registries at once")
+	}
+}
+
+// withHint returns the text of an error that becomes a warning.
+func withHint(err error) string {
+	if hint := warden.HintOf(err); hint != "" {
+		return err.Error() + " (" + hint + ")"
+	}
+	return err.Error()
+}
+
+// images has a node list its images, or remove those that no task has, no service runs and no service may go back to.
+func (s *call) images(ctx context.Context, r *api.NodeImagesRequest) (*api.ImagesReply, error) {
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	v := s.cfg.Store.View()
+	id, err := v.Resolve(api.Kind_KIND_NODE, r.Reference)
+	if err != nil {
+		return nil, err
+	}
+	op, ask := "listing the images of node "+v.Node(id).Hostname, &api.ImagesRequest{Prune: r.Prune}
+	if r.Prune {
+		op, ask.Keep = "removing images of node "+v.Node(id).Hostname, NeededImages(v, v.Node(id))
+	}
+	reply, err := s.cfg.Cluster.NodeImages(ctx, id, ask)
+	return reply, warden.Wrap(op, err)
+}
+
+// NeededImages returns the images that the node may have to run again, each once: those of its tasks, and of its zone's services and their previous versions.
+func NeededImages(v *store.View, n *api.Node) []string {
+	needed := map[string]bool{}
+	for _, sv := range v.Services() {
+		if sv.Spec.Task.Zone == n.Zone {
+			needed[sv.Spec.Task.Image], needed[sv.GetPrevious().GetSpec().GetTask().GetImage()] = true, true
+		}
+	}
+	for _, t := range v.TasksByNode(n.Id) {
+		if !t.Status.GetState().Ended() {
+			needed[t.Spec.GetImage()] = true
+		}
+	}
+	delete(needed, "")
+	delete(needed, warden.HostImage)
+	return slices.Sorted(maps.Keys(needed))
+}

@@ -1,0 +1,72 @@
+package control_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// A zone gets an offline limit, another one and none. Who sets it learns which nodes are too old to know it.
+func TestOfflineLimit(t *testing.T) {
+	w := newWorld(t)
+	do[*api.ChangeReply](t, w.Server, "CreateZone", &api.CreateZoneRequest{Name: "shops", OfflineLimitNs: int64(time.Hour)})
+	set := func(d time.Duration) *api.ChangeReply {
+		t.Helper()
+		reply := do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "shops", OfflineLimitNs: proto.Int64(int64(d))})
+		if got := time.Duration(w.store.View().Zone("shops").OfflineLimitNs); got != d {
+			t.Errorf("the limit is %s, want %s", got, d)
+		}
+		return reply
+	}
+	if got := time.Duration(w.store.View().Zone("shops").OfflineLimitNs); got != time.Hour {
+		t.Errorf("the limit of the new zone is %s", got)
+	}
+	if reply := set(2 * time.Hour); len(reply.Warnings) > 0 {
+		t.Errorf("warnings %q without nodes", reply.Warnings)
+	}
+	do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "shops", HostNetworkForbidden: proto.Bool(true)})
+	if got := time.Duration(w.store.View().Zone("shops").OfflineLimitNs); got != 2*time.Hour {
+		t.Errorf("another change of the zone made the limit %s", got)
+	}
+	set(0)
+	short := int64(warden.OfflineLimitMin - time.Second)
+	for method, ask := range map[string]proto.Message{
+		"UpdateZone": &api.UpdateZoneRequest{Reference: "shops", OfflineLimitNs: &short}, "CreateZone": &api.CreateZoneRequest{Name: "new", OfflineLimitNs: short},
+	} {
+		_, err := call(t.Context(), w.Server, method, ask)
+		wantError(t, method+" with a limit that is too short", err, warden.CodeInvalid, "the offline limit is 59s, but the shortest is 1m0s")
+	}
+
+	for name, version := range map[string]uint32{"old": warden.OfflineVersion - 1, "new": warden.OfflineVersion} {
+		token := storetest.Token(api.Role_ROLE_WORKER)
+		n := storetest.Node(name, token)
+		n.Zone, token.Zone, n.LeafZone = "shops", "shops", "shops"
+		n.Description = &api.NodeDescription{Hostname: name, ApplyVersion: version}
+		storetest.Propose(t, w.store, store.Put(token, 0))
+		storetest.Propose(t, w.store, storetest.Join(n)...)
+	}
+	if reply := set(time.Hour); len(reply.Warnings) != 1 || !strings.HasSuffix(reply.Warnings[0], "until they are upgraded: old") {
+		t.Errorf("the warnings are %q, want the old node alone", reply.Warnings)
+	}
+	if reply := set(0); len(reply.Warnings) > 0 {
+		t.Errorf("taking the limit back warns %q", reply.Warnings)
+	}
+}
+
+func TestOfflineLimitNeedsItsRules(t *testing.T) {
+	w := newWorldOf(t, 3)
+	hour := int64(time.Hour)
+	for method, ask := range map[string]proto.Message{
+		"UpdateZone": &api.UpdateZoneRequest{Reference: "pci", OfflineLimitNs: &hour}, "CreateZone": &api.CreateZoneRequest{Name: "new", OfflineLimitNs: hour},
+	} {
+		_, err := call(t.Context(), w.Server, method, ask)
+		wantError(t, method, err, warden.CodeUnsupported, "offline limits become available when all managers are upgraded")
+	}
+}

@@ -1,0 +1,27 @@
+package control
+
+import (
+	"cmp"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+)
+
+// rezone has the node move to the zone, or, where it has yet to leave its own, stay there. Before warden.MovesVersion its record changes at once.
+func rezone(v *store.View, n *api.Node, zone string) (warnings []string, err error) {
+	switch {
+	case zone == "" || zone == cmp.Or(n.NextZone, n.Zone):
+		return nil, nil
+	case v.Zone(zone) == nil:
+		return nil, noZone("moving node "+n.Id, zone)
+	case v.ApplyVersion() < warden.MovesVersion:
+		n.Zone = zone
+		return []string{"its tasks move to other nodes, and its certificate is renewed with the new zone"}, nil
+	}
+	n.NextZone = zone // the apply clears it for a node that is there
+	if zone == n.Zone {
+		return []string{"it stays in zone " + zone}, nil
+	}
+	return []string{"its tasks move to other nodes, what they had is wiped, and then it gets its certificate for zone " + zone + ": `wardenctl node ls` shows how far it is"}, nil
+}

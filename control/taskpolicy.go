@@ -1,0 +1,72 @@
+package control
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// changePolicy returns what a zone allows its tasks after the change that r asks for; nil where that is the default. Errors: CodeInvalid, CodeTooLarge.
+func changePolicy(now *api.TaskPolicy, r *api.UpdateZoneRequest) (*api.TaskPolicy, error) {
+	next := &api.TaskPolicy{}
+	if now != nil {
+		next = api.Clone(now)
+	}
+	switch r.GetConfinement() {
+	case api.Confinement_CONFINEMENT_UNSPECIFIED:
+	case api.Confinement_CONFINEMENT_ORDINARY:
+		next.Confinement = api.Confinement_CONFINEMENT_UNSPECIFIED
+	case api.Confinement_CONFINEMENT_STRICT:
+		next.Confinement = r.GetConfinement()
+	default:
+		return nil, warden.Errorf(warden.CodeInvalid, "", "the confinement is neither strict nor ordinary")
+	}
+	next.CapabilityAdd, next.CapabilityDrop = taskspec.ChangeCapabilities(next.CapabilityAdd, next.CapabilityDrop, r.GetCapabilityAdd(), r.GetCapabilityDrop())
+	var err error
+	if next.Images, err = changeImages(next.Images, r.GetImagesRemove(), r.GetImagesAdd()); err != nil {
+		return nil, err
+	}
+	next.BindMounts = slices.DeleteFunc(next.BindMounts, func(have string) bool { return slices.Contains(r.GetBindMountsRemove(), have) })
+	next.BindMounts = append(next.BindMounts, r.GetBindMountsAdd()...)
+	slices.Sort(next.BindMounts)
+	next.BindMounts = slices.Compact(next.BindMounts)
+	if err := next.Values().Valid(); err != nil {
+		return nil, err
+	}
+	if proto.Size(next) == 0 {
+		return nil, nil
+	}
+	return next, nil
+}
+
+// changeImages returns the patterns of images that a zone allows after a change. None allow any image: that has to be asked for.
+func changeImages(now, remove, add []string) ([]string, error) {
+	next := slices.Clone(now)
+	for _, text := range remove {
+		pattern, err := taskspec.ImagePattern(text)
+		if err != nil {
+			return nil, err
+		}
+		next = slices.DeleteFunc(next, func(have string) bool { return have == pattern })
+	}
+	for _, text := range add {
+		pattern, err := taskspec.ImagePattern(text)
+		if err != nil {
+			return nil, err
+		}
+		next = append(next, pattern)
+	}
+	switch {
+	case slices.Contains(next, taskspec.AnyImage):
+		return nil, nil
+	case len(next) == 0 && len(now) > 0:
+		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "this would remove the last image that the zone allows"),
+			"allow another one in the same command with --image-add, or any image: --image-add '*'")
+	}
+	slices.Sort(next)
+	return slices.Compact(next), nil
+}

@@ -1,0 +1,225 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+	"warden/taskspec"
+)
+
+// createVolume records a volume. As in Docker, one that exists is as good.
+func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*api.ChangeReply, error) {
+	op := "creating volume " + warden.Clip(r.Name)
+	if err := taskspec.CheckVolumeName(r.Name); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if err := checkLabels(op, r.Labels); err != nil {
+		return nil, err
+	}
+	var warnings []string
+	reply, err := s.alter(ctx, func(v *store.View) (change, error) {
+		c := change{kind: api.Kind_KIND_VOLUME, id: r.Name, action: op, name: r.Name, create: true}
+		if v.ApplyVersion() < warden.ContainersVersion {
+			return c, upgradeFirst(op, "older managers do not know volumes")
+		}
+		node, err := nodeOf(v, cmp.Or(r.Node, s.actor.Via))
+		if err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		c.id = store.VolumeID(node.Id, r.Name)
+		warnings = nil
+		switch was := v.Volume(node.Id, r.Name); {
+		case was.GetRemoving():
+			return c, warden.Hint(warden.Errorf(warden.CodeInUse, op, "node %s still has the last one, which is being removed", node.Hostname), finishRemoval(was, node))
+		case was != nil:
+			c.already = was.Meta
+		case node.Availability == api.Availability_AVAILABILITY_ACTIVE:
+		case r.Node == "":
+			return c, warden.Hint(warden.Errorf(warden.CodeNoFit, op, "this node, %s, takes no tasks: its availability is %s", node.Hostname, node.Availability.Word()),
+				"name the node that is to have it: --node NODE")
+		default:
+			warnings = []string{fmt.Sprintf("node %s takes no tasks at present: its availability is %s", node.Hostname, node.Availability.Word())}
+		}
+		c.ops = []*api.Operation{store.Put(&api.Volume{Id: c.id, Name: r.Name, NodeId: node.Id, Labels: r.Labels}, 0)}
+		return c, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	reply.Warnings = warnings
+	return reply, nil
+}
+
+// removeVolume marks the volume, so that no task gets it any more, has its node delete the data, and then forgets it. Where that stops in the middle, the same
+// call goes on. Nothing else ever has a node delete a volume.
+func (s *call) removeVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*api.ChangeReply, error) {
+	op := "removing volume " + warden.Clip(r.Reference)
+	var node *api.Node
+	name, away := "", false
+	reply, err := s.commit(ctx, func(v *store.View) (change, error) {
+		c := change{kind: api.Kind_KIND_VOLUME, id: r.Reference, action: op, name: r.Reference}
+		found, err := volumesOf(v, r.Reference, r.Node)
+		if err != nil {
+			return c, err
+		}
+		if len(found) > 1 {
+			return c, warden.Hint(warden.Errorf(warden.CodeAmbiguous, op, "%d nodes have one of this name: %s", len(found), hostsOf(v, found)), "say whose to remove: --node NODE")
+		}
+		volume := found[0]
+		node = v.Node(volume.NodeId)
+		c.id, c.name, name = volume.Id, volume.Name, volume.Name
+		if away, err = s.mayRemoveVolume(v, op, volume, node, r.Force); err != nil {
+			return c, err
+		}
+		if volume.Removing {
+			c.already = volume.Meta
+		}
+		next := api.Clone(volume)
+		next.Removing = true
+		c.ops = []*api.Operation{store.Put(next, volume.Meta.Version)}
+		return c, nil
+	})
+	if warden.CodeOf(err) == warden.CodeNotFound {
+		if index, perr := s.findEffect(ctx, api.Kind_KIND_VOLUME, r.Reference); perr != nil || index != 0 {
+			return &api.ChangeReply{Id: r.Reference, Index: index}, perr
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !away {
+		err = s.cfg.Cluster.DeleteVolume(ctx, node.Id, name)
+		away = r.Force && (warden.CodeOf(err) == warden.CodeUnavailable || warden.CodeOf(err) == warden.CodeUnsupported) && ctx.Err() == nil
+	}
+	if err != nil && s.cfg.Store.View().Volume(node.Id, name) == nil { // another call was faster
+		return reply, nil
+	}
+	if err != nil && !away {
+		return nil, s.keepVolume(ctx, op, node, name, err)
+	}
+	if away {
+		reply.Warnings = append(reply.Warnings, fmt.Sprintf("node %s did not answer: if it still exists, the data of volume %s stays there", node.Hostname, name))
+	}
+	return reply, s.forgetVolume(ctx, op, node.Id, name)
+}
+
+// mayRemoveVolume refuses a removal that needs force. away reports that the node cannot delete anything now.
+func (s *call) mayRemoveVolume(v *store.View, op string, volume *api.Volume, node *api.Node, force bool) (away bool, err error) {
+	if tasks := v.TasksByVolume(volume.Id); len(tasks) > 0 {
+		if !slices.ContainsFunc(tasks, func(t *api.Task) bool { return t.DesiredState == api.TaskState_TASK_RUNNING }) {
+			return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "%s is stopping on node %s", tasks[0].Name(), node.Hostname), "try again when it has ended")
+		}
+		return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "service %s uses it on node %s", strings.Join(volumeServices(v, volume, false), ", "), node.Hostname),
+			"remove the service first, or scale it down with `wardenctl service scale "+tasks[0].ServiceName+"=0`")
+	}
+	if users := volumeServices(v, volume, false); len(users) > 0 && !force {
+		return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "a task of service %s waits for it", strings.Join(users, ", ")),
+			"remove the service first; to have its task begin with an empty volume, use --force")
+	}
+	away = s.cfg.Cluster.NodeStates([]string{node.Id})[0].Liveness != api.Liveness_LIVENESS_READY
+	if away && !force {
+		return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "node %s, which has the data, does not answer", node.Hostname),
+			"start the node first; if it is lost, --force forgets the volume")
+	}
+	return away, nil
+}
+
+// keepVolume ends a removal that the node refused or did not finish. One that something on the node still uses is as before.
+func (s *call) keepVolume(ctx context.Context, op string, node *api.Node, name string, why error) error {
+	again := s.cfg.Store.View().Volume(node.Id, name)
+	if warden.CodeOf(why) != warden.CodeInUse || !again.GetRemoving() {
+		return warden.Hint(warden.Errorf(warden.CodeOf(why), op, "node %s has not deleted the data: %w", node.Hostname, why), finishRemoval(again, node))
+	}
+	next := api.Clone(again)
+	next.Removing = false
+	_, err := s.cfg.Store.Propose(ctx, store.Command(s.actor, store.Put(next, again.Meta.Version)))
+	return errors.Join(warden.Errorf(warden.CodeInUse, op, "something on node %s uses it: %w", node.Hostname, why), err)
+}
+
+// finishRemoval says how to go on with the removal of a volume.
+func finishRemoval(v *api.Volume, node *api.Node) string {
+	return fmt.Sprintf("go on with `wardenctl volume rm --node %s %s`", node.Hostname, v.GetName())
+}
+
+// forgetVolume removes the record of a volume that is marked.
+func (s *call) forgetVolume(ctx context.Context, op, nodeID, name string) error {
+	volume := s.cfg.Store.View().Volume(nodeID, name)
+	if volume == nil { // another call was faster
+		return nil
+	}
+	_, err := s.cfg.Store.Propose(ctx, store.Command(s.actor, store.Delete(volume)))
+	if code := warden.CodeOf(err); code == warden.CodeNotFound {
+		return nil
+	}
+	return warden.Wrap(op, err)
+}
+
+func nodeOf(v *store.View, ref string) (*api.Node, error) {
+	id, err := v.Resolve(api.Kind_KIND_NODE, ref)
+	return v.Node(id), err
+}
+
+// volumesOf returns the volumes that nodes have of the name, by host name; or that of the one node. A reference may also be NODE/NAME.
+func volumesOf(v *store.View, ref, nodeRef string) ([]*api.Volume, error) {
+	const op = "looking up the volume"
+	if at, name, both := strings.Cut(ref, "/"); both && nodeRef == "" {
+		ref, nodeRef = name, at
+	}
+	found, where := v.VolumesByName(ref), ""
+	if nodeRef != "" {
+		node, err := nodeOf(v, nodeRef)
+		if err != nil {
+			return nil, warden.Wrap(op, err)
+		}
+		found = slices.DeleteFunc(found, func(o *api.Volume) bool { return o.NodeId != node.Id })
+		where = " on node " + node.Hostname
+	}
+	if len(found) == 0 {
+		return nil, warden.Errorf(warden.CodeNotFound, op, "there is no volume %q%s", warden.Clip(ref), where)
+	}
+	slices.SortFunc(found, func(a, b *api.Volume) int {
+		return cmp.Compare(v.Node(a.NodeId).GetHostname(), v.Node(b.NodeId).GetHostname())
+	})
+	return found, nil
+}
+
+// hostsOf names the nodes of the volumes, as far as a line holds them.
+func hostsOf(v *store.View, volumes []*api.Volume) string {
+	var hosts []string
+	for _, o := range volumes[:min(len(volumes), volumesShown)] {
+		hosts = append(hosts, v.Node(o.NodeId).GetHostname())
+	}
+	return strings.Join(hosts, ", ") + more(len(volumes)-volumesShown)
+}
+
+// volumeServices returns the names of the services whose tasks have the volume, and of the one whose task waits to come back to it; with idle, also while that
+// service is scaled down.
+func volumeServices(v *store.View, volume *api.Volume, idle bool) []string {
+	var names []string
+	for _, t := range v.TasksByVolume(volume.Id) {
+		names = append(names, t.ServiceName)
+	}
+	if owner := v.ServiceByName(volume.ServiceName); owner != nil {
+		next := &api.Task{ServiceName: volume.ServiceName, Slot: volume.Slot, Spec: owner.Spec.Task}
+		if idle && next.HasVolume(volume.Name) {
+			names = append(names, volume.ServiceName)
+		}
+		for t := range v.BySlot(owner.Id, volume.Slot) {
+			if t.Slot != volume.Slot {
+				break
+			}
+			if t.NodeId == "" && t.DesiredState == api.TaskState_TASK_RUNNING && t.HasVolume(volume.Name) {
+				names = append(names, t.ServiceName)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

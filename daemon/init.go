@@ -1,0 +1,153 @@
+package daemon
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/autolock"
+	"warden/ca"
+	"warden/clusterkeys"
+	"warden/internal/durable"
+	"warden/manager"
+)
+
+// Init makes a cluster with this node as its first manager. The key file is written last: a crash before leaves nothing
+// that counts. Of the unlock key, which the caller made, only the public half comes here (I9).
+func (l *local) Init(ctx context.Context, r *api.InitRequest) (*api.InitReply, error) {
+	reply, err := l.d.init(ctx, r)
+	return reply, api.Error(err)
+}
+
+func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, error) {
+	const op = "initialising a cluster"
+	defer clear(r.IssuingKey)
+	d.op.Lock()
+	defer d.op.Unlock()
+	if err := d.fresh(op); err != nil {
+		return nil, err
+	}
+	actor, err := d.actorOf(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ttl := time.Duration(r.LeafTtlNs)
+	if ttl == 0 {
+		ttl = warden.LeafTTLDefault
+	}
+	if ttl < warden.LeafTTLMin || ttl > warden.LeafTTLMax {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "a certificate lifetime of %s is not between %s and %s", ttl, warden.LeafTTLMin, warden.LeafTTLMax)
+	}
+	address, err := d.addresses.first(ctx, r.Advertise)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if err := d.addresses.portFree(); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if err := d.dir.wipe(d.cfg.Executor); err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	clusterID, root, err := clusterkeys.FirstCA(ctx, r, now)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	reply := &api.InitReply{ClusterId: clusterID, NodeId: warden.NewID()}
+	maker := clusterkeys.Maker{Now: now, LeafTTL: ttl, CA: root}
+	var recipient *autolock.Recipient
+	if r.Autolock {
+		if recipient, err = recipientOf(&api.LockState{Autolock: true, Recipient: r.UnlockRecipient}); err != nil {
+			return nil, warden.Wrap(op, err)
+		}
+		maker.Recipient, maker.KeyID = recipient[:], recipient.KeyID()
+		reply.UnlockKeyId = recipient.KeyID()
+	}
+	cluster, authority, err := clusterkeys.NewRecord(reply.ClusterId, maker)
+	if err != nil {
+		return nil, err
+	}
+	cluster.AddressPools, cluster.AddressMaskLength = poolsFor(r.AddressPools), r.AddressMaskLength
+	node := &api.Node{
+		Id: reply.NodeId, Hostname: d.cfg.hostname(), Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER, Zone: warden.DefaultZone,
+		Availability: r.Availability, Address: address, LeafRole: api.Role_ROLE_MANAGER, LeafZone: warden.DefaultZone, LeafGeneration: 1,
+		LeafDekGeneration: cluster.DekGeneration,
+	}
+	if node.Availability == api.Availability_AVAILABILITY_UNSPECIFIED {
+		node.Availability = api.Availability_AVAILABILITY_DRAIN
+	}
+	host, _, _ := net.SplitHostPort(address)
+	node.Ip = host
+	id, err := firstLeaf(authority, node, ttl, now)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if id.Keyring, err = autolock.NewKeyring(); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	id.ClusterID, id.LockGeneration, id.DEKGeneration = reply.ClusterId, cluster.LockGeneration, cluster.DekGeneration
+	if err := d.dir.mark(); err != nil {
+		return nil, err
+	}
+	if err := durable.MkdirPrivate(d.dir.file(raftDir)); err != nil {
+		return nil, err
+	}
+	put := func(o *api.Object) *api.Operation {
+		return &api.Operation{Of: &api.Operation_Put{Put: &api.Put{Object: o}}}
+	}
+	err = manager.Bootstrap(ctx, manager.Config{
+		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Sealer: id.Keyring, Logger: d.logger,
+	}, &api.Command{Actor: actor, RequestId: warden.NewID(), Operations: []*api.Operation{
+		put(&api.Object{Of: &api.Object_Cluster{Cluster: cluster}}),
+		put(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: warden.NewID(), Name: warden.DefaultZone}}}),
+		put(&api.Object{Of: &api.Object_Node{Node: node}}),
+	}})
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if err := d.addresses.keep(d.cfg.StateDir); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if err := writeIdentity(d.cfg.StateDir, id, recipient); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if err := d.dir.unmark(); err != nil {
+		return nil, err
+	}
+	if err := d.start(id, recipient); err != nil {
+		if werr := d.dir.wipe(d.cfg.Executor); werr != nil { // the caller drops the unlock key: what is sealed under it is of no use
+			d.logger.Error("failed to clean up after a failed init", "error", werr)
+		}
+		return nil, warden.Wrap(op, err)
+	}
+	if err := d.identity.setManagers(&api.ManagerList{Managers: []*api.ManagerInfo{{NodeId: node.Id, Address: address, KeyHashes: [][]byte{node.KeyHash}}}}); err != nil {
+		return nil, err
+	}
+	d.logger.Info("initialised a cluster", "cluster_id", id.ClusterID, "node_id", id.NodeID, "autolock", r.Autolock, "address", address)
+	if err := d.awaitReady(ctx); err != nil { // the cluster is there: an error would have the caller drop its unlock key
+		d.logger.Warn("the manager is not ready yet", "error", err)
+	}
+	return reply, nil
+}
+
+// firstLeaf makes this node's key and has the new authority issue for it.
+func firstLeaf(authority *ca.Authority, node *api.Node, ttl time.Duration, now time.Time) (autolock.Identity, error) {
+	key, err := ca.NewKey()
+	if err != nil {
+		return autolock.Identity{}, err
+	}
+	leaf, err := authority.IssueFor(key, ca.Request{NodeID: node.Id, Role: ca.RoleManager, Zone: node.Zone, TTL: ttl}, now)
+	if err != nil {
+		return autolock.Identity{}, err
+	}
+	hash, err := ca.KeyHash(key.Public())
+	if err != nil {
+		return autolock.Identity{}, err
+	}
+	node.KeyHash, node.JoinKeyHash, node.Leaf = hash[:], hash[:], leaf
+	node.LeafNotBeforeNs, node.LeafNotAfterNs = now.Add(-warden.LeafBackdate).UnixNano(), now.Add(ttl).UnixNano()
+	der, err := keyBytes(key)
+	return autolock.Identity{NodeID: node.Id, Role: ca.RoleManager, Key: der, Chain: authority.Chain(leaf)}, err
+}

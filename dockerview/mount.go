@@ -1,0 +1,30 @@
+package dockerview
+
+import (
+	"cmp"
+
+	"warden/api"
+)
+
+// defaultTmpfsMode is the mode of memory where none is asked for.
+const defaultTmpfsMode = 0o1777
+
+// mounts shows what tasks have mounted. As in Docker, each has the options of its own type.
+func mounts(all []*api.Mount) []Object {
+	shown := make([]Object, 0, len(all))
+	for _, m := range all {
+		o := Object{{"Type", m.GetType().Word()}, {"Source", m.GetSource()}, {"Target", m.GetTarget()}, {"ReadOnly", m.GetReadOnly()}}
+		if m.GetType() == api.MountType_MOUNT_TYPE_VOLUME || m.GetSubpath() != "" || len(m.GetLabels()) > 0 {
+			o = append(o, Member{"VolumeOptions", Object{{"NoCopy", m.GetNoCopy()}, {"Labels", labelsOf(m.GetLabels())}, {"Subpath", m.GetSubpath()}}})
+		}
+		if m.GetType() == api.MountType_MOUNT_TYPE_BIND {
+			o = append(o, Member{"BindOptions", Object{{"Propagation", cmp.Or(m.GetPropagation(), "rprivate")}, {"NonRecursive", m.GetNonRecursive()},
+				{"ReadOnlyNonRecursive", m.GetWritableBelow()}}})
+		}
+		if size, mode := m.GetTmpfsSizeBytes(), m.GetTmpfsMode(); m.GetType() == api.MountType_MOUNT_TYPE_TMPFS || size != 0 || mode != 0 {
+			o = append(o, Member{"TmpfsOptions", Object{{"SizeBytes", size}, {"Mode", cmp.Or(mode, defaultTmpfsMode)}}})
+		}
+		shown = append(shown, o)
+	}
+	return shown
+}

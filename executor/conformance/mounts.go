@@ -1,0 +1,227 @@
+package conformance
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/executor"
+	"warden/taskspec"
+)
+
+func volume(name, target string) taskspec.Mount {
+	return taskspec.Mount{Type: taskspec.MountVolume, Source: name, Target: target}
+}
+
+// bind returns a mount of a path that is allowed with all below dir.
+func bind(dir, source, target string) taskspec.Mount {
+	return taskspec.Mount{Type: taskspec.MountBind, Source: source, Target: target, Allowed: []string{dir}}
+}
+
+// mounting returns the spec with mounts.
+func mounting(spec executor.Spec, mounts ...taskspec.Mount) executor.Spec {
+	spec.Mounts = mounts
+	return spec
+}
+
+// needsMounts skips the test on a kernel that builds no detached mounts, if mounts are refused there.
+func (s suite) needsMounts(t *testing.T) {
+	if s.e.SecretMounts() != "bind" {
+		return
+	}
+	if _, err := s.e.Start(t.Context(), mounting(s.spec("true"), volume("", "/data"))); warden.CodeOf(err) != warden.CodeUnsupported {
+		t.Errorf("Start(a mount on an old kernel) = %v, want %s", err, warden.CodeUnsupported)
+	}
+	t.SkipNow()
+}
+
+// newVolume returns the name of a volume that is removed at the end of the test.
+func (s suite) newVolume(t *testing.T) string {
+	name := "conformance-" + warden.NewID()
+	t.Cleanup(func() {
+		if err := s.e.(executor.Volumes).RemoveVolume(context.Background(), name); err != nil {
+			t.Errorf("RemoveVolume(%s) = %v", name, err)
+		}
+	})
+	return name
+}
+
+// want runs a task to its end, and compares what it printed.
+func (s suite) want(t *testing.T, spec executor.Spec, want string) {
+	t.Helper()
+	task := s.start(t, spec)
+	exit := wait(t, task)
+	if out, errs := output(t, task); out != want || exit.Code != 0 {
+		t.Errorf("%q printed %q, %q (%+v), want %q", spec.Command, out, errs, exit, want)
+	}
+	if err := task.Remove(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// testVolumes: a volume keeps its data and their owners over tasks and daemons, until it is removed.
+func testVolumes(t *testing.T, s suite) {
+	s.needsMounts(t)
+	name := s.newVolume(t)
+	write := mounting(s.spec(`set -e; ls -A /srv/new/data; echo one >/srv/new/data/file; mkdir -m 700 /srv/new/data/dir; echo two >/srv/new/data/dir/file`), volume(name, "/srv/new/data"))
+	s.want(t, write, "")
+	s.e = s.Reopen(t, s.e)
+	if _, err := s.e.Adopt(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	read := mounting(s.spec(`cat /data/file /data/dir/file; echo three >>/data/dir/file; test -O /data/file && test -O /data && echo mine; stat -c %a /data/dir; ls -A /anonymous; touch /anonymous/x`), volume(name, "/data"), volume("", "/anonymous"))
+	s.want(t, read, "one\ntwo\nmine\n700\n")
+
+	readOnly := volume(name, "/data")
+	readOnly.ReadOnly = true
+	part := volume(name, "/part")
+	part.Subpath = "dir"
+	s.want(t, mounting(s.spec(`cat /data/file /part/file; touch /data/x 2>&1 | grep -c Read-only; touch /part/new; ls /data/dir; ls -A /anonymous`), readOnly, part, volume("", "/anonymous")), "one\ntwo\nthree\n1\nfile\nnew\n")
+
+	part.Subpath = "none"
+	if _, err := s.e.Start(t.Context(), mounting(s.spec("true"), part)); warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), "none") {
+		t.Errorf("Start(a folder that a volume does not have) = %v, want %s", err, warden.CodeInvalid)
+	}
+
+	// A task that has ended, and is there for its log, does not keep a volume.
+	task := s.start(t, mounting(s.spec("true"), volume(name, "/data")))
+	wait(t, task)
+	if err := s.e.(executor.Volumes).RemoveVolume(t.Context(), name); err != nil {
+		t.Error(err)
+	}
+	s.want(t, mounting(s.spec("ls -A /data; echo empty"), volume(name, "/data")), "empty\n")
+}
+
+// testMountOverSecrets: no link in a task leads a mount to where its secrets are, or to another mount.
+func testMountOverSecrets(t *testing.T, s suite) {
+	s.needsMounts(t)
+	name := s.newVolume(t)
+	s.want(t, mounting(s.spec(`perl -e 'symlink("/run/secrets", "/data/secrets") && symlink("/other", "/data/other") && symlink("/run", "/data/run") or die'`), volume(name, "/data")), "")
+	for _, link := range []string{"secrets", "other", "run"} {
+		spec := mounting(s.spec("true"), volume(name, "/data"), volume("", "/data/"+link), volume("", "/other"))
+		file, _ := secret("one")
+		spec.Secrets = []executor.SecretFile{file}
+		if _, err := s.e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), "/data/"+link) && !strings.Contains(err.Error(), "/other") {
+			t.Errorf("Start(a mount at a link to /%s) = %v, want %s", link, err, warden.CodeInvalid)
+		}
+	}
+}
+
+// testVolumeFill: a new volume gets what the image has at its target, also when several tasks start at once; with nocopy it stays empty.
+func testVolumeFill(t *testing.T, s suite) {
+	s.needsMounts(t)
+	found, err := filepath.Glob("/usr/lib/*/perl-base/File")
+	if err != nil || len(found) == 0 {
+		t.Skip("no perl-base")
+	}
+	dir := found[0]
+	name := s.newVolume(t)
+	var all sync.WaitGroup
+	for range 3 {
+		all.Go(func() {
+			s.want(t, mounting(s.spec("test -s "+dir+"/Basename.pm; echo $?; stat -c %F "+dir+"/Basename.pm; test -O "+dir+"/Basename.pm; echo $?; touch "+dir+"/new"), volume(name, dir)), "0\nregular file\n0\n")
+		})
+	}
+	all.Wait()
+	empty := volume(s.newVolume(t), dir)
+	empty.NoCopy = true
+	s.want(t, mounting(s.spec("ls -A "+dir+"; touch "+dir+"/x"), empty), "")
+	s.want(t, mounting(s.spec("ls -A "+dir), volume(empty.Source, dir)), "x\n")
+}
+
+// testBindMounts: a task gets paths of its node that its zone allows, and no link leads out of them.
+func testBindMounts(t *testing.T, s suite) {
+	s.needsMounts(t)
+	dir := t.TempDir()
+	for d := dir; len(d) > len(os.TempDir()); d = filepath.Dir(d) { // so that the task can enter it
+		if err := os.Chmod(d, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	shared := filepath.Join(dir, "shared")
+	below := filepath.Join(shared, "below")
+	for _, err := range []error{os.Mkdir(shared, 0o755), os.Mkdir(below, 0o755), os.WriteFile(filepath.Join(shared, "file"), []byte("hello\n"), 0o644), os.WriteFile(filepath.Join(dir, "secret"), []byte("secret\n"), 0o644),
+		os.Symlink("../secret", filepath.Join(shared, "out")), os.Symlink("/etc", filepath.Join(shared, "etc")), os.Symlink(filepath.Join(shared, "file"), filepath.Join(shared, "in")),
+		unix.Mount("test", below, "tmpfs", 0, "size=1m,mode=1777")} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Cleanup(func() { _ = unix.Unmount(below, unix.MNT_DETACH) })
+	readOnly := bind(shared, shared, "/ro")
+	readOnly.ReadOnly = true
+	flat := bind(shared, shared, "/flat")
+	flat.NonRecursive = true
+	writableBelow := readOnly
+	writableBelow.Target, writableBelow.WritableBelow = "/below", true
+	s.want(t, mounting(s.spec(`cat /srv/new/file /in /ro/file; touch /ro/x 2>&1 | grep -c Read-only; touch /ro/below/x 2>&1 | grep -c Read-only; echo x >/srv/new/below/mine; ls /flat/below /below/below; touch /below/below/more
+		dd if=/dev/zero of=/srv/new/below/big bs=64k count=100 2>&1 | grep -o 'No space left.*'`),
+		bind(shared, shared, "/srv/new"), bind(shared, filepath.Join(shared, "in"), "/in"), readOnly, flat, writableBelow),
+		"hello\nhello\nhello\n1\n1\n/below/below:\nmine\n\n/flat/below:\nNo space left on device\n")
+
+	for path, want := range map[string]string{"out": "does not allow", "etc": "does not allow", "etc/passwd": "does not allow", "../secret": "", "none": filepath.Join(shared, "none"), "file/x": "file/x"} {
+		spec := mounting(s.spec("true"), bind(shared, shared+"/"+path, "/x"))
+		_, err := s.e.Start(t.Context(), spec)
+		if warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), want) {
+			t.Errorf("Start(a mount of %s) = %v, want code %s and %q", path, err, warden.CodeInvalid, want)
+		}
+		if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {
+			t.Errorf("Start(a mount of %s) left %q", path, left)
+		}
+	}
+	if _, err := s.e.Start(t.Context(), mounting(s.spec("true"), bind(shared, filepath.Join(shared, "file"), "/tmp"))); warden.CodeOf(err) != warden.CodeInvalid {
+		t.Errorf("Start(a file mounted on a folder) = %v, want %s", err, warden.CodeInvalid)
+	}
+}
+
+// testTmpfs: memory has the size and mode that were asked for, and counts towards the task's limit.
+func testTmpfs(t *testing.T, s suite) {
+	s.needsMounts(t)
+	memory := func(target string, bytes int64, mode uint32) taskspec.Mount {
+		return taskspec.Mount{Type: taskspec.MountTmpfs, Target: target, TmpfsBytes: bytes, TmpfsMode: mode}
+	}
+	s.want(t, mounting(s.spec(`stat -c %a /scratch /srv/a /tmp /dev/shm; touch /scratch/x /scratch/sub/x /tmp/x /dev/shm/x
+		dd if=/dev/zero of=/scratch/big bs=64k count=100 2>&1 | grep -o 'No space left.*'; stat -c %s /scratch/big`),
+		memory("/scratch", 1<<20, 0), memory("/scratch/sub", 0, 0), memory("/srv/a", 0, 0o750), memory("/tmp", 0, 0), memory("/dev/shm", 1<<20, 0)), "1777\n750\n1777\n1777\nNo space left on device\n1048576\n")
+	// Secrets and configs are in it, too.
+	spec := mounting(s.spec("cat /run/secrets/one /etc/new/app.conf; stat -c %a /run /etc/new; touch /run/x /etc/new/x"), memory("/run", 0, 0o755), memory("/etc/new", 0, 0o700))
+	file, canary := secret("one")
+	spec.Secrets, spec.Configs = []executor.SecretFile{file}, []executor.SecretFile{config("/etc/new/app.conf", "\nhello\n")}
+	s.want(t, spec, canary+"\nhello\n755\n700\n")
+	if !s.Memory {
+		return
+	}
+	spec = mounting(s.spec(`dd if=/dev/zero of=/scratch/big bs=1M count=200`), memory("/scratch", 0, 0))
+	spec.LimitMemoryBytes = 64 << 20
+	if exit := wait(t, s.start(t, spec)); exit.Code == 0 {
+		t.Errorf("a task with a limit of 64 MiB wrote 200 MiB to memory: %+v", exit)
+	}
+}
+
+// testVolumeOwners: data of an image with users of its own keep their owners, and a program starts in a folder that is mounted.
+func testVolumeOwners(t *testing.T, s suite) {
+	if !s.OwnFiles {
+		t.Skip("programs of the host have no users of their own")
+	}
+	name := s.newVolume(t)
+	image := func(script string, mounts ...taskspec.Mount) executor.Spec {
+		spec := mounting(s.ordinary(s.Image, "/bin/sh", "-c", script), mounts...)
+		spec.Container.Workdir = mounts[0].Target
+		return spec
+	}
+	s.want(t, image(`pwd; stat -c '%u %g' . /var/tmp; echo x >file; perl -e 'chown 1000, 1001, "file" or die; chmod 0600, "file"; chmod 01777, "."; symlink "file", "link"'`, volume(name, "/var/tmp")), "/var/tmp\n0 0\n0 0\n")
+	s.want(t, image(`stat -c '%u %g %a' . file; cat link; perl -e '$< = $> = 1000; exec "cat", "/data/file"'; perl -e '$< = $> = 1002; exec "cat", "/data/file"' 2>/dev/null || echo no`, volume(name, "/data")), "0 0 1777\n1000 1001 600\nx\nx\nno\n")
+}
+
+// Mounts runs the part of Run about mounts alone, for engines that are set up otherwise.
+func Mounts(t *testing.T, e executor.Executor, h Host) {
+	for _, test := range []func(*testing.T, suite){testVolumes, testMountOverSecrets, testVolumeFill, testVolumeOwners, testBindMounts, testTmpfs} {
+		test(t, suite{Host: h, e: e})
+	}
+}

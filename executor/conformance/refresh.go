@@ -1,0 +1,88 @@
+package conformance
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"warden"
+	"warden/executor"
+	"warden/internal/sensitive"
+)
+
+// testRefresh: a running task gets other values in place. Whoever reads meanwhile finds a whole one, and the program is told once all are there.
+func testRefresh(t *testing.T, s suite) {
+	const size = 100_000 // a read takes long enough to meet a change
+	big := func(c byte) sensitive.Bytes { return sensitive.New(bytes.Repeat([]byte{c}, size)) }
+	value := func(text string) sensitive.Bytes { return sensitive.New([]byte(text + "\n")) }
+	spec := s.spec(fmt.Sprintf(`
+		look() { stat -c '%%u %%g %%a' /run/secrets/key /run/secrets/big /etc/app/one.conf | tr '\n' ' '; }
+		before=$(look)
+		perl -e 'while (1) { for my $f ("/run/secrets/big", "/etc/app/big.conf") { my $b = ""; if (open my $h, "<", $f) { local $/; $b = <$h>; }
+			if ($b ne substr($b, 0, 1) x %d) { print STDERR "torn: $f has ", length $b, " bytes\n"; exit 1 } } }' &
+		until grep -q on /etc/app/one.conf; do sleep 0.01; done
+		trap 'echo hup $(cat /run/secrets/key /run/secrets/crt /etc/app/one.conf /etc/os-release)' HUP
+		trap 'echo usr1' USR1
+		trap '[ "$before" = "$(look)" ] || echo "$before is now $(look)"; ! echo x 2>/dev/null >/run/secrets/key; ! rm -f /etc/app/one.conf 2>/dev/null; exit 3' TERM
+		while :; do sleep 0.01; done`, size))
+	file := func(target, signal string, data sensitive.Bytes) executor.SecretFile {
+		return executor.SecretFile{Target: target, Mode: 0o400, Data: data, Signal: signal}
+	}
+	secrets := []executor.SecretFile{file("key", "SIGHUP", value("k1")), file("crt", "SIGHUP", value("c1")), file("big", "", big('a'))}
+	configs := []executor.SecretFile{file("/etc/app/one.conf", "SIGUSR1", value("off")), file("/etc/app/big.conf", "", big('a')),
+		file("/etc/os-release", "", value("linked"))} // which is a link
+	spec.Secrets, spec.Configs = secrets, configs
+	task := s.start(t, spec)
+	line, _ := follow(t, task, -1)
+	refresh := func(of executor.Task, want ...string) {
+		t.Helper()
+		if err := of.Refresh(t.Context(), secrets, configs); err != nil {
+			t.Fatalf("Refresh() = %v (hint: %s)", err, warden.HintOf(err))
+		}
+		for _, w := range want {
+			if got := line(); got != w {
+				t.Fatalf("the program says %q, want %q", got, w)
+			}
+		}
+	}
+
+	// A program that does not handle the signal yet does not end by it, and gets it later although this call has ended.
+	secrets[0].Data = value("k2")
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if err := task.Refresh(ctx, secrets, configs); warden.CodeOf(err) != warden.CodeTimeout {
+		t.Fatalf("Refresh(a program that handles no signal) = %v, want %s", err, warden.CodeTimeout)
+	}
+	configs[0].Data, configs[0].Signal = value("on"), ""
+	refresh(task, "hup k2 c1 on linked")
+
+	for n := range 8 { // one signal for all that changes
+		secrets[0].Data, secrets[1].Data, configs[0].Data = value(fmt.Sprint("key", n)), value(fmt.Sprint("crt", n)), value(fmt.Sprint("on", n))
+		secrets[2].Data, configs[1].Data, configs[2].Data = big(byte('b'+n)), big(byte('b'+n)), value(fmt.Sprint("link", n))
+		refresh(task, fmt.Sprintf("hup key%d crt%d on%d link%d", n, n, n, n))
+	}
+	refresh(task) // nothing has changed, so that no signal comes before the next
+	configs[0].Data, configs[0].Signal = value("on again"), "SIGUSR1"
+	refresh(task, "usr1")
+
+	tasks, err := s.Reopen(t, s.e).Adopt(t.Context())
+	if err != nil || len(tasks) != 1 {
+		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
+	}
+	secrets[1].Data = value("last")
+	refresh(tasks[0], "hup key7 last on again link7")
+	if err := task.Stop(t.Context(), patience); err != nil {
+		t.Errorf("Stop() = %v", err)
+	}
+	if exit := wait(t, task); exit.Code != 3 {
+		t.Errorf("the program ended with %+v", exit)
+	}
+	if out, errs := output(t, task); errs != "" || bytes.Contains([]byte(out), []byte("is now")) {
+		t.Errorf("output %q, errors %q", out, errs)
+	}
+	if err := task.Refresh(t.Context(), secrets, configs); err != nil {
+		t.Errorf("Refresh() of a task that has ended = %v", err)
+	}
+}

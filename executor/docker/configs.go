@@ -1,0 +1,70 @@
+package docker
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/moby/moby/api/types/mount"
+
+	"warden"
+	"warden/executor"
+)
+
+// configFile returns where the directory of a task has its config of this number. Configs are no secrets: they are on disk, in clear.
+func (e *Executor) configFile(taskID string, n int) string {
+	return filepath.Join(e.taskDir(taskID), fmt.Sprintf("config-%d", n))
+}
+
+// configMounts returns the mounts of the configs, for which an engine makes what is missing of their paths.
+func (e *Executor) configMounts(spec executor.Spec) (all []mount.Mount) {
+	for n, f := range spec.Configs {
+		all = append(all, mount.Mount{Type: mount.TypeBind, Source: e.configFile(spec.TaskID, n), Target: f.Target, ReadOnly: true})
+	}
+	return all
+}
+
+// writeConfigs writes the configs to the directory of the task.
+func (e *Executor) writeConfigs(spec executor.Spec) error {
+	for n, f := range spec.Configs {
+		if err := f.Data.Use(func(b []byte) error { return os.WriteFile(e.configFile(spec.TaskID, n), b, 0o600) }); err != nil {
+			return warden.Recode(warden.CodeInternal, "writing the task's configs", err)
+		}
+	}
+	return nil
+}
+
+// giveConfigs gives the configs the owners and modes that the task sees.
+func (e *Executor) giveConfigs(g *gateConn, spec executor.Spec) error {
+	if len(spec.Configs) == 0 {
+		return nil
+	}
+	const op = "giving the task its configs"
+	o, err := g.owner()
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	files, err := o.own(spec.Configs)
+	if err != nil {
+		return err
+	}
+	for n, f := range files {
+		path := e.configFile(spec.TaskID, n)
+		if err := errors.Join(os.Chown(path, int(f.UID), int(f.GID)), os.Chmod(path, os.FileMode(f.Mode))); err != nil {
+			return warden.Recode(warden.CodeInternal, op, err)
+		}
+	}
+	return nil
+}
+
+// misplaced explains the error of an engine that could not put a config where the task wants it.
+func misplaced(spec executor.Spec, err error) error {
+	for _, f := range spec.Configs {
+		if strings.Contains(err.Error(), "not a directory") && strings.Contains(err.Error(), f.Target) {
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting a config", "the image has a directory at %s, or a file in its path", f.Target), "choose another target=")
+		}
+	}
+	return err
+}

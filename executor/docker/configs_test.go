@@ -1,0 +1,24 @@
+package docker_test
+
+import (
+	"testing"
+
+	"warden/executor"
+	"warden/executor/conformance"
+)
+
+// TestConfigs: tasks have their configs and mounts wherever they want them, also where an engine remaps users.
+func TestConfigs(t *testing.T) {
+	t.Parallel()
+	for _, options := range [][]string{nil, {"--userns-remap=" + remapUser}} {
+		own := newEngine(t, false, options...)
+		own.run(t)
+		host := conformance.Host{Image: own.base, Bridgeless: true, OwnFiles: true,
+			Residue: func(t *testing.T, e executor.Executor, id string) []string { return own.residue(t, e.(opened).dir, id) },
+			Reopen:  func(t *testing.T, e executor.Executor) executor.Executor { return own.executor(t, e.(opened).dir) }}
+		conformance.Configs(t, own.executor(t, tasksDir(t)), host)
+		if options != nil { // else it is the machine's own engine that has to show it
+			conformance.Mounts(t, own.executor(t, tasksDir(t)), host)
+		}
+	}
+}

@@ -1,0 +1,179 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/mount"
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/executor"
+	"warden/executor/mounts"
+	"warden/internal/thread"
+	"warden/taskspec"
+)
+
+// The engine is told of no volume and no path of the node: it would follow links, copy files of others, and remove volumes that no container uses at the
+// moment. It makes the targets, by mounting something empty there, and the gate waits while the daemon puts the real mounts in their place.
+
+// emptyFile is in a task's directory: what is mounted where a file is to come.
+const emptyFile = "empty"
+
+// WithNode says where the volumes are, and which paths of the node tasks see only if these are allowed by themselves.
+func WithNode(node mounts.Node) Option { return func(e *Executor) { e.node = node } }
+
+// RemoveVolume deletes a volume, as executor.Volumes says.
+func (e *Executor) RemoveVolume(ctx context.Context, name string) error {
+	return e.node.Remove(ctx, name)
+}
+
+// targets returns the mounts that make the targets.
+func (e *Executor) targets(spec executor.Spec, sources mounts.Sources) (all []mount.Mount) {
+	for _, m := range spec.Mounts {
+		isFile := slices.ContainsFunc(sources, func(s *mounts.Source) bool { return s.Target == m.Target && !s.IsDir })
+		if isFile {
+			all = append(all, mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), emptyFile), Target: m.Target, ReadOnly: true})
+			continue
+		}
+		options := mount.TmpfsOptions{SizeBytes: 64 << 10}
+		if holdsFiles(spec, m) {
+			options.SizeBytes = m.TmpfsBytes
+		}
+		all = append(all, mount.Mount{Type: mount.TypeTmpfs, Target: m.Target, TmpfsOptions: &options})
+	}
+	return all
+}
+
+// holdsFiles reports whether the engine mounts secrets or configs in the memory of m, which therefore stays as the engine has made it.
+func holdsFiles(spec executor.Spec, m taskspec.Mount) bool {
+	below := func(path string) bool { return m.Type == taskspec.MountTmpfs && strings.HasPrefix(path, m.Target+"/") }
+	return len(spec.Secrets) > 0 && below(warden.SecretsDir) || slices.ContainsFunc(spec.Configs, func(f executor.SecretFile) bool { return below(f.Target) })
+}
+
+// furnish gives memory that the engine has mounted its owner and mode, whatever the folder below it has.
+func furnish(m taskspec.Mount, uid, gid int) error {
+	err := errors.Join(os.Chown(m.Target, uid, gid), unix.Chmod(m.Target, cmp.Or(m.TmpfsMode, 0o1777)))
+	if err == nil && m.ReadOnly {
+		err = unix.MountSetattr(unix.AT_FDCWD, m.Target, 0, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+	}
+	return warden.Recode(warden.CodeInternal, "mounting "+m.Target, err)
+}
+
+// isMounted reports whether the task mounts something of its own at the path.
+func isMounted(spec executor.Spec, path string) bool {
+	return slices.ContainsFunc(spec.Mounts, func(m taskspec.Mount) bool { return m.Target == filepath.Clean(path) })
+}
+
+// diskIDs returns how the task's mounts show the ids on the disk.
+func (g *gateConn) diskIDs() (ids mounts.IDs, err error) {
+	o, err := g.owner()
+	switch {
+	case err != nil:
+		return ids, err
+	case g.hasOwnUID:
+		return mounts.AllIDs().Exchange(mounts.Stranger, int(g.uid)), nil
+	case o.uids.isIdentity() && o.gids.isIdentity():
+		return ids, nil
+	}
+	return mounts.IDs{UIDs: o.uids.ranges(), GIDs: o.gids.ranges()}, nil
+}
+
+func (m idMap) isIdentity() bool { return len(m) == 1 && m[0][0] == m[0][1] }
+
+func (m idMap) ranges() (all mounts.IDMap) {
+	for _, r := range m {
+		all = append(all, mounts.IDMap{{ContainerID: int(r[0]), HostID: int(r[1]), Size: int(r[2])}}...)
+	}
+	return all
+}
+
+// attach gives the task its mounts, and lets others have the volumes that it has filled.
+func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources) error {
+	if len(spec.Mounts) == 0 {
+		return nil
+	}
+	const op = "mounting what the task asks for"
+	ids, err := g.diskIDs()
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	root := [2]int{ids.UIDs.Host(0), ids.GIDs.Host(0)}
+	if spec.Container.IsStrict() {
+		root = [2]int{int(g.uid), int(g.gid)}
+	}
+	steps, stays := map[string]func() error{}, map[string]bool{} // by target
+	for _, m := range spec.Mounts {
+		mount := mounts.Memory
+		if stays[m.Target] = holdsFiles(spec, m); stays[m.Target] {
+			mount = furnish
+		}
+		steps[m.Target] = func() error { return mount(m, root[0], root[1]) }
+	}
+	isFile := map[string]bool{}
+	for _, s := range sources {
+		tree, err := s.Tree(ids)
+		if err != nil {
+			return err
+		}
+		defer tree.Close()
+		var filling *mounts.Filling
+		if s.Fills() {
+			filling = &mounts.Filling{Owner: ids.Disk, UID: -1}
+			if filling.Volume, err = s.Root(); err != nil {
+				return err
+			}
+			defer filling.Volume.Close()
+			if spec.Container.IsStrict() {
+				filling.UID, filling.GID = ids.Disk(int(g.uid), int(g.gid))
+			}
+		}
+		isFile[s.Target] = !s.IsDir
+		steps[s.Target] = func() error { return mounts.Attach(tree, s.Mount, filling) }
+	}
+	all := slices.SortedFunc(slices.Values(spec.Mounts), func(a, b taskspec.Mount) int { return cmp.Compare(a.Target, b.Target) }) // what is below another one comes after it
+	places := mounts.Targets{Above: true}
+	if len(spec.Secrets) > 0 {
+		places.Files = append(places.Files, warden.SecretsDir)
+	}
+	for _, f := range spec.Configs {
+		places.Files = append(places.Files, f.Target)
+	}
+	entered := errors.New("the gate's pidfd is closed")
+	if conn, err := g.pidfd.SyscallConn(); err == nil {
+		_ = conn.Control(func(fd uintptr) {
+			entered = thread.Inside(int(fd), func() error {
+				for _, m := range slices.Backward(all) {
+					if stays[m.Target] {
+						continue
+					}
+					if err := unix.Unmount(m.Target, unix.MNT_DETACH); err != nil {
+						return warden.Recode(warden.CodeInternal, "taking away what the engine has mounted at "+m.Target, err)
+					}
+				}
+				for _, m := range all {
+					var err error
+					if !isFile[m.Target] {
+						err = os.MkdirAll(m.Target, 0o755)
+					}
+					if err = places.Check(m, !isFile[m.Target], err); err == nil {
+						err = steps[m.Target]()
+					}
+					if err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+		})
+	}
+	if entered != nil {
+		return warden.Wrap(op, entered)
+	}
+	return warden.Recode(warden.CodeInternal, "filling a volume", sources.Filled())
+}

@@ -1,0 +1,15 @@
+package health
+
+import (
+	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+
+	"warden/taskspec"
+)
+
+// OfImage returns the health check that an image asks for; nil: none. Pure.
+func OfImage(h *dockerspec.HealthcheckConfig) taskspec.Health {
+	if h == nil {
+		return taskspec.Health{}
+	}
+	return taskspec.Health{Test: h.Test, Interval: h.Interval, Timeout: h.Timeout, StartPeriod: h.StartPeriod, StartInterval: h.StartInterval, Retries: uint32(h.Retries)}
+}

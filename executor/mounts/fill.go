@@ -1,0 +1,115 @@
+package mounts
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// Owner translates the uid and gid of a file of the image to those that its copy gets.
+type Owner func(uid, gid int) (int, int)
+
+// fill gives the volume what is in a folder of the image, and the owner, mode and time of the folder itself. It goes on with what another one has begun.
+// Neither folder is left, whatever links there are. Sockets, devices and pipes are no data. What lasts is on the disk when it returns: after a loss of
+// power, nobody would fill the volume again.
+func fill(volume, image *os.Root, owner Owner, lasts bool) error {
+	type inode struct{ dev, ino uint64 }
+	links := map[inode]string{}
+	files := 0
+	err := fs.WalkDir(image.FS(), ".", func(path string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		info, err := image.Lstat(path)
+		if err != nil {
+			return err
+		}
+		st, ok := info.Sys().(*syscall.Stat_t)
+		if !ok {
+			return errors.New("the file system tells no owners")
+		}
+		first := links[inode{uint64(st.Dev), st.Ino}]
+		switch mode := info.Mode(); {
+		case mode.IsDir():
+			if err = volume.Mkdir(path, 0o700); errors.Is(err, fs.ErrExist) {
+				err = nil
+			}
+		case mode&fs.ModeSymlink != 0:
+			var target string
+			if target, err = image.Readlink(path); err == nil {
+				err = volume.Symlink(target, path)
+			}
+			if errors.Is(err, fs.ErrExist) {
+				err = nil
+			}
+		case first != "":
+			if err = volume.Link(first, path); errors.Is(err, fs.ErrExist) {
+				err = nil
+			}
+			return err
+		case mode.IsRegular():
+			files++
+			if err = copyFile(volume, image, path, lasts && files <= syncedMax); st.Nlink > 1 {
+				links[inode{uint64(st.Dev), st.Ino}] = path
+			}
+		default:
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		uid, gid := owner(int(st.Uid), int(st.Gid))
+		if err := volume.Lchown(path, uid, gid); err != nil && !errors.Is(err, unix.EINVAL) { // of somebody whom the task does not know: it stays the task's
+			return err
+		}
+		if info.Mode()&fs.ModeSymlink != 0 {
+			return nil
+		}
+		if err := volume.Chmod(path, info.Mode()&(fs.ModePerm|fs.ModeSetuid|fs.ModeSetgid|fs.ModeSticky)); err != nil {
+			return err
+		}
+		return volume.Chtimes(path, info.ModTime(), info.ModTime())
+	})
+	if err != nil || !lasts || files <= syncedMax {
+		return err
+	}
+	dir, err := volume.Open(".")
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
+}
+
+// syncedMax is up to how many files are synced one by one. For more, it is faster to sync all that the file system has.
+const syncedMax = 100
+
+func copyFile(volume, image *os.Root, path string, sync bool) error {
+	in, err := image.Open(path)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := volume.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	if _, err = io.Copy(out, in); err == nil && sync {
+		err = out.Sync()
+	}
+	return errors.Join(err, out.Close())
+}
+
+// give makes one user the owner of all that is in the volume.
+func give(volume *os.Root, uid, gid int) error {
+	return fs.WalkDir(volume.FS(), ".", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		return volume.Lchown(path, uid, gid)
+	})
+}

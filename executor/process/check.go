@@ -1,0 +1,40 @@
+package process
+
+import (
+	"fmt"
+	"os"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"warden/taskspec"
+)
+
+// check starts the command of the health check, as run has started the program. Init has the rights for it: see retire.
+func (j initJob) check(output *os.File) (pid int, err error) {
+	null, err := os.Open("/dev/null")
+	if err != nil {
+		return 0, err
+	}
+	defer null.Close()
+	path, err := j.find(j.Check[0])
+	if err == nil {
+		pid, err = syscall.ForkExec(path, j.Check, &syscall.ProcAttr{Env: j.environment(), Files: []uintptr{null.Fd(), output.Fd(), output.Fd()}, Sys: &syscall.SysProcAttr{Setsid: true}})
+	}
+	if err != nil {
+		return 0, fmt.Errorf("%.200q: %w", j.Check[0], err)
+	}
+	for _, u := range j.Container.Ulimits {
+		limit(pid, u)
+	}
+	return pid, nil
+}
+
+// limit gives a process the task's ulimit, or what init itself has where that is less. It may have ended.
+func limit(pid int, u taskspec.Ulimit) {
+	n, want := taskspec.UlimitNumber(u.Name), rlimit(u)
+	var has unix.Rlimit
+	if unix.Prlimit(pid, n, nil, &has) == nil {
+		_ = unix.Prlimit(pid, n, &unix.Rlimit{Cur: min(want.Cur, has.Max), Max: min(want.Max, has.Max)}, nil)
+	}
+}

@@ -1,0 +1,142 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+)
+
+// While the root is made, the configs are in configsHold, and what a folder of the host held before configs came into it is in hostHold.
+const (
+	configsHold = "/.warden-configs"
+	hostHold    = "/.warden-host"
+)
+
+// configs puts the files of the mount at configsHold where the task wants them. The calling process's root is the task's, so that links lead to places
+// of the task.
+func (b *builder) configs(targets []string) {
+	if len(targets) == 0 {
+		return
+	}
+	for n, target := range targets {
+		if b.err == nil {
+			b.err = b.place(filepath.Join(configsHold, strconv.Itoa(n)), target)
+		}
+	}
+	if b.err == nil {
+		b.do("tidying the configs", errors.Join(unix.Unmount(configsHold, unix.MNT_DETACH), os.Remove(configsHold)))
+	}
+}
+
+// place mounts one file, and makes what is missing of its path.
+func (b *builder) place(file, target string) error {
+	op := "placing the config " + target
+	err := b.target(target, touch)
+	if info, statErr := os.Stat(target); err == nil && statErr == nil && info.IsDir() {
+		err = unix.EISDIR
+	}
+	if errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.EISDIR) || errors.Is(err, unix.ELOOP) {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has a directory there, or a file in its path"), "choose another target=")
+	}
+	if err == nil {
+		err = unix.Mount(file, target, "", unix.MS_BIND, "")
+	}
+	return warden.Recode(warden.CodeInternal, op, err)
+}
+
+// target makes what is missing of a path to mount on, with create. It opens folders for that which cannot be written; close is their end.
+func (b *builder) target(path string, create func(string) error) error {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	err := create(path)
+	if errors.Is(err, unix.EROFS) {
+		dir := existing(path)
+		b.opened = append(b.opened, dir)
+		if err = open(dir); err == nil {
+			err = create(path)
+		}
+	}
+	return err
+}
+
+// close makes the folders read-only again that were opened.
+func (b *builder) close() {
+	for _, dir := range b.opened {
+		b.readOnly(dir, 0)
+	}
+}
+
+// touch makes an empty file to mount on, and its folders.
+func touch(path string) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// existing returns the deepest folder of the path that is there.
+func existing(path string) string {
+	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(dir); err == nil || dir == "/" {
+			return dir
+		}
+	}
+}
+
+// open puts a folder in memory in the place of one that cannot be written. It has the same entries: links, and mounts of the files and folders.
+func open(dir string) error {
+	info, err := os.Stat(dir)
+	if err != nil {
+		return err
+	}
+	if dir, err = filepath.EvalSymlinks(dir); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(hostHold, 0o700); err != nil {
+		return err
+	}
+	if err := unix.Mount(dir, hostHold, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+		return err
+	}
+	if err := unix.Mount("warden", dir, "tmpfs", hardened, fmt.Sprintf("mode=%o,size=%d,nr_inodes=%d", info.Mode().Perm(), rootBytesMax, TmpFilesMax)); err != nil {
+		return err
+	}
+	entries, err := os.ReadDir(hostHold)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if err := again(filepath.Join(hostHold, e.Name()), filepath.Join(dir, e.Name()), e); err != nil {
+			return err
+		}
+	}
+	return errors.Join(unix.Unmount(hostHold, unix.MNT_DETACH), os.Remove(hostHold))
+}
+
+// again shows an entry of a folder at another path.
+func again(from, to string, e fs.DirEntry) error {
+	if e.Type()&fs.ModeSymlink != 0 {
+		target, err := os.Readlink(from)
+		return errors.Join(err, os.Symlink(target, to))
+	}
+	make := touch
+	if e.IsDir() {
+		make = func(path string) error { return os.Mkdir(path, 0o755) }
+	}
+	if err := make(to); err != nil {
+		return err
+	}
+	return unix.Mount(from, to, "", unix.MS_BIND|unix.MS_REC, "")
+}

@@ -1,0 +1,136 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/internal/cgroups"
+	"warden/tmpfsmount"
+)
+
+// furnish makes the mounts of an image's task, and finds its user. Its init is there, and waits.
+func (s *supervisor) furnish(ij *initJob, files []tmpfsmount.File) (m imageMounts, err error) {
+	defer func() {
+		if err != nil {
+			m.close()
+		}
+	}()
+	userns, err := os.Open(fmt.Sprintf("/proc/%d/ns/user", s.init.Process.Pid))
+	if err != nil {
+		return m, warden.Recode(warden.CodeInternal, "finding the task's user namespace", err)
+	}
+	defer userns.Close()
+	if m.root, err = s.job.makeRoot(userns); err != nil {
+		return m, err
+	}
+	ij.User = stranger
+	if c := s.job.Container; c.User != "" || !c.IsStrict() {
+		if ij.User, err = findUser(m.root, c.User, c.Groups); err != nil {
+			return m, err
+		}
+	}
+	secrets, configs, err := s.job.plan(files, ij.User)
+	if err != nil {
+		return m, err
+	}
+	if !secrets.Empty() {
+		if m.secrets, err = tmpfsmount.Build(secrets); err != nil {
+			return m, err
+		}
+	}
+	if !configs.Empty() {
+		if m.configs, err = tmpfsmount.Build(configs); err != nil {
+			return m, err
+		}
+	}
+	if m.sys, err = detachedSysfs(); err != nil {
+		return m, warden.Recode(warden.CodeInternal, "mounting /sys", err)
+	}
+	if path := s.job.Cgroup.paths()["memory"]; path != "" && cgroups.IsUnified(path) { // runtimes look there for their limits
+		if m.cgroups, err = openTree(path); err == nil {
+			err = readOnlyMount(m.cgroups)
+		}
+	}
+	return m, warden.Recode(warden.CodeInternal, "finding the task's cgroup", err)
+}
+
+const kernelFiles = unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC
+
+func readOnlyMount(mount *os.File) error {
+	return unix.MountSetattr(int(mount.Fd()), "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: kernelFiles})
+}
+
+// detachedSysfs returns a read-only /sys, which shows the network devices of the calling thread's namespace.
+func detachedSysfs() (*os.File, error) {
+	fs, err := unix.Fsopen("sysfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fs)
+	if err := unix.FsconfigCreate(fs); err != nil {
+		return nil, err
+	}
+	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, kernelFiles)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), "sysfs"), nil
+}
+
+// socketPair returns two ends over which descriptors can be sent.
+func socketPair() (ours, theirs *os.File, err error) {
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	return os.NewFile(uintptr(fds[0]), "mounts"), os.NewFile(uintptr(fds[1]), "mounts"), nil
+}
+
+func (m imageMounts) all() []*os.File {
+	return []*os.File{m.root, m.secrets, m.configs, m.sys, m.cgroups}
+}
+
+func (m imageMounts) close() {
+	for _, f := range m.all() {
+		f.Close() // nil is fine
+	}
+}
+
+// send sends the mounts, with a byte for each that says whether the task has it.
+func (m imageMounts) send(to *os.File) error {
+	var has []byte
+	var fds []int
+	for _, f := range m.all() {
+		if f == nil {
+			has = append(has, 0)
+			continue
+		}
+		has, fds = append(has, 1), append(fds, int(f.Fd()))
+	}
+	return os.NewSyscallError("sendmsg", unix.Sendmsg(int(to.Fd()), has, unix.UnixRights(fds...), nil, 0))
+}
+
+// receiveMounts is the inverse of send.
+func receiveMounts(from int) (m imageMounts, err error) {
+	into := []**os.File{&m.root, &m.secrets, &m.configs, &m.sys, &m.cgroups}
+	has, rights := make([]byte, len(into)), make([]byte, unix.CmsgSpace(4*len(into)))
+	n, rn, _, _, err := unix.Recvmsg(from, has, rights, unix.MSG_CMSG_CLOEXEC)
+	if err != nil {
+		return m, os.NewSyscallError("recvmsg", err)
+	}
+	messages, err := unix.ParseSocketControlMessage(rights[:rn])
+	if err != nil || n != len(into) || len(messages) != 1 {
+		return m, errors.Join(err, errors.New("the supervisor sent no mounts"))
+	}
+	fds, err := unix.ParseUnixRights(&messages[0])
+	for i, f := range into {
+		if has[i] == 1 && len(fds) > 0 {
+			*f, fds = os.NewFile(uintptr(fds[0]), "mount"), fds[1:]
+		}
+	}
+	return m, err
+}

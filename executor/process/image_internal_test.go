@@ -1,0 +1,92 @@
+package process
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/taskspec"
+)
+
+func TestOldKernel(t *testing.T) {
+	for release, old := range map[string]bool{"5.18.0-4-amd64": true, "4.19.0": true, "5.19.0": false, "6.1.176": false, "5.190": false, "10.0": false, "odd": false} {
+		if got := oldKernel(release); (got != "") != old || old && !strings.Contains(got, release) {
+			t.Errorf("oldKernel(%q) = %q", release, got)
+		}
+	}
+}
+
+func TestUserOf(t *testing.T) {
+	const passwd = "root:x:0:0:root:/root:/bin/sh\nbroken\napp:x:100:101::/srv/app:/bin/sh\nnohome:x:7:7:::\nfar:x:70000:0::/:\n"
+	const group = "root:x:0:\napp:x:101:\nlogs:x:50:other,app\nssl:x:60:app\n"
+	for _, c := range []struct {
+		text   string
+		groups []string
+		want   user
+		code   warden.Code
+	}{
+		{"", nil, user{Home: "/root"}, ""},
+		{"app", nil, user{UID: 100, GID: 101, Groups: []uint32{50, 60}, Home: "/srv/app"}, ""},
+		{"100", []string{"root", "9"}, user{UID: 100, GID: 101, Groups: []uint32{50, 60, 0, 9}, Home: "/srv/app"}, ""},
+		{"app:logs", nil, user{UID: 100, GID: 50, Home: "/srv/app"}, ""},
+		{"1234", nil, user{UID: 1234, Home: "/"}, ""},
+		{"1234:5", nil, user{UID: 1234, GID: 5, Home: "/"}, ""},
+		{"nohome", nil, user{UID: 7, GID: 7, Home: "/"}, ""},
+		{"who", nil, user{}, warden.CodeInvalid}, {"app:who", nil, user{}, warden.CodeInvalid}, {"app", []string{"who"}, user{}, warden.CodeInvalid},
+		{"far", nil, user{}, warden.CodeInvalid}, {"-1", nil, user{}, warden.CodeInvalid}, {"0:65536", nil, user{}, warden.CodeInvalid},
+	} {
+		if got, err := userOf(passwd, group, c.text, c.groups); !reflect.DeepEqual(got, c.want) || warden.CodeOf(err) != c.code && err != nil || (err == nil) != (c.code == "") {
+			t.Errorf("userOf(%q, %q) = %+v, %v, want %+v, code %q", c.text, c.groups, got, err, c.want, c.code)
+		}
+	}
+}
+
+func TestCommandLine(t *testing.T) {
+	img := Unpacked{Entrypoint: []string{"entry"}, Command: []string{"default"}}
+	for _, c := range []struct{ entrypoint, command, want []string }{
+		{nil, nil, []string{"entry", "default"}},
+		{nil, []string{"a"}, []string{"entry", "a"}},
+		{[]string{"other"}, nil, []string{"other"}},
+		{[]string{"other"}, []string{"a"}, []string{"other", "a"}},
+		{[]string{""}, []string{"a"}, []string{"a"}},
+		{[]string{""}, nil, nil},
+	} {
+		if got := (taskspec.Program{Command: c.command, Container: taskspec.Container{Entrypoint: c.entrypoint}}).CommandLine(img.Entrypoint, img.Command); !slices.Equal(got, c.want) {
+			t.Errorf("commandLine(%q, %q) = %q, want %q", c.entrypoint, c.command, got, c.want)
+		}
+	}
+}
+
+func TestOverlaid(t *testing.T) {
+	if got, want := overlaid([]string{"a", "b", "a", "c"}), []string{"c", "a", "b"}; !slices.Equal(got, want) {
+		t.Errorf("overlaid() = %q, want %q", got, want)
+	}
+}
+
+func TestResolvConfOf(t *testing.T) {
+	const host = "# a comment\nnameserver 10.0.0.1\nsearch a.example b.example\noptions timeout:1\noptions rotate\n"
+	for _, c := range []struct {
+		own  bool
+		c    taskspec.Container
+		want string
+	}{
+		{true, taskspec.Container{}, "nameserver 127.0.0.11\noptions ndots:0\n"},
+		{true, taskspec.Container{DNSSearches: []string{"c.example"}, DNSOptions: []string{"ndots:2"}}, "nameserver 127.0.0.11\nsearch c.example\noptions ndots:0 ndots:2\n"},
+		{false, taskspec.Container{DNSServers: []string{"10.0.0.2"}}, "nameserver 10.0.0.2\nsearch a.example b.example\noptions timeout:1 rotate\n"},
+		{false, taskspec.Container{DNSSearches: []string{"c.example"}}, "nameserver 10.0.0.1\nsearch c.example\noptions timeout:1 rotate\n"},
+	} {
+		if got := string(resolvConfOf([]byte(host), c.own, c.c)); got != c.want {
+			t.Errorf("resolvConfOf(own: %t, %+v) = %q, want %q", c.own, c.c, got, c.want)
+		}
+	}
+}
+
+func TestSysctlPath(t *testing.T) {
+	for name, want := range map[string]string{"net.ipv4.conf.eth0/1.forwarding": "net/ipv4/conf/eth0.1/forwarding", "net/ipv4/conf/eth0.1/forwarding": "net/ipv4/conf/eth0.1/forwarding"} {
+		if got := sysctlPath(name); got != "/proc/sys/"+want {
+			t.Errorf("sysctlPath(%q) = %q", name, got)
+		}
+	}
+}

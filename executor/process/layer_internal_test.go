@@ -1,0 +1,66 @@
+package process
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// TestPack: a file comes back with its data and its size, also where it begins or ends with a hole.
+func TestPack(t *testing.T) {
+	for _, at := range [][]int64{{}, {0}, {1 << 20}, {0, 3 << 20, 5<<20 - 4}} {
+		dir := t.TempDir()
+		want := make([]byte, 5<<20)
+		f, err := os.Create(filepath.Join(dir, "sparse"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range at {
+			copy(want[n:], "data")
+			if _, err := f.WriteAt([]byte("data"), n); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := f.Truncate(int64(len(want))); err != nil {
+			t.Fatal(err)
+		}
+		f.Close()
+		packed, err := pack(f.Name())
+		if err != nil || len(packed) > 1<<20 {
+			t.Fatalf("pack() = %d bytes, %v", len(packed), err)
+		}
+		from, to := filepath.Join(dir, "packed"), filepath.Join(dir, "again")
+		if err := os.WriteFile(from, packed, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		again, err := unpack(from, to)
+		if err != nil {
+			t.Fatal(err)
+		}
+		again.Close()
+		if got, err := os.ReadFile(to); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("data at %v: %d bytes came back, %v, want %d alike", at, len(got), err, len(want))
+		}
+		if half, err := unpack(from, to); err == nil {
+			half.Close()
+			t.Error("unpack() replaced a file")
+		}
+	}
+}
+
+// TestBlankIsWhole: what could not be written is not there for the next start either.
+func TestBlankIsWhole(t *testing.T) {
+	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
+		t.Skip("there is no mkfs.ext4")
+	}
+	dir := t.TempDir()
+	path, err := makeBlank(dir, 64<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 || left[0].Name() != filepath.Base(path) {
+		t.Errorf("makeBlank() left %v, %v", left, err)
+	}
+}

@@ -1,0 +1,123 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/internal/thread"
+	"warden/taskspec"
+)
+
+// setSysctls sets what the task asks for in its namespaces: those of the network in that of the calling thread, the others in init's.
+func (s *supervisor) setSysctls() error {
+	var ours, inits []string
+	for name := range s.job.Container.Sysctls {
+		if strings.HasPrefix(name, "net.") {
+			ours = append(ours, name)
+		} else {
+			inits = append(inits, name)
+		}
+	}
+	if err := s.writeSysctls(ours); err != nil || len(inits) == 0 {
+		return err
+	}
+	return thread.Run(func() error {
+		pidfd, err := unix.PidfdOpen(s.init.Process.Pid, 0)
+		if err == nil {
+			defer unix.Close(pidfd)
+			err = unix.Setns(pidfd, unix.CLONE_NEWIPC|unix.CLONE_NEWUTS)
+		}
+		if err != nil {
+			return warden.Recode(warden.CodeInternal, "entering the task's namespaces", err)
+		}
+		if err = s.writeSysctls(inits); err == nil {
+			return nil
+		}
+		// Newer kernels (6.x) ask for root of the namespace, which this thread can be.
+		if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, uintptr(s.job.IDBase), uintptr(s.job.IDBase), uintptr(s.job.IDBase)); errno != 0 {
+			return err
+		}
+		return s.writeSysctls(inits)
+	})
+}
+
+func (s *supervisor) writeSysctls(names []string) error {
+	for _, name := range names {
+		value := s.job.Container.Sysctls[name]
+		if err := os.WriteFile(sysctlPath(name), []byte(value), 0); err != nil {
+			return warden.Errorf(warden.CodeInvalid, "setting the task's sysctl "+name, "this node's kernel refuses the value %.100q: %w", value, err)
+		}
+	}
+	return nil
+}
+
+// sysctlPath returns the file of a sysctl. As in sysctl(8), the first separator counts, and the other one stands for a dot. Pure.
+func sysctlPath(name string) string {
+	if i := strings.IndexAny(name, "./"); i >= 0 && name[i] == '.' {
+		name = strings.Map(func(r rune) rune {
+			switch r {
+			case '.':
+				return '/'
+			case '/':
+				return '.'
+			}
+			return r
+		}, name)
+	}
+	return "/proc/sys/" + name
+}
+
+// setLimits sets the task's sysctls, and lets init raise its ulimits as far as the task asks: it has no right to. restore takes them back from
+// init, which its program's limits might stop.
+func (s *supervisor) setLimits() (restore func(), err error) {
+	if err := s.setSysctls(); err != nil {
+		return nil, err
+	}
+	before := map[int]unix.Rlimit{}
+	restore = func() {
+		for n, l := range before {
+			_ = unix.Prlimit(s.init.Process.Pid, n, &l, nil) // it may have ended
+		}
+	}
+	for _, u := range s.job.Container.Ulimits {
+		n := taskspec.UlimitNumber(u.Name)
+		var now unix.Rlimit
+		err := unix.Prlimit(s.init.Process.Pid, n, nil, &now)
+		if err == nil {
+			before[n] = now
+			err = unix.Prlimit(s.init.Process.Pid, n, &unix.Rlimit{Cur: now.Cur, Max: max(now.Max, rlimit(u).Max)}, nil)
+		}
+		if errors.Is(err, unix.EPERM) {
+			restore()
+			return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "setting the task's ulimit "+u.Name, "the daemon may set %d at most: it lacks the capability SYS_RESOURCE", now.Max),
+				"in a container, give it this right with: docker run --cap-add SYS_RESOURCE")
+		}
+		if err != nil {
+			restore()
+			return nil, warden.Errorf(warden.CodeInvalid, "setting the task's ulimit "+u.Name, "this node's kernel refuses %d: %w", u.Hard, err)
+		}
+	}
+	return restore, nil
+}
+
+func rlimit(u taskspec.Ulimit) unix.Rlimit {
+	return unix.Rlimit{Cur: uint64(u.Soft), Max: uint64(u.Hard)}
+} // -1 is RLIM_INFINITY
+
+// takeLimits gives this process the task's ulimits, for the program to inherit.
+func (j initJob) takeLimits() error {
+	for _, u := range j.Container.Ulimits {
+		l := syscall.Rlimit(rlimit(u))
+		// By package syscall, which else gives a program the limit of open files that this process began with.
+		if err := syscall.Setrlimit(taskspec.UlimitNumber(u.Name), &l); err != nil {
+			return fmt.Errorf("setting the ulimit %s: %w", u.Name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,95 @@
+package refresh
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+)
+
+// moveMountBeneath is MOVE_MOUNT_BENEATH of linux/mount.h (Linux 6.5), which x/sys lacks.
+const moveMountBeneath = 0x200
+
+// linksMax is how many links a path may lead over, as for the kernel.
+const linksMax = 40
+
+// place is where something is mounted: a name in a directory, and what is there. As long as it is mounted there, the task can neither rename nor
+// remove it.
+type place struct {
+	parent, entry int
+	name          string
+}
+
+func (p place) close() {
+	unix.Close(p.parent)
+	unix.Close(p.entry)
+}
+
+// find returns where the path leads, over links of the task's own. Errors: CodeConflict where nothing is mounted there.
+func find(path string) (place, error) {
+	p := place{parent: unix.AT_FDCWD, entry: -1}
+	rest := path
+	for range linksMax {
+		dir, name := filepath.Split(strings.TrimRight(rest, "/"))
+		if dir == "" {
+			dir = "."
+		}
+		parent, err := unix.Openat2(p.parent, dir, &unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_MAGICLINKS})
+		if p.parent >= 0 {
+			unix.Close(p.parent)
+		}
+		if err != nil {
+			return p, misplaced(path, err)
+		}
+		p.parent, p.name = parent, name
+		if p.entry, err = unix.Openat(parent, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0); err != nil {
+			unix.Close(parent)
+			return p, misplaced(path, err)
+		}
+		var st unix.Statx_t
+		err = unix.Statx(p.entry, "", unix.AT_EMPTY_PATH, unix.STATX_TYPE, &st)
+		switch {
+		case err == nil && st.Mode&unix.S_IFMT == unix.S_IFLNK:
+			link := make([]byte, unix.PathMax)
+			n, err := unix.Readlinkat(p.entry, "", link)
+			unix.Close(p.entry)
+			if err != nil {
+				unix.Close(parent)
+				return p, misplaced(path, err)
+			}
+			rest = string(link[:n])
+			continue
+		case err == nil && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT == 0:
+			err = errors.New("nothing is mounted there")
+		}
+		if err != nil {
+			p.close()
+			return p, misplaced(path, err)
+		}
+		return p, nil
+	}
+	unix.Close(p.parent)
+	return p, misplaced(path, unix.ELOOP)
+}
+
+// misplaced says that the task has not left a file where it was.
+func misplaced(path string, err error) error {
+	return warden.Hint(warden.Errorf(warden.CodeConflict, "finding "+path+" in the task", "%w", err),
+		"the task has moved it; `wardenctl service update --force SERVICE` replaces the task")
+}
+
+// put mounts a detached mount here and takes the old one away. Where the kernel cannot mount beneath another (before Linux 6.5), the old one stays under
+// the new one until the task ends.
+func (p place) put(mount int) error {
+	const here = unix.MOVE_MOUNT_F_EMPTY_PATH | unix.MOVE_MOUNT_T_EMPTY_PATH
+	if unix.MoveMount(mount, "", p.entry, "", here|moveMountBeneath) != nil {
+		return unix.MoveMount(mount, "", p.entry, "", here)
+	}
+	if err := unix.Fchdir(p.parent); err != nil {
+		return err
+	}
+	return unix.Unmount(p.name, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
+}

@@ -1,0 +1,169 @@
+package refresh
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/taskspec"
+)
+
+// A program that has just started may not handle a signal yet, and would end by it. It gets it once it does, or once it is startMax old.
+const (
+	startMax  = time.Minute
+	startWait = 20 * time.Millisecond
+	tick      = time.Second / 100 // in which /proc counts, on each architecture that Warden runs on
+)
+
+// tell sends the signals to the program of the task. A program that has ended gets none.
+func tell(ctx context.Context, init Init, signals []string) error {
+	for _, name := range signals {
+		n := unix.Signal(taskspec.SignalNumber(name))
+		if n == 0 {
+			return warden.Errorf(warden.CodeInvalid, "", "there is no signal %.40q", name)
+		}
+		if err := send(ctx, init, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func send(ctx context.Context, init Init, n unix.Signal) error {
+	for {
+		p, err := program(init.PID)
+		if err != nil || p.pid == 0 {
+			return err
+		}
+		pidfd, err := unix.PidfdOpen(p.pid, 0)
+		if errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EINVAL) {
+			return nil
+		} else if err != nil {
+			return warden.Recode(warden.CodeInternal, "", os.NewSyscallError("pidfd_open", err))
+		}
+		if again, err := readProcess(p.pid); err != nil || again != p || init.ended() { // else the pidfd is that of the program
+			unix.Close(pidfd)
+			if init.ended() {
+				return nil
+			}
+			continue
+		}
+		if p.age() < startMax && !handles(p.pid, n) {
+			unix.Close(pidfd)
+			if !warden.Sleep(ctx, startWait) {
+				return ctx.Err()
+			}
+			continue
+		}
+		err = unix.PidfdSendSignal(pidfd, n, nil, 0)
+		unix.Close(pidfd)
+		if errors.Is(err, unix.ESRCH) {
+			err = nil
+		}
+		return warden.Recode(warden.CodeInternal, "", os.NewSyscallError("pidfd_send_signal", err))
+	}
+}
+
+// ended reports whether the task has.
+func (i Init) ended() bool { return unix.PidfdSendSignal(i.FD, 0, nil, 0) != nil }
+
+// process is one of the host's: who it is, and whose child.
+type process struct {
+	pid, parent int
+	start       uint64 // ticks since the boot
+}
+
+func (p process) age() time.Duration {
+	var now unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {
+		return startMax
+	}
+	return time.Duration(now.Nano()) - time.Duration(p.start)*tick
+}
+
+// program returns what process 1 of a task has started: its oldest child, since those that it inherits are younger. The zero value if there is none.
+func program(init int) (p process, err error) {
+	children, err := Children(init)
+	if err != nil {
+		return p, err
+	}
+	for _, pid := range children {
+		c, err := readProcess(pid)
+		if err == nil && c.parent == init && (p.pid == 0 || c.start < p.start || c.start == p.start && c.pid < p.pid) {
+			p = c
+		}
+	}
+	return p, nil
+}
+
+// Children returns the process IDs of a process's children.
+func Children(pid int) (pids []int, err error) {
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
+	for _, path := range lists {
+		b, err := os.ReadFile(path)
+		if err != nil {
+			continue // the thread has ended
+		}
+		for _, word := range strings.Fields(string(b)) {
+			if n, err := strconv.Atoi(word); err == nil {
+				pids = append(pids, n)
+			}
+		}
+	}
+	if len(lists) > 0 {
+		return pids, nil
+	}
+	entries, err := os.ReadDir("/proc") // a kernel without these lists
+	if err != nil {
+		return nil, warden.Recode(warden.CodeInternal, "looking for processes", err)
+	}
+	for _, e := range entries {
+		if n, err := strconv.Atoi(e.Name()); err == nil {
+			if p, err := readProcess(n); err == nil && p.parent == pid {
+				pids = append(pids, n)
+			}
+		}
+	}
+	return pids, nil
+}
+
+// readProcess reads fields 4 and 22 of proc_pid_stat(5): the 2nd and the 20th behind the name, which may have spaces and parentheses in it.
+func readProcess(pid int) (p process, err error) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return p, err
+	}
+	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
+	if len(fields) < 20 {
+		return p, fmt.Errorf("/proc/%d/stat has too few fields", pid)
+	}
+	p.pid = pid
+	_, err = fmt.Sscan(fields[1]+" "+fields[19], &p.parent, &p.start)
+	return p, err
+}
+
+// handles reports whether the process has a handler for the signal, or ignores it.
+func handles(pid int, n unix.Signal) bool {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return true
+	}
+	return slices.ContainsFunc(strings.Split(string(b), "\n"), func(line string) bool {
+		key, value, _ := strings.Cut(line, ":")
+		if key != "SigCgt" && key != "SigIgn" {
+			return false
+		}
+		mask, err := strconv.ParseUint(strings.TrimSpace(value), 16, 64)
+		return err == nil && mask&(1<<(n-1)) != 0
+	})
+}

@@ -1,0 +1,384 @@
+package image
+
+import (
+	"archive/tar"
+	"context"
+	"encoding/json"
+	"errors"
+	"hash"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"golang.org/x/sys/unix"
+
+	"warden"
+)
+
+// shelf has files under names: a folder, or a tar archive.
+type shelf interface {
+	open(name string) (io.ReadCloser, int64, error) // fs.ErrNotExist where there is none
+	Close() error
+}
+
+// openShelf opens what a local reference names. A compressed archive is first unpacked to a file of the store.
+func (s *Store) openShelf(ctx context.Context, r reference) (shelf, error) {
+	if r.kind == ociFolder {
+		if st, err := os.Stat(r.path); err != nil || !st.IsDir() {
+			return nil, warden.Errorf(warden.CodeNotFound, "", "this node has no folder %s", short(r.path))
+		}
+		return folderShelf(r.path), nil
+	}
+	f, _, err := openRegular(r.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "this node has no file %s", short(r.path)), "copy the file to each node that may run the service")
+	}
+	if err != nil {
+		return nil, failed("opening the file", err)
+	}
+	if f, err = s.inflated(ctx, f); err != nil {
+		return nil, err
+	}
+	t, err := newTarShelf(ctx, f)
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	return t, nil
+}
+
+// openRegular opens a file that is there to be read, and never waits for a writer.
+func openRegular(path string) (*os.File, int64, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, 0, err
+	}
+	st, err := f.Stat()
+	if err == nil && !st.Mode().IsRegular() {
+		err = warden.Errorf(warden.CodeInvalid, "", "%s is not a regular file", short(path))
+	}
+	if err != nil {
+		f.Close()
+		return nil, 0, err
+	}
+	return f, st.Size(), nil
+}
+
+// inflated returns f, or where it is compressed what is in it, as a file that has no name any more. It takes f over.
+func (s *Store) inflated(ctx context.Context, f *os.File) (*os.File, error) {
+	var head [magicMax]byte
+	if n, _ := f.ReadAt(head[:], 0); !isCompressed(head[:n]) {
+		return f, nil
+	}
+	defer f.Close()
+	z, err := inflate(f, s.most.sure)
+	if err != nil {
+		return nil, err
+	}
+	defer z.Close()
+	to, err := os.CreateTemp(s.path(workDir), "archive-")
+	if err != nil {
+		return nil, failed("unpacking the archive", err)
+	}
+	err = os.Remove(to.Name())
+	out := &sparse{fd: int(to.Fd())}
+	for err == nil {
+		if err = errors.Join(ctx.Err(), s.room(64<<20)); err == nil {
+			_, err = io.CopyN(out, z, 64<<20)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = out.end()
+	}
+	if err == nil {
+		return to, nil
+	}
+	to.Close()
+	if _, disk := errors.AsType[unix.Errno](err); disk {
+		return nil, failed("unpacking the archive", err)
+	}
+	return nil, unreadable("", err)
+}
+
+type folderShelf string
+
+func (s folderShelf) open(name string) (io.ReadCloser, int64, error) {
+	return openRegular(filepath.Join(string(s), filepath.FromSlash(name)))
+}
+
+func (folderShelf) Close() error { return nil }
+
+// tarShelf knows where in an archive each file is, so that layers are read in any order and side by side.
+type tarShelf struct {
+	f     *os.File
+	files map[string]span
+}
+
+// span is where a file is, or what it is a link to.
+type span struct {
+	at, size int64
+	link     string
+}
+
+// membersMax is the number of files of an archive: some per layer.
+const membersMax = 16 * layersMax * 16
+
+func newTarShelf(ctx context.Context, f *os.File) (*tarShelf, error) {
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return nil, failed("reading the archive", err)
+	}
+	s := &tarShelf{f, map[string]span{}}
+	for t := tar.NewReader(f); ; {
+		h, err := t.Next()
+		if errors.Is(err, io.EOF) {
+			return s, nil
+		}
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return nil, unreadable("", err)
+		}
+		if len(s.files) == membersMax {
+			return nil, warden.Errorf(warden.CodeTooLarge, "", "the archive has more than %d files", membersMax)
+		}
+		at, err := f.Seek(0, io.SeekCurrent) // the reader reads no further than the header
+		if err != nil {
+			return nil, failed("reading the archive", err)
+		}
+		switch file := path.Clean(h.Name); h.Typeflag {
+		case tar.TypeReg:
+			s.files[file] = span{at: at, size: h.Size}
+		case tar.TypeSymlink: // older versions of Docker save a layer once
+			s.files[file] = span{link: path.Join(path.Dir(file), h.Linkname)}
+		case tar.TypeLink:
+			s.files[file] = span{link: path.Clean(h.Linkname)}
+		}
+	}
+}
+
+func (s *tarShelf) open(name string) (io.ReadCloser, int64, error) {
+	at, ok := s.files[path.Clean(name)]
+	for range 10 {
+		if at.link == "" {
+			break
+		}
+		at, ok = s.files[at.link]
+	}
+	if !ok || at.link != "" {
+		return nil, 0, fs.ErrNotExist
+	}
+	return io.NopCloser(io.NewSectionReader(s.f, at.at, at.size)), at.size, nil
+}
+
+func (s *tarShelf) Close() error { return s.f.Close() }
+
+// read returns a small file.
+func read(s shelf, name string) ([]byte, error) {
+	r, _, err := s.open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "there is no %s in it", short(name)),
+			"write docker-archive: for what docker save made, oci-archive: or oci: for an OCI image layout")
+	}
+	if err != nil {
+		return nil, failed("opening "+name, err)
+	}
+	defer r.Close()
+	return readAll(r, name)
+}
+
+// local finds the image that a local reference names.
+func local(ctx context.Context, r reference, s shelf) (*found, error) {
+	var f *found
+	var err error
+	if r.kind == dockerArchive {
+		f, err = dockerImage(r, s)
+	} else {
+		f, err = ociImage(ctx, r, s)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if r.digest != "" && r.digest != f.named && r.digest != f.digest {
+		return nil, warden.Hint(warden.Errorf(warden.CodeCorrupt, "", "it has the digest %s", f.named), "the service was created with another image: update it, or put that one back")
+	}
+	return f, nil
+}
+
+// dockerImage reads what `docker save` writes. Only the configuration of an image says there which one it is.
+func dockerImage(r reference, s shelf) (*found, error) {
+	raw, err := read(s, "manifest.json")
+	if err != nil {
+		return nil, err
+	}
+	var images []struct {
+		Config   string
+		RepoTags []string
+		Layers   []string
+	}
+	if err := json.Unmarshal(raw, &images); err != nil {
+		return nil, warden.Errorf(warden.CodeCorrupt, "", "its manifest.json is damaged: %w", err)
+	}
+	var tags []string
+	at := -1
+	for i, img := range images {
+		tags = append(tags, img.RepoTags...)
+		for _, tag := range img.RepoTags {
+			if r.tag != "" && sameTag(tag, r.tag) {
+				at = i
+			}
+		}
+	}
+	if r.tag == "" && len(images) == 1 {
+		at = 0
+	}
+	if at < 0 {
+		return nil, choose(r, tags)
+	}
+	f := &found{}
+	if f.config, err = read(s, images[at].Config); err != nil {
+		return nil, err
+	}
+	id, _, err := v1.SHA256(strings.NewReader(string(f.config)))
+	if err != nil {
+		return nil, err
+	}
+	f.named, f.digest = id.String(), id.String()
+	for _, file := range images[at].Layers {
+		l := layer{open: func(context.Context) (io.ReadCloser, error) {
+			r, _, err := s.open(file)
+			return r, missing(file, err)
+		}}
+		if r, size, err := s.open(file); err == nil {
+			l.size = size
+			r.Close()
+		}
+		f.layers = append(f.layers, l)
+	}
+	return f, f.check()
+}
+
+func sameTag(a, b string) bool {
+	x, err := name.NewTag(a)
+	y, err2 := name.NewTag(b)
+	return err == nil && err2 == nil && x.Name() == y.Name()
+}
+
+// choose says which images there are, where the reference does not name one of them.
+func choose(r reference, tags []string) error {
+	have := "none with a name"
+	if len(tags) > 0 {
+		have = short(strings.Join(tags, ", "))
+	}
+	what := "it has several images"
+	if r.tag != "" {
+		what = "it has no image " + short(r.tag)
+	}
+	return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "%s; there are: %s", what, have), "write "+r.kind+":"+short(r.path)+":NAME")
+}
+
+func missing(what string, err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return warden.Errorf(warden.CodeCorrupt, "", "there is no %s in it", short(what))
+	}
+	return failed("opening "+short(what), err)
+}
+
+// The names that an image can have in an OCI layout: what tools of the specification write, and containerd's.
+const (
+	refName        = "org.opencontainers.image.ref.name"
+	containerdName = "io.containerd.image.name"
+)
+
+// ociImage reads an OCI image layout.
+func ociImage(ctx context.Context, r reference, s shelf) (*found, error) {
+	raw, err := read(s, "index.json")
+	if err != nil {
+		return nil, err
+	}
+	index, err := v1.ParseIndexManifest(strings.NewReader(string(raw)))
+	if err != nil {
+		return nil, warden.Errorf(warden.CodeCorrupt, "", "its index.json is damaged: %w", err)
+	}
+	from := layout{s}
+	var fitting []v1.Descriptor
+	var tags []string
+	for _, d := range index.Manifests {
+		names := []string{d.Annotations[containerdName], d.Annotations[refName]}
+		for _, n := range names {
+			if n != "" {
+				tags = append(tags, n)
+			}
+		}
+		if r.tag == "" || names[1] == r.tag || names[0] != "" && sameTag(names[0], r.tag) {
+			fitting = append(fitting, d)
+		}
+	}
+	switch {
+	case len(fitting) == 1:
+		digest := fitting[0].Digest
+		if raw, err = from.manifest(ctx, digest); err != nil {
+			return nil, err
+		}
+		return find(ctx, raw, digest, from)
+	case len(fitting) == 0 || fitting[0].Platform == nil:
+		return nil, choose(r, tags)
+	}
+	digest, _, err := v1.SHA256(strings.NewReader(string(raw))) // one image for several platforms
+	if err != nil {
+		return nil, err
+	}
+	if raw, err = json.Marshal(v1.IndexManifest{SchemaVersion: 2, Manifests: fitting}); err != nil {
+		return nil, err
+	}
+	return find(ctx, raw, digest, from)
+}
+
+// layout are the blobs of an OCI image layout.
+type layout struct{ shelf }
+
+func (l layout) manifest(ctx context.Context, digest v1.Hash) ([]byte, error) {
+	r, err := l.blob(ctx, digest)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	return readAll(r, "its manifest")
+}
+
+func (l layout) blob(_ context.Context, digest v1.Hash) (io.ReadCloser, error) {
+	r, _, err := l.open("blobs/" + digest.Algorithm + "/" + digest.Hex)
+	if err != nil {
+		return nil, missing(digest.String(), err)
+	}
+	return verified(r, digest)
+}
+
+// verifier reads from r and fails at its end if the bytes do not have the digest.
+type verifier struct {
+	io.ReadCloser
+	sum  hash.Hash
+	want v1.Hash
+}
+
+func verified(r io.ReadCloser, want v1.Hash) (io.ReadCloser, error) {
+	sum, err := v1.Hasher(want.Algorithm)
+	if err != nil {
+		r.Close()
+		return nil, warden.Recode(warden.CodeUnsupported, "", err)
+	}
+	return &verifier{r, sum, want}, nil
+}
+
+func (v *verifier) Read(b []byte) (int, error) {
+	n, err := v.ReadCloser.Read(b)
+	v.sum.Write(b[:n])
+	if errors.Is(err, io.EOF) {
+		if have := (v1.Hash{Algorithm: v.want.Algorithm, Hex: hexSum(v.sum)}); have != v.want {
+			return n, warden.Errorf(warden.CodeCorrupt, "", "its bytes have the digest %s, not %s", have, v.want)
+		}
+	}
+	return n, err
+}

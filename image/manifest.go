@@ -1,0 +1,197 @@
+package image
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"runtime"
+	"slices"
+	"strings"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"warden"
+)
+
+const (
+	manifestMax = 4 << 20 // bytes, as registries have it
+	layersMax   = 256     // of an image; overlayfs takes 500 folders
+)
+
+// blobs are where the parts of an image are found by their digests.
+type blobs interface {
+	// manifest returns the bytes that have the digest.
+	manifest(ctx context.Context, digest v1.Hash) ([]byte, error)
+	// blob opens what has the digest. Its reader fails at the end where the bytes do not have it.
+	blob(ctx context.Context, digest v1.Hash) (io.ReadCloser, error)
+}
+
+// found is an image that a source has, before anything of its layers is read.
+type found struct {
+	named  string // digest of what the reference names: a list of images for several platforms, or the image
+	digest string // of the image for this platform
+	config []byte
+	layers []layer // lowest first
+}
+
+// layer is a part of an image.
+type layer struct {
+	id   v1.Hash // of its uncompressed bytes, its diff ID
+	size int64   // as it comes; 0: unknown
+	open func(ctx context.Context) (io.ReadCloser, error)
+}
+
+// platform is the one whose images this node runs.
+var platform = v1.Platform{OS: "linux", Architecture: runtime.GOARCH}
+
+// baseline has the variant of each architecture that all its machines run.
+var baseline = map[string]string{"amd64": "v1", "arm64": "v8"}
+
+// fits tells whether an image for p runs on this node.
+func fits(p *v1.Platform) bool {
+	return p != nil && p.OS == platform.OS && p.Architecture == platform.Architecture && (p.Variant == "" || p.Variant == baseline[p.Architecture])
+}
+
+// platformsOf returns the platforms that an index names, each once; none: it is no index, or one with images of an unknown platform. What says how an image was
+// built has the platform "unknown". Variants are left out: whether a node runs them, it knows itself.
+func platformsOf(raw []byte) (names []string) {
+	var index struct {
+		Manifests []v1.Descriptor `json:"manifests"`
+	}
+	if json.Unmarshal(raw, &index) != nil {
+		return nil
+	}
+	for _, d := range index.Manifests {
+		if d.Platform == nil || d.Platform.OS == "" || d.Platform.Architecture == "" || d.MediaType.IsIndex() {
+			return nil
+		}
+		if name := d.Platform.OS + "/" + d.Platform.Architecture; d.Platform.OS != "unknown" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// pick returns the manifest for this platform that an index has, and its digest. Indexes may have indexes in them.
+func pick(ctx context.Context, raw []byte, digest v1.Hash, from blobs) ([]byte, v1.Hash, error) {
+	for range 3 {
+		var kind struct {
+			MediaType     types.MediaType `json:"mediaType"`
+			SchemaVersion int             `json:"schemaVersion"`
+			Manifests     []v1.Descriptor `json:"manifests"`
+			Layers        json.RawMessage `json:"layers"`
+		}
+		if err := json.Unmarshal(raw, &kind); err != nil {
+			return nil, digest, warden.Errorf(warden.CodeCorrupt, "", "its manifest is damaged: %w", err)
+		}
+		if kind.SchemaVersion == 1 {
+			return nil, digest, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "its manifest has the format of before 2016"), "push it again with a newer version of Docker")
+		}
+		if kind.Manifests == nil && !kind.MediaType.IsIndex() {
+			return raw, digest, nil
+		}
+		if kind.Layers != nil { // two readers could take it for two images
+			return nil, digest, warden.Errorf(warden.CodeInvalid, "", "its manifest is both one of an image and a list of images")
+		}
+		var next *v1.Descriptor
+		var others []string
+		for i, d := range kind.Manifests {
+			switch {
+			case d.Platform == nil && len(kind.Manifests) == 1, fits(d.Platform):
+				next = &kind.Manifests[i]
+			case d.Platform != nil && d.Platform.OS != "unknown": // what says how an image was built has no platform
+				others = append(others, d.Platform.String())
+			}
+			if next != nil {
+				break
+			}
+		}
+		if next == nil {
+			return nil, digest, otherPlatform(others)
+		}
+		var err error
+		if raw, err = from.manifest(ctx, next.Digest); err != nil {
+			return nil, digest, err
+		}
+		digest = next.Digest
+	}
+	return nil, digest, warden.Errorf(warden.CodeInvalid, "", "its manifest is a list of lists of lists")
+}
+
+func otherPlatform(have []string) error {
+	if len(have) == 0 {
+		have = []string{"no platform"}
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "it is for %s; this node runs %s", short(strings.Join(have, ", ")), platform), "build the image for "+platform.String())
+}
+
+// find reads the manifest and the configuration of an image. named is the digest of what raw is.
+func find(ctx context.Context, raw []byte, named v1.Hash, from blobs) (*found, error) {
+	raw, digest, err := pick(ctx, raw, named, from)
+	if err != nil {
+		return nil, err
+	}
+	m, err := v1.ParseManifest(bytes.NewReader(raw))
+	if err != nil {
+		return nil, warden.Errorf(warden.CodeCorrupt, "", "its manifest is damaged: %w", err)
+	}
+	if t := m.Config.MediaType; !t.IsConfig() && t != "application/octet-stream" { // as old versions of Docker say
+		return nil, warden.Errorf(warden.CodeInvalid, "", "it is no image of a program, but %q", short(string(m.Config.MediaType)))
+	}
+	f := &found{named: named.String(), digest: digest.String()}
+	r, err := from.blob(ctx, m.Config.Digest)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	if f.config, err = readAll(r, "its configuration"); err != nil {
+		return nil, err
+	}
+	for _, d := range m.Layers {
+		if strings.Contains(string(d.MediaType), "encrypted") {
+			return nil, warden.Errorf(warden.CodeUnsupported, "", "layer %s is encrypted", d.Digest)
+		}
+		f.layers = append(f.layers, layer{size: d.Size, open: func(ctx context.Context) (io.ReadCloser, error) { return from.blob(ctx, d.Digest) }})
+	}
+	return f, f.check()
+}
+
+// check gives the layers their diff IDs, which the configuration has.
+func (f *found) check() error {
+	c, err := v1.ParseConfigFile(bytes.NewReader(f.config))
+	if err != nil {
+		return warden.Errorf(warden.CodeCorrupt, "", "its configuration is damaged: %w", err)
+	}
+	if p := c.Platform(); p != nil && p.OS+p.Architecture != "" && !fits(p) {
+		return otherPlatform([]string{p.String()})
+	}
+	switch ids := c.RootFS.DiffIDs; {
+	case len(ids) != len(f.layers):
+		return warden.Errorf(warden.CodeCorrupt, "", "it has %d layers, and its configuration names %d", len(f.layers), len(ids))
+	case len(ids) == 0:
+		return warden.Errorf(warden.CodeInvalid, "", "it has no files")
+	case len(ids) > layersMax:
+		return warden.Errorf(warden.CodeTooLarge, "", "it has %d layers; the limit is %d", len(ids), layersMax)
+	default:
+		for i, id := range ids {
+			f.layers[i].id = id
+		}
+	}
+	return nil
+}
+
+// readAll reads a small part of an image.
+func readAll(r io.Reader, what string) ([]byte, error) {
+	b, err := io.ReadAll(io.LimitReader(r, manifestMax+1))
+	if err != nil {
+		return nil, fmt.Errorf("reading %s: %w", what, err)
+	}
+	if len(b) > manifestMax {
+		return nil, warden.Errorf(warden.CodeTooLarge, "", "%s has more than %d bytes", what, manifestMax)
+	}
+	return b, nil
+}

@@ -1,0 +1,130 @@
+package image
+
+import (
+	"cmp"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+)
+
+// Info says what there is of an image on a node.
+type Info struct {
+	Digest string
+	Names  []string  // references that it was got by, sorted
+	Size   int64     // bytes of its files, with those that it shares with other images
+	Used   time.Time // when Get returned it last, or List saw that somebody held it
+	InUse  bool      // somebody holds it
+}
+
+// List returns the images of the node, sorted by digest.
+func (s *Store) List() ([]Info, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.list()
+}
+
+// list is called with mu held.
+func (s *Store) list() ([]Info, error) {
+	all := make([]Info, 0, len(s.images))
+	for _, r := range s.images {
+		i := Info{Digest: r.Digest}
+		for name, digest := range s.names {
+			if digest == r.Digest {
+				i.Names = append(i.Names, familiar(name))
+			}
+		}
+		slices.Sort(i.Names)
+		for _, id := range slices.Compact(slices.Sorted(slices.Values(r.Layers))) {
+			i.Size += s.layers[id]
+		}
+		held, err := s.held(r)
+		if err == nil && held {
+			err = s.use(r)
+		}
+		if err != nil {
+			return nil, err
+		}
+		i.Used, i.InUse = r.used, held
+		all = append(all, i)
+	}
+	slices.SortFunc(all, func(a, b Info) int { return cmp.Compare(a.Digest, b.Digest) })
+	return all, nil
+}
+
+// held tells whether anybody holds an image. It is called with mu held, so that nobody begins to meanwhile.
+func (s *Store) held(r *record) (bool, error) {
+	f, err := os.Open(s.record(r))
+	if err != nil {
+		return false, failed("looking who holds image "+r.Digest, err)
+	}
+	defer f.Close()
+	return flock(f, unix.LOCK_EX) != nil, nil
+}
+
+// use notes that an image is in use. It is called with mu held.
+func (s *Store) use(r *record) error {
+	r.used = time.Now()
+	return failed("noting the use of image "+r.Digest, os.Chtimes(s.record(r), r.used, r.used))
+}
+
+// Prune removes the images that nobody holds, but those for which keep is true, and layers that no image has. It returns the removed
+// images, and how many bytes that frees; the disk has them soon after. keep must not call the store.
+func (s *Store) Prune(keep func(Info) bool) (removed []Info, freed int64, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, err := s.list()
+	if err != nil {
+		return nil, 0, warden.Wrap("removing images", err)
+	}
+	var files []string
+	for _, i := range all {
+		if !i.InUse && !keep(i) {
+			files = append(files, s.images[i.Digest].file())
+			removed = append(removed, i)
+		}
+	}
+	if err := s.discard(imagesDir, files...); err != nil {
+		return nil, 0, warden.Wrap("removing images", err)
+	}
+	for _, i := range removed {
+		delete(s.images, i.Digest)
+	}
+	before := len(s.names)
+	maps.DeleteFunc(s.names, func(_, digest string) bool { return s.images[digest] == nil })
+	if len(s.names) != before {
+		if err := s.writeNames(); err != nil {
+			return removed, freed, warden.Wrap("removing images", err)
+		}
+	}
+	needed := map[string]bool{}
+	for _, r := range s.images {
+		for _, id := range r.Layers {
+			needed[id] = true
+		}
+	}
+	var unused []string
+	for id, size := range s.layers {
+		if !needed[id] && s.pins[id] == 0 {
+			unused = append(unused, id)
+			freed += size
+		}
+	}
+	if err := s.discard(layersDir, unused...); err != nil {
+		return removed, 0, warden.Wrap("removing layers", err)
+	}
+	for _, id := range unused {
+		delete(s.layers, id)
+	}
+	return removed, freed, nil
+}
+
+// Is tells whether the image is what a reference stands for: for a keep of Prune that has the references of services.
+func (i Info) Is(ref string) bool {
+	r, err := parse(ref)
+	return err == nil && (r.digest == i.Digest || slices.Contains(i.Names, familiar(r.String())))
+}

@@ -1,0 +1,567 @@
+package image
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/internal/durable"
+	"warden/internal/sensitive"
+)
+
+// What is in the folder of a store.
+const (
+	layersDir = "layers"     // a folder for each whole layer, named by its diff ID
+	imagesDir = "images"     // a record for each whole image, named by its digest; who holds its lock holds the image
+	namesFile = "names.json" // the names by which images were got
+	workDir   = "work"       // what is being made or removed; emptied when the store opens
+	lockFile  = "lock"       // held by the process that has the store open
+)
+
+// sizeAttr is on the folder of a layer and says how many bytes its files have; and as long as they may not be on disk, which boot of the
+// machine has them in memory. Only root sees it.
+const sizeAttr = "trusted.warden.size"
+
+// unpacking is how many layers a store unpacks at once.
+const unpacking = 3
+
+// Store has the images of a node. Safe for concurrent use. One process has a folder open at a time.
+type Store struct {
+	dir   string
+	boot  string // the machine's, since it started
+	lock  *os.File
+	most  bounds
+	turns chan struct{} // one for each layer that is being unpacked
+
+	mu      sync.Mutex // guards the fields below, and the names in imagesDir and layersDir
+	images  map[string]*record
+	names   map[string]string        // the digest of the image that each reference stands for
+	layers  map[string]int64         // bytes of each whole layer
+	busy    map[string]chan struct{} // layers that a call unpacks; closed when it is done
+	pins    map[string]int           // how many calls of Get need a layer: Prune leaves it alone, though no record may name it yet
+	loose   []string                 // layers that may not be on disk
+	syncing bool
+}
+
+// record is an image on disk.
+type record struct {
+	Digest string          `json:"digest"`
+	Config json.RawMessage `json:"config"` // as the image has it
+	Layers []string        `json:"layers"` // names of folders, lowest first
+
+	used time.Time // when Get returned it last
+}
+
+// Open opens the store in dir, which it makes where it is missing, readable for root alone. It removes what a process that was killed left
+// half done, after it returns. Errors: CodeInUse while another process has it open; CodePermissions where others can read dir;
+// CodeUnsupported where the file system cannot have layers.
+func Open(dir string) (*Store, error) {
+	op := "opening the images in " + dir
+	for _, d := range []string{dir, filepath.Join(dir, layersDir), filepath.Join(dir, imagesDir), filepath.Join(dir, workDir)} {
+		if err := durable.MkdirPrivate(d); err != nil {
+			return nil, warden.Wrap(op, err)
+		}
+	}
+	if err := canHave(filepath.Join(dir, workDir)); err != nil {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "the file system cannot have what overlayfs needs: %w", err),
+			"keep the state directory on ext4 or XFS; in a container, on a volume")
+	}
+	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if err := flock(lock, unix.LOCK_EX); err != nil {
+		lock.Close()
+		return nil, warden.Errorf(warden.CodeInUse, op, "another process has them open")
+	}
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		lock.Close()
+		return nil, warden.Wrap(op, err)
+	}
+	s := &Store{dir: dir, boot: strings.TrimSpace(string(boot)), lock: lock, most: usual, turns: make(chan struct{}, unpacking),
+		images: map[string]*record{}, names: map[string]string{}, layers: map[string]int64{},
+		busy: map[string]chan struct{}{}, pins: map[string]int{}}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.load(); err != nil {
+		lock.Close()
+		return nil, warden.Wrap(op, err)
+	}
+	return s, nil
+}
+
+// canHave tries whether a folder takes whiteouts and the attributes of overlayfs.
+func canHave(dir string) error {
+	temp, err := os.MkdirTemp(dir, "try-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(temp)
+	return errors.Join(unix.Setxattr(temp, opaque, []byte(opaqueYes), 0), unix.Mknod(filepath.Join(temp, "whiteout"), unix.S_IFCHR, 0))
+}
+
+// Close ends the use of the store. No call may be running. Images stay held by those who have their Hold.
+func (s *Store) Close() error { return s.lock.Close() }
+
+// flock takes a lock on an open file, which its last descriptor releases. It does not wait.
+func flock(f *os.File, how int) error { return unix.Flock(int(f.Fd()), how|unix.LOCK_NB) }
+
+func (s *Store) path(names ...string) string {
+	return filepath.Join(append([]string{s.dir}, names...)...)
+}
+
+// load reads what is there and has the rest removed. It is called with mu held.
+func (s *Store) load() error {
+	old, err := os.ReadDir(s.path(workDir))
+	if err != nil {
+		return err
+	}
+	for _, e := range old {
+		s.sweep(e.Name())
+	}
+	layers, err := os.ReadDir(s.path(layersDir))
+	if err != nil {
+		return err
+	}
+	for _, e := range layers {
+		size, boot, err := noted(s.path(layersDir, e.Name()))
+		if err != nil || boot != "" && boot != s.boot { // the machine went down before all was on disk
+			if err := s.discard(layersDir, e.Name()); err != nil {
+				return err
+			}
+			continue
+		}
+		if s.layers[e.Name()] = size; boot != "" {
+			s.settle(e.Name())
+		}
+	}
+	images, err := os.ReadDir(s.path(imagesDir))
+	if err != nil {
+		return err
+	}
+	for _, e := range images {
+		r := &record{}
+		raw, err := os.ReadFile(s.path(imagesDir, e.Name()))
+		if err == nil {
+			err = json.Unmarshal(raw, r)
+		}
+		if err != nil || s.record(r) != s.path(imagesDir, e.Name()) || !s.whole(r) {
+			if err := s.discard(imagesDir, e.Name()); err != nil {
+				return err
+			}
+			continue
+		}
+		if info, err := e.Info(); err == nil {
+			r.used = info.ModTime()
+		}
+		s.images[r.Digest] = r
+	}
+	raw, err := os.ReadFile(s.path(namesFile))
+	if err == nil {
+		err = json.Unmarshal(raw, &s.names)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return warden.Hint(fmt.Errorf("reading %s: %w", s.path(namesFile), err), "remove the file: it only says by which names images were got")
+	}
+	return nil
+}
+
+// noted returns what note said of a layer.
+func noted(path string) (size int64, boot string, err error) {
+	value := make([]byte, 100)
+	n, err := unix.Lgetxattr(path, sizeAttr, value)
+	if err != nil {
+		return 0, "", err
+	}
+	first, boot, _ := strings.Cut(string(value[:n]), " ")
+	size, err = strconv.ParseInt(first, 10, 64)
+	return size, boot, err
+}
+
+func note(path string, size int64, boot string) error {
+	return unix.Setxattr(path, sizeAttr, []byte(strings.TrimSpace(strconv.FormatInt(size, 10)+" "+boot)), 0)
+}
+
+// settle has a layer written to disk, and notes when it is there. Nobody waits for that: it takes as long as all that the machine has to
+// write. It is called with mu held.
+func (s *Store) settle(id string) {
+	if s.loose = append(s.loose, id); s.syncing {
+		return
+	}
+	s.syncing = true
+	go func() { // until there is nothing left to do
+		for {
+			s.mu.Lock()
+			ids := s.loose
+			s.loose, s.syncing = nil, len(ids) > 0
+			s.mu.Unlock()
+			if len(ids) == 0 {
+				return
+			}
+			if err := syncAll(s.path(layersDir)); err != nil {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				s.loose, s.syncing = append(s.loose, ids...), false // the next layer tries again
+				return
+			}
+			for _, id := range ids {
+				if size, _, err := noted(s.path(layersDir, id)); err == nil { // else it was removed meanwhile
+					note(s.path(layersDir, id), size, "")
+				}
+			}
+		}
+	}()
+}
+
+// syncAll writes all that the file system of path has not written yet, which is faster than file by file.
+func syncAll(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return unix.Syncfs(int(f.Fd()))
+}
+
+// whole tells whether the store has all layers of an image.
+func (s *Store) whole(r *record) bool {
+	return !slices.ContainsFunc(r.Layers, func(id string) bool { _, ok := s.layers[id]; return !ok })
+}
+
+// discard takes the names of layers or records away, durably, and has them removed.
+func (s *Store) discard(dir string, names ...string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	temp, err := os.MkdirTemp(s.path(workDir), "gone-")
+	if err != nil {
+		return failed("removing "+names[0], err)
+	}
+	for _, name := range names {
+		if err := os.Rename(s.path(dir, name), filepath.Join(temp, name)); err != nil {
+			return failed("removing "+name, err)
+		}
+	}
+	defer s.sweep(filepath.Base(temp))
+	return durable.SyncDir(s.path(dir))
+}
+
+// sweep removes something in workDir. Nobody waits for that; what it leaves, the next Open removes.
+func (s *Store) sweep(name string) { go os.RemoveAll(s.path(workDir, name)) }
+
+func (s *Store) room(size int64) error { return roomIn(s.dir, size) }
+
+// roomIn fails where the disk of dir has less than size bytes to give. A twentieth of it, 1 GiB at most, stays free for all else that the
+// node stores.
+func roomIn(dir string, size int64) error {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil {
+		return failed("looking for free space", err)
+	}
+	free := max(0, int64(fs.Bavail)*fs.Bsize-min(int64(fs.Blocks)*fs.Bsize/20, 1<<30))
+	if fs.Ffree < fs.Files/20 { // file systems without a limit say 0
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the node's disk has too many files: of %d that it can have, %d are left", fs.Files, fs.Ffree), hintDisk)
+	}
+	if size > free {
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the node's disk is too full: it takes %s more, and %s are free", megabytes(size), megabytes(free)), hintDisk)
+	}
+	return nil
+}
+
+func megabytes(n int64) string { return strconv.FormatInt((n+1<<20-1)>>20, 10) + " MiB" }
+
+// Resolve returns the reference to an image of a registry with the digest of what its tag names at present, "nginx:1.27@sha256:…", with which every
+// node gets the same image, whatever its platform, and the platforms that a list of images names; none: they are unknown. It asks for a manifest and downloads nothing else.
+func Resolve(ctx context.Context, ref string, c sensitive.Login) (pinned string, platforms []string, err error) {
+	r, err := parse(ref)
+	if err != nil || r.digest != "" {
+		return ref, nil, err
+	}
+	if r.remote == nil {
+		return "", nil, warden.Errorf(warden.CodeUnsupported, "looking for image "+short(ref), "each node has a file of its own")
+	}
+	g, err := dial(r, c)
+	if err != nil {
+		return "", nil, err
+	}
+	raw, digest, err := g.top(ctx, r)
+	if err != nil {
+		return "", nil, err
+	}
+	return r.pinned(digest.String()), platformsOf(raw), nil
+}
+
+// look finds what a reference names. Its layers can be opened until done is called.
+func (s *Store) look(ctx context.Context, r reference, c sensitive.Login) (f *found, done func(), err error) {
+	if r.remote != nil {
+		g, err := dial(r, c)
+		if err != nil {
+			return nil, nil, err
+		}
+		raw, digest, err := g.top(ctx, r)
+		if err != nil {
+			return nil, nil, err
+		}
+		f, err = find(ctx, raw, digest, g)
+		return f, func() {}, err
+	}
+	files, err := s.openShelf(ctx, r)
+	if err != nil {
+		return nil, nil, err
+	}
+	if f, err = local(ctx, r, files); err != nil {
+		files.Close()
+		return nil, nil, err
+	}
+	return f, func() { files.Close() }, nil
+}
+
+// Get returns an image, which it downloads where the node does not have it. It asks the registry where the reference has no digest; if that
+// cannot be reached, the node's own copy has to do. The caller closes the image. Calls at the same time share what they download.
+func (s *Store) Get(ctx context.Context, ref string, c sensitive.Login) (*Image, error) {
+	r, err := parse(ref)
+	if err != nil {
+		return nil, err
+	}
+	if r.digest != "" {
+		if img, err := s.have(r); img != nil || err != nil {
+			return img, warden.Wrap("getting image "+short(ref), err)
+		}
+	}
+	img, err := s.get(ctx, r, c)
+	if warden.CodeOf(err) == warden.CodeUnavailable && ctx.Err() == nil && r.remote != nil {
+		if old, _ := s.have(r); old != nil {
+			return old, nil
+		}
+	}
+	return img, warden.Wrap("getting image "+short(ref), err)
+}
+
+// have returns the image that a reference stood for when it was last asked for; nil where the node does not have it.
+func (s *Store) have(r reference) (*Image, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	rec := s.images[r.digest]
+	if rec == nil {
+		rec = s.images[s.names[r.String()]]
+	}
+	if rec == nil {
+		return nil, nil
+	}
+	if err := s.name(r.String(), rec.Digest); err != nil {
+		return nil, err
+	}
+	return s.take(rec)
+}
+
+func (s *Store) get(ctx context.Context, r reference, c sensitive.Login) (*Image, error) {
+	f, done, err := s.look(ctx, r, c)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+
+	missing := s.begin(f)
+	defer s.end(f)
+	if err := s.room(missing); err != nil {
+		return nil, err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	for i, l := range f.layers {
+		group.Go(func() error {
+			return warden.Wrap(fmt.Sprintf("layer %d of %d, %s", i+1, len(f.layers), l.id), s.layer(ctx, l))
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	return s.keep(r, f)
+}
+
+// layer unpacks a layer that the store does not have, and returns when it is whole. One call does it, others wait.
+func (s *Store) layer(ctx context.Context, l layer) error {
+	id := l.id.Hex
+	for {
+		s.mu.Lock()
+		_, whole := s.layers[id]
+		other := s.busy[id]
+		mine := make(chan struct{})
+		if !whole && other == nil {
+			s.busy[id] = mine
+		}
+		s.mu.Unlock()
+		if whole {
+			return nil
+		}
+		if other == nil {
+			defer func() {
+				s.mu.Lock()
+				delete(s.busy, id)
+				s.mu.Unlock()
+				close(mine)
+			}()
+			break
+		}
+		select {
+		case <-other:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	select {
+	case s.turns <- struct{}{}:
+		defer func() { <-s.turns }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return s.unpack(ctx, l)
+}
+
+// unpack makes the folder of a layer. It has its name only when it is whole.
+func (s *Store) unpack(ctx context.Context, l layer) error {
+	temp, err := os.MkdirTemp(s.path(workDir), "layer-")
+	if err != nil {
+		return failed("making a folder", err)
+	}
+	defer s.sweep(filepath.Base(temp)) // nothing, once it has its name
+	if err := os.Chmod(temp, 0o755); err != nil {
+		return failed("making a folder", err)
+	}
+	in, err := l.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	plain, err := inflate(in, s.most.sure)
+	if err != nil {
+		return err
+	}
+	defer plain.Close()
+	checked, err := verified(plain, l.id)
+	if err != nil {
+		return err
+	}
+	size, err := unpack(ctx, checked, temp, s.most, s.room)
+	if err != nil {
+		return err
+	}
+	if err := note(temp, size, s.boot); err != nil {
+		return failed("noting its size", err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := os.Rename(temp, s.path(layersDir, l.id.Hex)); err != nil {
+		return failed("naming its folder", err)
+	}
+	s.layers[l.id.Hex] = size
+	s.settle(l.id.Hex)
+	return nil
+}
+
+// keep records an image whose layers are whole, and returns it.
+func (s *Store) keep(r reference, f *found) (*Image, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	rec := s.images[f.digest]
+	if rec == nil {
+		rec = &record{Digest: f.digest, Config: f.config}
+		for _, l := range f.layers {
+			rec.Layers = append(rec.Layers, l.id.Hex)
+		}
+		raw, err := json.Marshal(rec)
+		if err != nil {
+			return nil, warden.Errorf(warden.CodeCorrupt, "", "its configuration is damaged: %w", err)
+		}
+		if err := durable.WriteFile(s.record(rec), raw, 0o600); err != nil {
+			return nil, err
+		}
+		s.images[rec.Digest] = rec
+	}
+	if err := s.name(r.String(), rec.Digest); err != nil {
+		return nil, err
+	}
+	return s.take(rec)
+}
+
+func (s *Store) record(r *record) string { return s.path(imagesDir, r.file()) }
+
+func (r *record) file() string {
+	_, hex, _ := strings.Cut(r.Digest, ":")
+	return hex + ".json"
+}
+
+// name notes what a reference stands for. It is called with mu held.
+func (s *Store) name(ref, digest string) error {
+	if s.names[ref] == digest {
+		return nil
+	}
+	s.names[ref] = digest
+	return s.writeNames()
+}
+
+func (s *Store) writeNames() error {
+	raw, err := json.Marshal(s.names)
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(s.path(namesFile), raw, 0o600)
+}
+
+// healthOf returns the health check in an image's configuration.
+func healthOf(config []byte) *dockerspec.HealthcheckConfig {
+	var c struct {
+		Config struct{ Healthcheck *dockerspec.HealthcheckConfig } `json:"config"`
+	}
+	_ = json.Unmarshal(config, &c) // what v1.ParseConfigFile takes is fine here
+	return c.Config.Healthcheck
+}
+
+// take returns an image and holds it. It is called with mu held.
+func (s *Store) take(r *record) (*Image, error) {
+	c, err := v1.ParseConfigFile(bytes.NewReader(r.Config))
+	if err != nil {
+		return nil, warden.Recode(warden.CodeCorrupt, "reading the configuration of image "+r.Digest, err)
+	}
+	hold, err := os.Open(s.record(r))
+	if err != nil {
+		return nil, failed("holding image "+r.Digest, err)
+	}
+	if err := flock(hold, unix.LOCK_SH); err != nil {
+		hold.Close()
+		return nil, failed("holding image "+r.Digest, err)
+	}
+	if err := s.use(r); err != nil {
+		hold.Close()
+		return nil, err
+	}
+	img := &Image{Digest: r.Digest, Config: c.Config, Health: healthOf(r.Config), hold: hold}
+	for i, id := range r.Layers {
+		if above := r.Layers[i+1:]; !slices.Contains(above, id) { // overlayfs takes a folder once, and the highest decides
+			img.Layers = append(img.Layers, s.path(layersDir, id))
+		}
+	}
+	for i := len(img.Layers) - 1; i > 0; i-- { // overlayfs does not look whether a root is opaque
+		if _, err := unix.Lgetxattr(img.Layers[i], opaque, make([]byte, 1)); err == nil {
+			img.Layers = img.Layers[i:]
+			break
+		}
+	}
+	return img, nil
+}

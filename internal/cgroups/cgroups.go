@@ -1,0 +1,169 @@
+// Package cgroups makes cgroups that limit processes, of v1 and v2. Where systemd manages those of v2, package systemd makes them.
+package cgroups
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"warden/internal/systemd"
+)
+
+// Controllers are those that limit tasks, in the order in which they are enabled.
+var Controllers = []string{"memory", "cpu", "pids"}
+
+const cpuPeriod = 100_000 // microseconds
+
+// RemoveTime is how long the kernel is given to end what a cgroup holds: a process that was killed may be slow to go.
+const RemoveTime = 10 * time.Second
+
+// Limits are what a task's cgroup holds it to; 0: no limit.
+type Limits struct{ NanoCPUs, MemoryBytes, Pids int64 }
+
+// Hierarchies returns the directories under which cgroups are to be made, by controller: the three mounts of cgroup v1, or
+// one of v2 three times. A controller without a writable hierarchy is not in it; err says why v2 has less than it could. v1 directories
+// lie at the top, as Docker's do; v2 ones under the daemon's own cgroup or, if scoped, where systemd makes scopes for tasks.
+func Hierarchies() (found map[string]string, scoped bool, err error) {
+	found = map[string]string{}
+	mounts, err := os.ReadFile("/proc/self/mounts")
+	if err != nil {
+		return found, false, err
+	}
+	unified := ""
+	for line := range strings.Lines(string(mounts)) {
+		f := strings.Fields(line)
+		if len(f) < 4 || unix.Access(f[1], unix.W_OK) != nil {
+			continue
+		}
+		switch f[2] {
+		case "cgroup":
+			for option := range strings.SplitSeq(f[3], ",") {
+				if slices.Contains(Controllers, option) {
+					found[option] = f[1]
+				}
+			}
+		case "cgroup2":
+			unified = f[1]
+		}
+	}
+	enabled := available(unified)
+	if len(enabled) == 0 {
+		return found, len(found) == 0 && unified != "" && systemd.Runs(), nil
+	}
+	dir := ownUnified(unified)
+	if scoped = len(found) == 0 && systemd.Runs(); scoped {
+		dir = scopesUnder(unified)
+	} else {
+		enabled, err = handDown(dir, daemonLeaf)
+	}
+	for _, c := range enabled {
+		if found[c] == "" {
+			found[c] = dir
+		}
+	}
+	return found, scoped, err
+}
+
+// Make makes a cgroup in the hierarchy of a controller, and sets the controller's limit.
+func Make(path, controller string, l Limits) error {
+	v2, err := makeDir(path)
+	for _, s := range settings(controller, v2, l) {
+		if err == nil {
+			err = Set(filepath.Join(path, s[0]), s[1])
+		}
+	}
+	return err
+}
+
+// makeDir makes the directory of a cgroup and the one above it.
+func makeDir(path string) (v2 bool, err error) {
+	parent := filepath.Dir(path)
+	for deadline := time.Now().Add(RemoveTime); ; {
+		err = os.MkdirAll(parent, 0o755)
+		if v2 = err == nil && IsUnified(parent); v2 {
+			_, err = handDown(parent, supervisorLeaf)
+		}
+		if err == nil {
+			err = os.Mkdir(path, 0o755)
+		}
+		if err == nil || errors.Is(err, fs.ErrExist) {
+			return v2, nil
+		}
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENODEV) || time.Now().After(deadline) { // ENODEV: removed while its file was open
+			return v2, err
+		}
+	}
+}
+
+// settings returns what is written where.
+func settings(controller string, v2 bool, l Limits) (s [][2]string) {
+	quota := strconv.FormatInt(max(l.NanoCPUs*cpuPeriod/1e9, 1000), 10) // the kernel refuses less than a millisecond
+	memory := strconv.FormatInt(l.MemoryBytes, 10)
+	switch {
+	case controller == "pids":
+		return [][2]string{{"pids.max", strconv.FormatInt(l.Pids, 10)}}
+	case controller == "cpu" && l.NanoCPUs > 0 && v2:
+		return [][2]string{{"cpu.max", fmt.Sprintf("%s %d", quota, cpuPeriod)}}
+	case controller == "cpu" && l.NanoCPUs > 0:
+		return [][2]string{{"cpu.cfs_period_us", strconv.Itoa(cpuPeriod)}, {"cpu.cfs_quota_us", quota}}
+	case controller == "memory" && l.MemoryBytes > 0 && v2:
+		return [][2]string{{"memory.max", memory}, {"memory.swap.max?", "0"}}
+	case controller == "memory" && l.MemoryBytes > 0:
+		return [][2]string{{"memory.limit_in_bytes", memory}, {"memory.memsw.limit_in_bytes?", memory}}
+	}
+	return nil
+}
+
+// Set writes a control file. A name that ends in '?' is of a file that not every kernel has.
+func Set(path, value string) error {
+	path, optional := strings.CutSuffix(path, "?")
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if optional && errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(value)
+	return errors.Join(err, f.Close())
+}
+
+// IsUnified reports whether the directory is in a v2 hierarchy.
+func IsUnified(path string) bool {
+	var s unix.Statfs_t
+	return unix.Statfs(path, &s) == nil && s.Type == unix.CGROUP2_SUPER_MAGIC
+}
+
+func members(dir string) []string { return words(dir, "cgroup.procs") }
+
+// Remove removes a cgroup, with the processes in it. One that is not there is no error. The kernel lets go of a cgroup a little after its last process is gone.
+func Remove(path string) error {
+	deadline := time.Now().Add(RemoveTime)
+	for {
+		for _, text := range members(path) {
+			if pid, err := strconv.Atoi(text); err == nil && pid > 1 {
+				_ = unix.Kill(pid, unix.SIGKILL)
+			}
+		}
+		err := os.Remove(path)
+		if err == nil || errors.Is(err, fs.ErrNotExist) || time.Now().After(deadline) {
+			return ignoreNotExist(err)
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func ignoreNotExist(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}

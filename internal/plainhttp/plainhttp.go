@@ -1,0 +1,133 @@
+// Package plainhttp serves what a daemon shows to programs outside the cluster, such as metrics: over HTTP without encryption or authentication, so nothing secret.
+//
+// Connections, headers and times are bounded, whoever calls.
+package plainhttp
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"warden"
+)
+
+// Bounds of a server.
+const (
+	connsMax     = 32 // open at once; the next waits
+	headerMax    = 8 << 10
+	readTimeout  = 5 * time.Second
+	writeTimeout = 15 * time.Second
+	idleTimeout  = 2 * time.Minute // longer than most scrape intervals
+)
+
+// Purpose says what is served.
+type Purpose struct {
+	Name  string // "metrics"
+	Flag  string // "--metrics"
+	Shows string // what anyone who can connect reads
+}
+
+// Address returns where to listen for what a flag says: "9377" and ":9377" are on loopback; another host must be named.
+// exposed says that others than this host may reach it. Errors: CodeUsage.
+func (p Purpose) Address(flag string) (addr string, exposed bool, err error) {
+	host, port := "", flag
+	if _, perr := strconv.ParseUint(flag, 10, 16); perr != nil {
+		if host, port, err = net.SplitHostPort(flag); err != nil {
+			return "", false, p.bad(flag)
+		}
+	}
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+		return "", false, p.bad(flag)
+	}
+	switch ip := net.ParseIP(host); {
+	case host == "":
+		host = "127.0.0.1"
+	case ip == nil && host != "localhost", ip != nil && !ip.IsLoopback():
+		exposed = true
+	}
+	return net.JoinHostPort(host, port), exposed, nil
+}
+
+func (p Purpose) bad(flag string) error {
+	return warden.Hint(warden.Errorf(warden.CodeUsage, "reading the address for "+p.Name, "%.100q is neither a port nor host:port", flag),
+		"give a port to listen on loopback, as in 9377, or an address and a port, as in 10.0.0.5:9377")
+}
+
+// Listen opens the address that flag gives, and warns where others may reach it. Errors: CodeUsage, CodeUnavailable.
+func (p Purpose) Listen(flag string, logger *slog.Logger) (net.Listener, error) {
+	addr, exposed, err := p.Address(flag)
+	if err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, warden.Hint(warden.Recode(warden.CodeUnavailable, "opening "+addr+" for "+p.Name, err),
+			"another program uses it, or this host does not have the address: choose another with "+p.Flag)
+	}
+	if exposed {
+		logger.Warn("opened "+p.Name+" to other hosts", "address", l.Addr().String(),
+			"reason", "plain HTTP without authentication: anyone who can connect reads "+p.Shows)
+	} else {
+		logger.Info("opened "+p.Name, "address", l.Addr().String())
+	}
+	return l, nil
+}
+
+// Serve answers requests on l until ctx ends, then closes it and every connection. Errors: CodeUnavailable where l fails.
+func (p Purpose) Serve(ctx context.Context, l net.Listener, handler http.Handler, logger *slog.Logger) error {
+	server := &http.Server{
+		Handler: handler, MaxHeaderBytes: headerMax, ReadHeaderTimeout: readTimeout, ReadTimeout: readTimeout,
+		WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
+	}
+	defer context.AfterFunc(ctx, func() { server.Close() })()
+	err := server.Serve(&bounded{Listener: l, room: make(chan struct{}, connsMax), closed: make(chan struct{})})
+	if errors.Is(err, http.ErrServerClosed) || ctx.Err() != nil {
+		return nil
+	}
+	return warden.Recode(warden.CodeUnavailable, "serving "+p.Name, err)
+}
+
+// bounded is a listener that has at most connsMax connections open.
+type bounded struct {
+	net.Listener
+	room   chan struct{}
+	once   sync.Once
+	closed chan struct{}
+}
+
+// Accept implements net.Listener.
+func (b *bounded) Accept() (net.Conn, error) {
+	select {
+	case b.room <- struct{}{}:
+	case <-b.closed:
+		return nil, net.ErrClosed
+	}
+	c, err := b.Listener.Accept()
+	if err != nil {
+		<-b.room
+		return nil, err
+	}
+	return &conn{Conn: c, leave: sync.OnceFunc(func() { <-b.room })}, nil
+}
+
+// Close implements net.Listener.
+func (b *bounded) Close() error {
+	b.once.Do(func() { close(b.closed) })
+	return b.Listener.Close()
+}
+
+type conn struct {
+	net.Conn
+	leave func()
+}
+
+// Close implements net.Conn.
+func (c *conn) Close() error {
+	defer c.leave()
+	return c.Conn.Close()
+}

@@ -1,0 +1,107 @@
+// Package systemd moves processes that outlive the daemon into scopes of their own. A scope is a unit that systemd makes for processes which another
+// one has started.
+//
+// systemd can start no process in a v2 cgroup that has handed controllers to children, and it warns of each process that is left in the cgroup of a
+// unit that stops or starts. So what goes on while the daemon is restarted must not be in the daemon's unit.
+package systemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+
+	"warden"
+)
+
+const (
+	socket   = "/run/systemd/private" // systemd itself, without a bus; for root
+	patience = 30 * time.Second       // for systemd to answer, on a machine that has much to do
+)
+
+// Slice has the scopes of tasks.
+const Slice = "warden.slice"
+
+// Runs reports whether systemd manages this machine, or the container that the caller is in, and can be asked.
+func Runs() bool {
+	if name, _ := os.ReadFile("/proc/1/comm"); strings.TrimSpace(string(name)) != "systemd" {
+		return false // its socket may be another machine's
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	conn, err := dial(ctx)
+	if err != nil {
+		return false
+	}
+	return conn.Close() == nil
+}
+
+func dial(ctx context.Context) (*dbus.Conn, error) {
+	conn, err := dbus.Dial("unix:path="+socket, dbus.WithContext(ctx))
+	if err != nil {
+		return nil, err
+	}
+	if err := conn.Auth([]dbus.Auth{dbus.AuthExternal(strconv.Itoa(os.Geteuid()))}); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return conn, nil
+}
+
+// Enter has systemd make a scope and move the process pid there. It returns when that is done, after some milliseconds. properties are those of the
+// scope, with values as D-Bus has them; its memory never goes to a disk. Errors: CodeInternal.
+func Enter(ctx context.Context, name, description string, pid int, properties map[string]any) error {
+	op := "asking systemd for " + name
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	conn, err := dial(ctx)
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	defer conn.Close()
+	signals := make(chan *dbus.Signal, 64)
+	conn.Signal(signals)
+	type property struct {
+		Name  string
+		Value dbus.Variant
+	}
+	type unit struct {
+		Name       string
+		Properties []property
+	}
+	all := []property{
+		{"Description", dbus.MakeVariant(description)},
+		{"PIDs", dbus.MakeVariant([]uint32{uint32(pid)})},
+		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
+		{"MemorySwapMax", dbus.MakeVariant(uint64(0))},
+	}
+	for name, value := range properties {
+		all = append(all, property{name, dbus.MakeVariant(value)})
+	}
+	var job dbus.ObjectPath
+	err = conn.Object("org.freedesktop.systemd1", "/org/freedesktop/systemd1").
+		CallWithContext(ctx, "org.freedesktop.systemd1.Manager.StartTransientUnit", 0, name, "fail", all, []unit{}).Store(&job)
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	for {
+		select {
+		case s, ok := <-signals:
+			switch {
+			case !ok:
+				return warden.Errorf(warden.CodeInternal, op, "systemd closed the connection")
+			case s.Name != "org.freedesktop.systemd1.Manager.JobRemoved" || len(s.Body) < 4 || s.Body[1] != job:
+			case s.Body[3] != "done":
+				return warden.Errorf(warden.CodeInternal, op, "systemd reported the result %q", s.Body[3])
+			default:
+				return nil
+			}
+		case <-ctx.Done():
+			return warden.Recode(warden.CodeInternal, op, fmt.Errorf("systemd did not create it: %w", ctx.Err()))
+		}
+	}
+}

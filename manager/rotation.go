@@ -1,0 +1,90 @@
+package manager
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/clusterkeys"
+)
+
+const (
+	rotationLook = 200 * time.Millisecond // between two looks at a root rotation that is under way
+	// rotationGrace is how long after the deadline a rotation waits for nodes that are not down. It counts anew for a new leader, as the cluster may have been off.
+	rotationGrace = time.Minute
+)
+
+// endRotations ends each root rotation when it has reached all nodes, or at its deadline, while this manager leads. Sessions renew the leaves.
+func (m *Manager) endRotations(ctx context.Context) {
+	leads := time.Now()
+	w := m.store.Watch(api.Kind_KIND_CLUSTER)
+	defer w.Close()
+	for {
+		for pause := rotationLook; m.store.View().Cluster().GetRootRotation().UnderWay() && warden.Sleep(ctx, pause); {
+			pause = rotationLook
+			if err := m.endRotation(ctx, leads); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
+				m.logger.Warn("failed to end the root rotation", "error", err)
+				pause = warden.HeartbeatPeriod
+			}
+		}
+		if _, err := w.Next(ctx); err != nil {
+			return
+		}
+	}
+}
+
+// endRotation ends the root rotation if it is time. This manager has led since leads.
+func (m *Manager) endRotation(ctx context.Context, leads time.Time) error {
+	v, now := m.store.View(), time.Now()
+	r := v.Cluster().GetRootRotation()
+	late := slices.DeleteFunc(v.Nodes(), r.Reached)
+	mayCome := func(n *api.Node) bool { return m.leader.Liveness(n.Id) != api.Liveness_LIVENESS_DOWN }
+	if !r.UnderWay() || len(late) > 0 && waits(r, slices.ContainsFunc(late, mayCome), leads, now) {
+		return nil
+	}
+	if r.OnDeadline == api.OnDeadline_ON_DEADLINE_EXPEL {
+		if err := m.expel(ctx, r, late); err != nil {
+			return err
+		}
+		if v = m.store.View(); v.Cluster().GetRootRotation().GetGeneration() != r.Generation {
+			return nil
+		}
+	}
+	_, err := m.store.Propose(ctx, m.command("rotation", clusterkeys.EndRotation(v, now)...))
+	if err == nil {
+		m.logger.Info("ended the root rotation: the old root has left", "nodes_not_reached", len(late))
+	}
+	return err
+}
+
+// waits reports whether a rotation goes on that has not reached all nodes. mayCome: one of those is not down. Pure.
+func waits(r *api.RootRotation, mayCome bool, leads, now time.Time) bool {
+	deadline := time.Unix(0, r.GetDeadlineNs())
+	return r.GetOnDeadline() == api.OnDeadline_ON_DEADLINE_WAIT || now.Before(deadline) || mayCome && min(now.Sub(deadline), now.Sub(leads)) < rotationGrace
+}
+
+// expel removes the nodes in the name of the operator who asked for the rotation. A node stays if it was given a leaf under the new root, and a manager if the majority needs it.
+func (m *Manager) expel(ctx context.Context, r *api.RootRotation, late []*api.Node) error {
+	operator := m.control.As(&api.Actor{Kind: r.ActorKind, Name: r.ActorName, Via: m.cfg.NodeID})
+	for _, n := range late {
+		v := m.store.View() // a removal can take long
+		if v.Cluster().GetRootRotation().GetGeneration() != r.Generation {
+			return nil
+		}
+		if n = v.Node(n.Id); n == nil || n.LeafGeneration >= r.Generation { // it may be in the middle of its second renewal under this root
+			continue
+		}
+		_, err := operator.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: n.Id, Force: true})
+		switch err = api.FromError(err); {
+		case err == nil:
+			m.logger.Warn("removed a node that missed the deadline of the root rotation", "node_id", n.Id, "hostname", n.Hostname)
+		case api.Transient(err) && warden.CodeOf(err) != warden.CodeNoQuorum:
+			return err
+		default:
+			m.logger.Warn("could not remove a node that missed the deadline of the root rotation", "node_id", n.Id, "error", err)
+		}
+	}
+	return nil
+}

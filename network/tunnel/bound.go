@@ -1,0 +1,80 @@
+package tunnel
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"warden/internal/cgroups"
+	"warden/internal/systemd"
+)
+
+// groupMax is what the process of a device may take, in bytes, with what the kernel keeps for it. Above that the kernel ends it, and the next one goes on
+// with the same key.
+const groupMax = 512 << 20
+
+// errOpen is why a process has no cgroup of its own where none can be made.
+var errOpen = errors.New("this host has no memory cgroup that Warden may write to")
+
+// bound puts the process of a device into a memory cgroup of its own. One that is in it stays.
+func bound(dir, name string, process int) error {
+	found, scoped, err := cgroups.Hierarchies()
+	if scoped {
+		unit := fmt.Sprintf("warden-tunnel-%d.scope", process)
+		if own, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", process)); strings.Contains(string(own), "/"+unit) {
+			return nil
+		}
+		return systemd.Enter(context.Background(), unit, "Warden tunnel "+name, process,
+			map[string]any{"Slice": "system.slice", "Before": []string{systemd.Slice, "docker.service"}, "MemoryMax": uint64(groupMax)})
+	}
+	if found["memory"] == "" {
+		return cmp.Or(err, errOpen)
+	}
+	path := filepath.Join(found["memory"], groupOf(dir, name))
+	if err = cgroups.Make(path, "memory", cgroups.Limits{MemoryBytes: groupMax}); err == nil {
+		err = cgroups.Set(filepath.Join(path, "cgroup.procs"), strconv.Itoa(process))
+	}
+	return err
+}
+
+// groupOf returns the name of the cgroup of a device, whose sockets are in dir.
+func groupOf(dir, name string) string {
+	sum := sha256.Sum256([]byte(dir))
+	return fmt.Sprintf("warden-%x-%s", sum[:6], name)
+}
+
+// unbound removes the cgroup of a device whose process has ended.
+func unbound(dir, name string) error {
+	found, scoped, _ := cgroups.Hierarchies()
+	if scoped || found["memory"] == "" {
+		return nil
+	}
+	return cgroups.Remove(filepath.Join(found["memory"], groupOf(dir, name)))
+}
+
+// processAt returns the process of the device that listens at the other end.
+func processAt(c net.Conn, name string) (int, error) {
+	raw, err := c.(*net.UnixConn).SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	var peer *unix.Ucred
+	var failed error
+	if err := errors.Join(raw.Control(func(fd uintptr) { peer, failed = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }), failed); err != nil {
+		return 0, err
+	}
+	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", peer.Pid))
+	if argv := strings.Split(string(line), "\x00"); len(argv) < 3 || argv[1] != verb || argv[2] != name {
+		return 0, errors.New("a process of an older version goes on without one")
+	}
+	return int(peer.Pid), nil
+}

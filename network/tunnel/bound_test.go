@@ -1,0 +1,54 @@
+package tunnel
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"warden/internal/cgroups"
+	"warden/test/wire"
+)
+
+// TestGroup: the process of a device, and the one that follows it, are in a memory cgroup, which goes with the device. Where none can be made, the tunnel works, and says so.
+func TestGroup(t *testing.T) {
+	h := newHost(t, wire.Host{Number: 1, Netns: wire.Space(t)})
+	found, scoped, _ := cgroups.Hierarchies()
+	if found["memory"] == "" || scoped {
+		t.Skip("needs a memory cgroup that no systemd manages; `make guest` has one")
+	}
+	group := filepath.Join(found["memory"], groupOf(h.dir, devices[0]))
+	read := func(file string) string {
+		b, _ := os.ReadFile(filepath.Join(group, file))
+		return strings.TrimSpace(string(b))
+	}
+	h.in(func() error { return h.Open() })
+	for range 2 {
+		process := processOf(h, devices[0])
+		wire.Until(t, "the process is in its cgroup", func() bool { return read("cgroup.procs") == strconv.Itoa(process) })
+		if got := read("memory.max") + read("memory.limit_in_bytes"); got != strconv.Itoa(groupMax) {
+			t.Errorf("memory limit of %s = %s, want %d", group, got, groupMax)
+		}
+		if err := unix.Kill(process, unix.SIGKILL); err != nil {
+			t.Fatal(err)
+		}
+		<-h.died
+		h.in(func() error { return h.Revive() })
+	}
+	h.in(func() error { return h.Remove() })
+	if _, err := os.Stat(group); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("after Remove, the cgroup %s is there: %v", group, err)
+	}
+
+	const all = "/sys/fs/cgroup"
+	if err := unix.Mount("none", all, "tmpfs", unix.MS_RDONLY, ""); err != nil { // for the tests alone
+		t.Fatal(err)
+	}
+	defer unix.Unmount(all, unix.MNT_DETACH)
+	h.in(func() error { return h.Open() })
+	wire.Until(t, "the tunnel says that it has no cgroup", func() bool { return errors.Is(h.Free(), errOpen) })
+}

@@ -1,0 +1,66 @@
+package tunnel
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"warden/network"
+)
+
+// kill ends the process of the host's first device.
+func (h *host) kill() {
+	h.t.Helper()
+	u, ok := h.devices[0].engine.(*userspace)
+	if !ok {
+		h.t.Skip("needs a kernel without WireGuard")
+	}
+	process := processOf(h, u.name)
+	if process == 0 { // to kill(2), 0 is the whole process group
+		h.t.Fatal("no process encrypts")
+	}
+	if err := unix.Kill(process, unix.SIGKILL); err != nil {
+		h.t.Fatal(err)
+	}
+	<-u.dead
+}
+
+// TestNextProcessCalls: peers keep their sessions with a dead process for 15 s, so the next process calls them, however late it learns of them.
+func TestNextProcessCalls(t *testing.T) {
+	for what, die := range map[string]func(a *host, hosts []*host){
+		"it starts late": func(a *host, _ []*host) {
+			a.kill()
+			a.maker.dir = os.DevNull // no socket can be made there
+			a.in(func() error {
+				if a.Revive() == nil {
+					a.t.Error("Revive() without a folder = nil, want an error")
+				}
+				return nil
+			})
+			a.maker.dir = a.dir
+			for _, p := range a.peers {
+				p.wake = p.wake.Add(-time.Minute)
+			}
+			a.in(a.Revive)
+		},
+		"it starts before the state is known": func(a *host, hosts []*host) {
+			a.Close()
+			a.begin()
+			a.state = network.State{}
+			a.kill()
+			a.in(a.Revive)
+			tell(hosts, 0)
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			hosts := connected(t, 2)
+			a, b := hosts[0], hosts[1] // as a rule, a leaves the handshake to b
+			die(a, hosts)
+			if !speaks(b, a, firstTime) {
+				t.Error("the peer does not reach the next process")
+			}
+		})
+	}
+}

@@ -1,0 +1,63 @@
+package orchestrator
+
+import (
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/scheduler"
+	"warden/store"
+)
+
+// Explain says of each node whether it would take the first task of the service that waits, or else one more, in the order of scheduler.Explain. The view need not
+// have the service. Failures that make a node less attractive, the leader alone knows.
+func Explain(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict {
+	in := Read(v, liveness, time.Now())
+	if v.Service(s.GetId()) == nil {
+		in.Services = append(in.Services, s)
+	}
+	c := newCluster(in)
+	var t *api.Task
+	slot := uint64(0)
+	for _, x := range v.TasksByService(s.GetId()) {
+		slot = max(slot, x.GetSlot())
+		if t == nil && waiting(x) {
+			t = x
+		}
+	}
+	if t == nil {
+		r := &reconciler{in: in, cluster: c}
+		t = r.task(r.want(s), slot+1)
+		in.Tasks = append(in.Tasks, t)
+	}
+	g, volumes := c.group(t), c.findVolumes(in.Tasks)
+	asks := g.Group
+	asks.Volumes = volumes.needs[t.GetId()]
+	ids := func(yield func(string) bool) {
+		for _, n := range in.Nodes {
+			if !yield(n.GetId()) {
+				return
+			}
+		}
+	}
+	c.addresses = in.Addresses
+	nodes := c.list(ids, in.Tasks, nil, true, volumes)
+	tasks := make(map[string]int, len(nodes))
+	for _, n := range nodes {
+		tasks[n.ID] = n.ServiceTasks[s.GetId()]
+	}
+	var all []*api.NodeVerdict
+	for _, verdict := range scheduler.Explain(nodes, asks) {
+		n := c.host(verdict.NodeID)
+		out := &api.NodeVerdict{NodeId: n.ID, Hostname: n.Hostname, Zone: n.Zone, Tasks: uint32(tasks[n.ID]), Fits: verdict.Fits, Reason: verdict.Why.Text, ReasonClass: verdict.Why.Class}
+		switch {
+		case !verdict.Fits:
+		case g.broken != "":
+			out.Fits, out.Reason, out.ReasonClass = false, g.broken, scheduler.ClassOther
+		case g.refused != warden.Reason{}:
+			out.Fits, out.Reason, out.ReasonClass = false, g.refused.Text, g.refused.Class
+		}
+		all = append(all, out)
+	}
+	return all
+}

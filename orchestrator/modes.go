@@ -1,0 +1,94 @@
+package orchestrator
+
+import (
+	"slices"
+
+	"warden/api"
+	"warden/scheduler"
+)
+
+// perNode returns the slots of a global service whose nodes fit, and the nodes that fit and have no slot, by ID. It empties the others.
+func (r *reconciler) perNode(w *want, used []*slot) (keep []*slot, missing []string) {
+	r.global[w.service.GetId()] = true
+	has := make(map[string]bool, len(used))
+	for _, x := range used {
+		t := x.current
+		n := r.cluster.host(t.GetOnlyNode())
+		switch {
+		case has[t.GetOnlyNode()]:
+			r.empty(w, x, "its node has another task of the service")
+		case x.moves != "":
+			r.empty(w, x, x.moves)
+		case n == nil:
+			r.empty(w, x, "its node was removed")
+		case !t.Holds() && !r.cluster.suits(w, n) && !r.cluster.didJob(w, x, n):
+			r.empty(w, x, "its node does not fit")
+		default:
+			has[t.GetOnlyNode()] = true
+			keep = append(keep, x)
+		}
+	}
+	for _, id := range r.cluster.ids() {
+		if n := r.cluster.host(id); !has[id] && n != nil && r.cluster.suits(w, n) {
+			missing = append(missing, id)
+		}
+	}
+	if n := uint64(len(keep) + len(missing)); n != w.service.GetNodes() {
+		r.starts = append(r.starts, Step{{Of: &api.Operation_CountNodes{CountNodes: &api.CountNodes{ServiceId: w.service.GetId(), Nodes: n}}}})
+	}
+	return keep, missing
+}
+
+// suits reports whether a global service wants a task on the node. Whether there is room for it is the scheduler's matter: until then it waits.
+func (c *cluster) suits(w *want, n *host) bool {
+	g := c.wanted(w)
+	fits, _ := scheduler.Belongs(n.Node, g.Group)
+	fits = fits && (len(g.Platforms) == 0 || slices.Contains(g.Platforms, scheduler.Platform(n.OS, n.Arch)))
+	return fits && n.Active && !n.Moving && !n.down && g.broken == "" && g.refused.Text == "" && n.Can&g.Needs == g.Needs
+}
+
+// didJob reports whether the slot records that the node has run this version of a job. It stays while the node is paused, drained or down, or the
+// node would run the job again when it is back.
+func (c *cluster) didJob(w *want, x *slot, n *host) bool {
+	belongs, _ := scheduler.Belongs(n.Node, c.wanted(w).Group)
+	return belongs && w.service.GetSpec().GetMode().Job() && !x.changed && w.over(x.current)
+}
+
+// over reports whether the task has ended and gets no successor: it has done its work, or was given up.
+func (w *want) over(t *api.Task) bool {
+	_, again := restart(w.spec, t)
+	return t.GetStatus().GetState().Ended() && !again
+}
+
+// limit sets how many tasks of a job may begin, beside those that are on their way.
+func (w *want) limit(used []*slot) {
+	spec := w.service.GetSpec()
+	if w.free = -1; spec.GetMaxConcurrent() == 0 {
+		return
+	}
+	w.free = int(spec.GetMaxConcurrent())
+	for _, x := range used {
+		if !x.current.GetStatus().GetState().Ended() || !x.changed && !w.over(x.current) {
+			w.free = max(0, w.free-1)
+		}
+	}
+}
+
+// begins reports whether another task of the service may begin, and counts it.
+func (w *want) begins() bool {
+	if w.free == 0 {
+		return false
+	}
+	if w.free > 0 {
+		w.free--
+	}
+	return true
+}
+
+// bound returns the group for a task that is for one node alone.
+func (g *group) bound(node string) *group {
+	alone := *g
+	only, _ := scheduler.ParseConstraint("node.id==" + node)
+	alone.TaskIDs, alone.Constraints = nil, append(slices.Clone(g.Constraints), only)
+	return &alone
+}

@@ -1,0 +1,118 @@
+package orchestrator
+
+import (
+	"warden/api"
+	"warden/scheduler"
+	"warden/store"
+)
+
+// volumes says where the volumes are that waiting tasks need.
+type volumes struct {
+	needs map[string][]scheduler.Volume             // by task ID
+	on    map[string]map[string]scheduler.VolumeUse // by node ID, then by the volume's name
+}
+
+// findVolumes looks for the volumes of the tasks that wait, also of those whose back-off is not over: what is theirs is kept for them. A task comes back
+// to the volume that the last task of its slot had; else to one whose owner is its slot, as after its service was scaled down and up, or removed and
+// created again. Cost where a task waits for a volume: a look at each task.
+func (c *cluster) findVolumes(tasks []*api.Task) volumes {
+	found := volumes{}
+	last := make(map[place]*api.Task) // of the slots with a task that waits: the newest that had a node
+	var waits []*api.Task
+	for _, t := range tasks {
+		if waiting(t) && t.HasVolume("") {
+			waits = append(waits, t)
+			last[place{t.GetServiceId(), t.GetSlot()}] = nil
+		}
+	}
+	if len(waits) == 0 || c.volumes == nil {
+		return found
+	}
+	found.needs, found.on = make(map[string][]scheduler.Volume, len(waits)), make(map[string]map[string]scheduler.VolumeUse)
+	inUse := make(map[string]bool) // by the volume's ID: a task that is to go on has it
+	for _, t := range tasks {
+		if t.GetNodeId() == "" {
+			continue
+		}
+		at := place{t.GetServiceId(), t.GetSlot()}
+		if old, waited := last[at]; waited && (old == nil || newest(t, old) < 0) {
+			last[at] = t
+		}
+		if t.Holds() && t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN {
+			for name := range t.Volumes() {
+				inUse[store.VolumeID(t.GetNodeId(), name)] = true
+			}
+		}
+	}
+	if c.slot != nil { // tasks are without the past ones
+		for at, newer := range last {
+			for _, t := range c.slot(at.service, at.slot) {
+				if t.GetNodeId() != "" && (newer == nil || newest(t, newer) < 0) {
+					newer = t
+				}
+			}
+			last[at] = newer
+		}
+	}
+	copies := make(map[string][]*api.Volume) // by name
+	for _, t := range waits {
+		before := last[place{t.GetServiceId(), t.GetSlot()}]
+		for name := range t.Volumes() {
+			all, known := copies[name]
+			if !known {
+				for _, v := range c.volumes(name) {
+					if c.host(v.GetNodeId()) != nil {
+						all = append(all, v)
+					}
+				}
+				copies[name] = all
+			}
+			home := c.home(t, before, all)
+			if home != "" {
+				inUse[store.VolumeID(home, name)] = true
+			}
+			found.needs[t.GetId()] = append(found.needs[t.GetId()], scheduler.Volume{Name: name, Home: home})
+		}
+	}
+	for name, all := range copies {
+		for _, v := range all {
+			if found.on[v.GetNodeId()] == nil {
+				found.on[v.GetNodeId()] = make(map[string]scheduler.VolumeUse)
+			}
+			use := scheduler.VolumeFree
+			switch {
+			case c.shut(v):
+				use = scheduler.VolumeClosed
+			case inUse[v.GetId()], c.named(v.GetServiceName()): // also while its owner is scaled down
+				use = scheduler.VolumeTaken
+			}
+			found.on[v.GetNodeId()][name] = use
+		}
+	}
+	return found
+}
+
+// shut reports whether no task gets the volume: it is being removed, or its node has moved to another zone, which is not to see its data.
+func (c *cluster) shut(v *api.Volume) bool {
+	return v.GetRemoving() || v.GetZone() != c.host(v.GetNodeId()).Zone
+}
+
+// home returns the node of that copy of a volume which the task comes back to; "" where there is none. before is the last task of its slot that had a node.
+func (c *cluster) home(t, before *api.Task, copies []*api.Volume) string {
+	var mine *api.Volume
+	for _, v := range copies {
+		if t.GetOnlyNode() != "" && t.GetOnlyNode() != v.GetNodeId() {
+			continue
+		}
+		if host := c.host(v.GetNodeId()).Zone; host != t.GetSpec().GetZone() || host != v.GetZone() {
+			continue
+		}
+		if v.GetNodeId() == before.GetNodeId() && before.HasVolume(v.GetName()) {
+			return v.GetNodeId()
+		}
+		if v.GetServiceName() == t.GetServiceName() && v.GetSlot() == t.GetSlot() && (mine == nil || v.GetMeta().GetCreatedNs() > mine.GetMeta().GetCreatedNs()) {
+			mine = v
+		}
+	}
+	return mine.GetNodeId()
+}

@@ -1,0 +1,86 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+
+	"warden"
+)
+
+// Verdict says whether a node would take a task.
+type Verdict struct {
+	NodeID string
+	Fits   bool
+	Why    warden.Reason // the first filter that keeps the node out; its text completes a sentence about the node. Zero where it fits
+}
+
+// judged is a verdict with what orders it.
+type judged struct {
+	Verdict
+	by       filter
+	sharing  int   // 1: it would have to share a volume, although others need not
+	branches []int // the tasks that the service has on the nodes with the same labels
+	rank
+}
+
+// Explain says of each node whether it would take one more task of the group, in the order in which Place would take them, and then those that do not fit:
+// those that come nearest first. Random has no order that holds before a task has its ID. Pure.
+func Explain(nodes []Node, g Group) []Verdict {
+	p := newPlacer(nodes)
+	x := p.begin(&g, nil)
+	all := make([]judged, len(p.nodes))
+	free, one := newSet(len(nodes)), newSet(len(nodes)) // free: the nodes that fit
+	for i := range p.nodes {
+		n := &p.nodes[i]
+		j := &all[i]
+		j.NodeID, j.rank = n.ID, rank{unfit: x.s.unfit[int32(i)], failures: x.s.failures[int32(i)], service: x.copies[i], tasks: n.tasks, index: i}
+		var why []refused
+		switch {
+		case n.Zone != g.Zone:
+			why = []refused{{by: otherZone, zone: n.Zone, nodes: 1}}
+		case !secretsMayEnter(&g):
+			why = []refused{{by: secretZone, zone: n.Zone, nodes: 1}}
+		default:
+			clear(one)
+			one.add(i)
+			why = p.refusals(&g, one, nil)
+		}
+		first := slices.IndexFunc(why, func(r refused) bool { return r.nodes > 0 })
+		if j.Fits = first < 0; j.Fits {
+			free.add(i)
+			for _, part := range x.parts {
+				j.branches = append(j.branches, part.all[part.of[i]].tasks)
+			}
+			continue
+		}
+		r := why[first]
+		text := r.fault(&g)
+		if r.by == elsewhere {
+			text = r.say
+		}
+		j.by, j.Why = r.by, warden.Reason{Class: r.class(), Text: text}
+	}
+	apart := slices.Clone(free)
+	p.apart(apart, &g)
+	for i := range all {
+		if !apart.has(i) {
+			all[i].sharing = 1
+		}
+	}
+	slices.SortFunc(all, func(a, b judged) int {
+		switch {
+		case a.Fits && !b.Fits:
+			return -1
+		case b.Fits && !a.Fits:
+			return 1
+		case !a.Fits:
+			return cmp.Or(cmp.Compare(b.by, a.by), cmp.Compare(a.index, b.index))
+		}
+		return cmp.Or(cmp.Compare(a.sharing, b.sharing), slices.Compare(a.branches, b.branches), g.Strategy.compare(&a.rank, &b.rank))
+	})
+	verdicts := make([]Verdict, len(all))
+	for i := range all {
+		verdicts[i] = all[i].Verdict
+	}
+	return verdicts
+}

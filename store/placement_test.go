@@ -1,0 +1,138 @@
+package store_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// No node gets more tasks of a service than that wants on one, whoever places them, and however many come in one command.
+func TestReplicasMaxPerNode(t *testing.T) {
+	w := newWorld(t)
+	web := storetest.Service("pair", "default")
+	web.Spec.Placement = &api.Placement{ReplicasMaxPerNode: 2}
+	w.ok(store.Put(web, 0))
+	place := func(slot uint64) *api.Operation {
+		return store.Put(storetest.Placed(storetest.Task(web, slot), w.worker.Id), 0)
+	}
+	refused := func(ops ...*api.Operation) {
+		t.Helper()
+		if r := w.apply(ops...); r.Code != string(warden.CodeNoFit) || !strings.Contains(r.Text, "has 2 tasks of service pair") {
+			t.Errorf("apply = %s [%s]", r.Text, r.Code)
+		}
+	}
+	refused(place(1), place(2), place(3))
+	w.ok(place(1), place(2))
+	refused(place(3))
+	old := w.s.View().TasksByService(web.Id)[0]
+	w.ok(put(old, func(t *api.Task) {
+		t.DesiredState, t.Status = api.TaskState_TASK_SHUTDOWN, &api.TaskStatus{State: api.TaskState_TASK_SHUTDOWN}
+	}), place(3))
+	refused(place(4))
+}
+
+// Two placements that do not know of each other never bring together what must not be on one node, whichever of the two services says so, and however it
+// names the other.
+func TestAntiAffinities(t *testing.T) {
+	w := newWorld(t)
+	service := func(name string, antiAffinities ...string) *api.Service {
+		s := storetest.Service(name, "default")
+		s.Spec.Labels, s.Spec.Task.Labels = map[string]string{"of": name}, map[string]string{"tier": name}
+		if len(antiAffinities) > 0 {
+			s.Spec.Placement = &api.Placement{AntiAffinities: antiAffinities}
+		}
+		w.ok(store.Put(s, 0))
+		return s
+	}
+	place := func(s *api.Service, slot uint64) *api.Operation {
+		return store.Put(storetest.Placed(storetest.Task(s, slot), w.worker.Id), 0)
+	}
+	refused := func(ops ...*api.Operation) {
+		t.Helper()
+		if r := w.apply(ops...); r.Code != string(warden.CodeNoFit) || !strings.Contains(r.Text, "must not be with") {
+			t.Errorf("apply = %s [%s], want %s", r.Text, r.Code, warden.CodeNoFit)
+		}
+	}
+	held := func(s *api.Service) *api.Task {
+		all := w.s.View().TasksByService(s.Id)
+		return all[slices.IndexFunc(all, (*api.Task).Holds)]
+	}
+	db, cache, friend := service("db"), service("cache"), service("friend")
+	w.ok(place(db, 1), place(cache, 1), place(friend, 1), place(friend, 2))
+	for i, anti := range []string{"service==db", "service.labels.of==db", "container.labels.tier==db"} {
+		shy := service(fmt.Sprint("shy", i), anti)
+		refused(place(shy, 1))
+		task := held(db)
+		w.ok(put(task, func(t *api.Task) { t.DesiredState = api.TaskState_TASK_SHUTDOWN }))
+		refused(place(shy, 1)) // it runs still
+		w.ok(storetest.Report(task, api.TaskState_TASK_SHUTDOWN), place(shy, 1))
+		refused(place(db, 1))
+		w.ok(storetest.Report(held(shy), api.TaskState_TASK_FAILED), place(db, 1))
+	}
+	alone := service("alone", "service==alone")
+	refused(place(alone, 1), place(alone, 2))
+	w.ok(place(alone, 1))
+	w.ok(place(friend, 3))
+}
+
+// No node is given more generic resources than it has, and what it reports out of bounds does not count.
+func TestGenericResources(t *testing.T) {
+	w := newWorld(t)
+	describe := func(gpus int64) {
+		d := api.Clone(w.s.View().Node(w.worker.Id).Description)
+		d.GenericResources = map[string]int64{"gpu": gpus}
+		w.ok(&api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: w.worker.Id, Description: d}}})
+	}
+	describe(3)
+	ai := storetest.Service("ai", "default")
+	ai.Spec.Task.Resources = &api.Resources{Generic: map[string]int64{"gpu": 2}}
+	w.ok(store.Put(ai, 0))
+	place := func(slot uint64) *api.Operation {
+		return store.Put(storetest.Placed(storetest.Task(ai, slot), w.worker.Id), 0)
+	}
+	refused := func(part string, ops ...*api.Operation) {
+		t.Helper()
+		if r := w.apply(ops...); r.Code != string(warden.CodeNoFit) || !strings.Contains(r.Text, part) {
+			t.Errorf("apply = %s [%s], want %q", r.Text, r.Code, part)
+		}
+	}
+	refused("has 1 of 3 gpu free; the task reserves 2", place(1), place(2))
+	w.ok(place(1))
+	refused("has 1 of 3 gpu free", place(2))
+	describe(-1)
+	refused("has 0 of 0 gpu free", place(2))
+	describe(4)
+	w.ok(place(2))
+}
+
+// A task is placed only beside the tasks that its affinities name: the placement of those may have been refused.
+func TestAffinities(t *testing.T) {
+	for _, affinity := range []string{"service==db", "service.labels.of==db", "container.labels.tier==db"} {
+		w := newWorld(t)
+		db, web := storetest.Service("db", "default"), storetest.Service("front", "default")
+		db.Spec.Labels, db.Spec.Task.Labels = map[string]string{"of": "db"}, map[string]string{"tier": "db"}
+		db.Spec.Placement = &api.Placement{Affinities: []string{affinity}} // it names itself, and needs no other task
+		web.Spec.Placement = &api.Placement{Affinities: []string{affinity}}
+		w.ok(store.Put(db, 0), store.Put(web, 0))
+		place := func(s *api.Service, slot uint64) *api.Operation {
+			return store.Put(storetest.Placed(storetest.Task(s, slot), w.worker.Id), 0)
+		}
+		refused := func(op *api.Operation) {
+			t.Helper()
+			if r := w.apply(op); r.Code != string(warden.CodeNoFit) || !strings.Contains(r.Text, "has no task of "+affinity) {
+				t.Fatalf("%s: apply = %s [%s], want %s", affinity, r.Text, r.Code, warden.CodeNoFit)
+			}
+		}
+		refused(place(web, 1))
+		w.ok(place(db, 1), place(web, 1))
+		w.ok(place(web, 2))
+		w.ok(storetest.Report(w.s.View().TasksByService(db.Id)[0], api.TaskState_TASK_FAILED))
+		refused(place(web, 3))
+	}
+}

@@ -1,0 +1,273 @@
+package taskspec
+
+import (
+	"net/netip"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"warden"
+)
+
+// Container is what a program finds around it, and what it may do there. What is empty is as its image says.
+type Container struct {
+	Confinement    string // ConfinementStrict or ConfinementOrdinary; "": strict
+	ReadOnly       bool   // the root; of strict confinement it always is
+	User           string // NAME or UID, with :GROUP or :GID behind it
+	Groups         []string
+	CapabilityAdd  []string // "NET_ADMIN"
+	CapabilityDrop []string // "ALL": each that the confinement allows
+	Hostname       string
+	Workdir        string
+	Entrypoint     []string // takes the place of the image's, and of its default command; one empty word: none
+	TTY            bool
+	StopSignal     string // "SIGQUIT"
+	Sysctls        map[string]string
+	Ulimits        []Ulimit
+	DNSServers     []string // asked for names that no service has
+	DNSSearches    []string
+	DNSOptions     []string
+	Hosts          []HostEntry
+}
+
+// Ways to confine a program.
+const (
+	ConfinementStrict   = "strict"   // a user without any right, and a root that cannot be written
+	ConfinementOrdinary = "ordinary" // its own root, who may change to other users of the image, and a root that can be written
+)
+
+// Ulimit is a limit of setrlimit(2), -1 for none.
+type Ulimit struct {
+	Name       string // "nofile"
+	Soft, Hard int64
+}
+
+// HostEntry is a line of /etc/hosts.
+type HostEntry struct{ Name, Address string }
+
+// Processes and threads that a task may have where its spec does not say.
+const (
+	PidsStrict   = 512
+	PidsOrdinary = 4096
+)
+
+// PidsLimit returns how many processes and threads the program may have.
+func (p Program) PidsLimit() int64 {
+	switch {
+	case p.LimitPids > 0:
+		return p.LimitPids
+	case p.Container.IsStrict():
+		return PidsStrict
+	}
+	return PidsOrdinary
+}
+
+// CommandLine returns what the task runs, given the entrypoint and the command of its image. As in Docker, an entrypoint of the spec replaces both, and
+// a command replaces the command. An entrypoint of one empty word is none. Pure.
+func (p Program) CommandLine(entrypoint, command []string) []string {
+	own := p.Container.Entrypoint
+	switch {
+	case len(own) == 1 && own[0] == "":
+		return slices.Clone(p.Command)
+	case len(own) > 0:
+		return slices.Concat(own, p.Command)
+	case len(p.Command) > 0:
+		command = p.Command
+	}
+	return slices.Concat(entrypoint, command)
+}
+
+// IsStrict reports whether the confinement is the strict one.
+func (c Container) IsStrict() bool { return c.Confinement != ConfinementOrdinary }
+
+// ordinaryCapabilities are what images expect of those that start as root, prepare their data and change to a user of their own. In a
+// network namespace without a port below 1024 that is closed to anybody, NET_BIND_SERVICE gives nothing; entrypoints look for it.
+var ordinaryCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID", "SETPCAP", "NET_BIND_SERVICE"}
+
+// allCapabilities stands for each capability in a list of those to add or to drop.
+const allCapabilities = "ALL"
+
+// Capabilities returns what the program and its children can have at most, sorted: what the confinement allows, less what is dropped, and what
+// is added.
+func (c Container) Capabilities() []string {
+	var set []string
+	if !c.IsStrict() && !slices.Contains(c.CapabilityDrop, allCapabilities) {
+		set = slices.Clone(ordinaryCapabilities)
+	}
+	if slices.Contains(c.CapabilityAdd, allCapabilities) {
+		set = slices.Clone(capabilities)
+	}
+	set = slices.DeleteFunc(set, func(name string) bool { return slices.Contains(c.CapabilityDrop, name) })
+	for _, name := range c.CapabilityAdd {
+		if name != allCapabilities {
+			set = append(set, name)
+		}
+	}
+	slices.Sort(set)
+	return slices.Compact(set)
+}
+
+// namespaced are the capabilities that mean something in a user namespace whose network is the host's to set up, and with the filter of system calls.
+var namespaced = []string{"CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID", "SETPCAP", "NET_BIND_SERVICE", "IPC_OWNER", "SETFCAP"}
+
+// NodeCapability returns a capability of the program that is one over its node, so that only a Docker Engine gives it; "" if there is none.
+func (c Container) NodeCapability() string {
+	for _, name := range c.Capabilities() {
+		if !slices.Contains(namespaced, name) {
+			return name
+		}
+	}
+	return ""
+}
+
+// Bounds of a container.
+const (
+	wordMax    = 255  // bytes of a name, a user, a folder, an option
+	valueMax   = 1024 // bytes of a sysctl's value
+	groupsMax  = 64
+	sysctlsMax = 128
+	dnsMax     = 32 // servers, domains, options
+	hostsMax   = 1024
+	pidsMax    = 1 << 22 // the kernel has no more
+)
+
+// checkContainer refuses what no executor of any version runs. Which capabilities, limits and signals exist is for checkAskedContainer, and
+// the executors.
+func checkContainer(c Container, network string) error {
+	if c.Confinement != "" && c.Confinement != ConfinementStrict && c.Confinement != ConfinementOrdinary {
+		return invalid("the confinement is neither strict nor ordinary")
+	}
+	texts := []struct {
+		what string
+		all  []string
+		most int
+	}{
+		{"the user", []string{c.User}, 1}, {"a group", c.Groups, groupsMax}, {"a capability", c.CapabilityAdd, len(capabilities) + 1},
+		{"a capability", c.CapabilityDrop, len(capabilities) + 1}, {"the hostname", []string{c.Hostname}, 1}, {"the working directory", []string{c.Workdir}, 1},
+		{"the stop signal", []string{c.StopSignal}, 1}, {"a DNS server", c.DNSServers, dnsMax}, {"a DNS search domain", c.DNSSearches, dnsMax},
+		{"a DNS option", c.DNSOptions, dnsMax},
+	}
+	for _, t := range texts {
+		if len(t.all) > t.most {
+			return tooLarge("%s is one of %d; the limit is %d", t.what, len(t.all), t.most)
+		}
+		for _, s := range t.all {
+			if err := warden.CheckText(t.what, s, wordMax); err != nil {
+				return err
+			}
+		}
+	}
+	if err := checkCommand(c.Entrypoint); err != nil {
+		return err
+	}
+	if len(c.Sysctls) > sysctlsMax || len(c.Ulimits) > len(ulimits) || len(c.Hosts) > hostsMax {
+		return tooLarge("%d sysctls, %d ulimits and %d hosts; the limits are %d, %d and %d", len(c.Sysctls), len(c.Ulimits), len(c.Hosts), sysctlsMax, len(ulimits), hostsMax)
+	}
+	for name, value := range c.Sysctls {
+		if err := checkSysctl(name, network); err != nil {
+			return err
+		}
+		if err := warden.CheckText("sysctl "+name, value, valueMax); err != nil {
+			return err
+		}
+	}
+	for _, u := range c.Ulimits {
+		if u.Soft < -1 || u.Hard < -1 || u.Hard != -1 && (u.Soft == -1 || u.Soft > u.Hard) {
+			return invalid("ulimit %s: its soft limit %d is above its hard limit %d, or one of them is negative", warden.Clip(u.Name), u.Soft, u.Hard)
+		}
+	}
+	for _, h := range c.Hosts {
+		if err := warden.CheckText("a host", h.Name+h.Address, wordMax); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var sysctlPattern = regexp.MustCompile(`^[a-z0-9_]+([./-][A-Za-z0-9_-]+)+$`)
+
+// ownSysctls are those that belong to the namespaces of a task, as the kernel has them; one with a dot at its end stands for all below it.
+var ownSysctls = []string{"kernel.msgmax", "kernel.msgmnb", "kernel.msgmni", "kernel.sem", "kernel.shmall", "kernel.shmmax", "kernel.shmmni", "kernel.shm_rmid_forced",
+	"kernel.domainname", "fs.mqueue.", "net."}
+
+// checkSysctl refuses a sysctl that is the node's.
+func checkSysctl(name, network string) error {
+	isOwn := sysctlPattern.MatchString(name) && slices.ContainsFunc(ownSysctls, func(own string) bool {
+		return name == own || strings.HasSuffix(own, ".") && strings.HasPrefix(name, own)
+	})
+	switch {
+	case !isOwn:
+		return warden.Hint(invalid("the sysctl %q is not one of a task's own", warden.Clip(name)), "set it on the nodes. A task can have kernel.shm*, kernel.msg*, kernel.sem, kernel.domainname, fs.mqueue.* and net.*")
+	case strings.HasPrefix(name, "net.") && network != NetworkOwn && network != NetworkNone:
+		return warden.Hint(invalid("the sysctl %q is the node's: the task shares its network", warden.Clip(name)), "give the service a network of its own")
+	}
+	return nil
+}
+
+// Ulimit names, in the order of the kernel's numbers.
+var ulimits = []string{"cpu", "fsize", "data", "stack", "core", "rss", "nproc", "nofile", "memlock", "as", "locks", "sigpending", "msgqueue", "nice", "rtprio", "rttime"}
+
+// UlimitNumber returns the kernel's number of a limit; -1 for one that does not exist.
+func UlimitNumber(name string) int { return slices.Index(ulimits, name) }
+
+// userPattern is NAME or UID, with :GROUP or :GID behind it, as the files passwd and group have names.
+var userPattern = regexp.MustCompile(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?(:[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?)?$`)
+
+var groupPattern = regexp.MustCompile(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?$`)
+
+// hostPattern is a host's name: DNS has no underscore there, and people use it.
+var hostPattern = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?$`)
+
+const hostnameMax = 63 // the kernel has 64 bytes
+
+// checkAskedContainer refuses what an operator cannot mean.
+func checkAskedContainer(c Container, image, network string) error {
+	switch {
+	case c.User != "" && !userPattern.MatchString(c.User):
+		return warden.Hint(invalid("%q is not a user", warden.Clip(c.User)), "write NAME or UID, or with a group: NAME:GROUP")
+	case c.Hostname != "" && (len(c.Hostname) > hostnameMax || !hostPattern.MatchString(c.Hostname)):
+		return warden.Hint(invalid("%q is not a hostname", warden.Clip(c.Hostname)), "use up to 63 letters, digits, '-' and '.'")
+	case c.Workdir != "" && !path.IsAbs(c.Workdir):
+		return warden.Hint(invalid("the working directory %q is not absolute", warden.Clip(c.Workdir)), "begin it with /")
+	case c.StopSignal != "" && SignalNumber(c.StopSignal) == 0:
+		return warden.Hint(invalid("the stop signal %q does not exist", warden.Clip(c.StopSignal)), "use a name as SIGTERM, or a number")
+	case image == warden.HostImage && (c.User != "" || len(c.Groups) > 0):
+		return warden.Hint(invalid("programs of the node always run as a user of their own, who is nobody there"), "leave out the user and the groups, or run an image")
+	case image == warden.HostImage && !c.IsStrict():
+		return warden.Hint(invalid("programs of the node always run with strict confinement"), "run an image, or give the service single capabilities")
+	case image == warden.HostImage && c.NodeCapability() != "":
+		return warden.Hint(invalid("programs of the node never have the capability %s: it belongs to the node", c.NodeCapability()), "run an image on a node with a Docker Engine")
+	}
+	for _, g := range c.Groups {
+		if !groupPattern.MatchString(g) {
+			return invalid("%q is not a group", warden.Clip(g))
+		}
+	}
+	for _, name := range slices.Concat(c.CapabilityAdd, c.CapabilityDrop) {
+		if err := checkCapability(name); err != nil {
+			return err
+		}
+	}
+	for _, u := range c.Ulimits {
+		if UlimitNumber(u.Name) < 0 {
+			return warden.Hint(invalid("the ulimit %q does not exist", warden.Clip(u.Name)), "use one of "+strings.Join(ulimits, ", "))
+		}
+	}
+	for _, s := range c.DNSServers {
+		switch a, err := netip.ParseAddr(s); {
+		case err != nil:
+			return invalid("the DNS server %q is not an IP address", warden.Clip(s))
+		case network == NetworkOwn && !a.Is4():
+			return warden.Hint(invalid("the DNS server %s has an IPv6 address, and tasks in a network have only IPv4", s), "use its IPv4 address")
+		case network == NetworkOwn && a.IsLoopback():
+			return warden.Hint(invalid("the DNS server %s is in the task itself", s), "use an address that tasks can reach; without --dns, they ask the servers of their node")
+		}
+	}
+	for _, h := range c.Hosts {
+		if _, err := netip.ParseAddr(h.Address); err != nil || !hostPattern.MatchString(h.Name) {
+			return warden.Hint(invalid("the host entry %q is not a name with an IP address", warden.Clip(h.Name+":"+h.Address)), "write NAME:ADDRESS")
+		}
+	}
+	return nil
+}

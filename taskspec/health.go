@@ -1,0 +1,115 @@
+package taskspec
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"warden"
+)
+
+// Health says how to find out whether a program works, as Docker's HEALTHCHECK does. What is empty or 0 is as the image says, or else the default.
+type Health struct {
+	Test          []string      // HealthNone alone; HealthCommand and a command; HealthShell and a line for the shell
+	Interval      time.Duration // from the end of a check to the next
+	Timeout       time.Duration // for one check
+	StartPeriod   time.Duration // failures in this time after the start do not count
+	StartInterval time.Duration // as Interval, until the first check succeeds within StartPeriod
+	Retries       uint32        // so many failures in a row say that the program does not work
+}
+
+// Kinds of tests.
+const (
+	HealthNone    = "NONE"
+	HealthCommand = "CMD"
+	HealthShell   = "CMD-SHELL"
+)
+
+// Defaults of a health check, as in Docker.
+const (
+	HealthInterval      = 30 * time.Second
+	HealthTimeout       = 30 * time.Second
+	HealthRetries       = 3
+	HealthStartInterval = 5 * time.Second
+)
+
+// Bounds of a health check.
+const (
+	healthTestMax    = 16 << 10 // bytes of a command
+	healthTimeMin    = time.Millisecond
+	healthTimeMax    = 8784 * time.Hour
+	healthRetriesMax = 1_000_000
+)
+
+// Over returns the health check with what image says where it says nothing itself. Pure.
+func (h Health) Over(image Health) Health {
+	if len(h.Test) == 0 {
+		h.Test = image.Test
+	}
+	h.Interval, h.Timeout = cmp.Or(h.Interval, image.Interval), cmp.Or(h.Timeout, image.Timeout)
+	h.StartPeriod, h.StartInterval = cmp.Or(h.StartPeriod, image.StartPeriod), cmp.Or(h.StartInterval, image.StartInterval)
+	h.Retries = cmp.Or(h.Retries, image.Retries)
+	return h
+}
+
+// Command returns what a check runs; nil: there is no check. shell is the image's, empty for the usual one. Pure.
+func (h Health) Command(shell []string) []string {
+	switch {
+	case len(h.Test) < 2:
+		return nil
+	case h.Test[0] == HealthCommand:
+		return slices.Clone(h.Test[1:])
+	case h.Test[0] != HealthShell:
+		return nil
+	case len(shell) == 0:
+		shell = []string{"/bin/sh", "-c"}
+	}
+	return append(slices.Clone(shell), h.Test[1:]...)
+}
+
+// Check refuses a health check that no executor runs. Errors: CodeInvalid, CodeTooLarge.
+func (h Health) Check() error {
+	const op = "checking the health check"
+	if err := checkCommand(h.Test); err != nil {
+		return warden.Wrap(op, err)
+	}
+	total := 0
+	for _, w := range h.Test {
+		total += len(w)
+	}
+	kind := ""
+	if len(h.Test) > 0 {
+		kind = h.Test[0]
+	}
+	switch {
+	case total > healthTestMax:
+		return warden.Wrap(op, tooLarge("its command has %d bytes; the limit is %d", total, healthTestMax))
+	case kind == HealthNone && len(h.Test) > 1, kind == HealthShell && len(h.Test) != 2, kind == HealthCommand && (len(h.Test) < 2 || h.Test[1] == ""),
+		kind != "" && kind != HealthNone && kind != HealthShell && kind != HealthCommand, kind == "" && len(h.Test) > 0:
+		return warden.Hint(warden.Wrap(op, invalid("its test is none that exists")), `a test is ["NONE"], ["CMD", PROGRAM, ARGUMENT…] or ["CMD-SHELL", LINE]`)
+	case h.Retries > healthRetriesMax:
+		return warden.Wrap(op, invalid("%d retries; the limit is %d", h.Retries, healthRetriesMax))
+	}
+	for _, t := range []struct {
+		what string
+		time time.Duration
+	}{{"interval", h.Interval}, {"timeout", h.Timeout}, {"start period", h.StartPeriod}, {"start interval", h.StartInterval}} {
+		if t.time != 0 && (t.time < healthTimeMin || t.time > healthTimeMax) {
+			return warden.Wrap(op, invalid("its %s is %s; it must be 0, or from %s to %s", t.what, t.time, healthTimeMin, healthTimeMax))
+		}
+	}
+	return nil
+}
+
+// isEmpty reports whether it says nothing.
+func (h Health) isEmpty() bool {
+	return len(h.Test) == 0 && h.Retries == 0 && h.Interval|h.Timeout|h.StartPeriod|h.StartInterval == 0
+}
+
+// checkAskedHealth refuses what an operator cannot mean.
+func checkAskedHealth(h Health, image string) error {
+	if image == warden.HostImage && len(h.Test) == 0 && !h.isEmpty() {
+		return warden.Hint(invalid("its health check has no command, and programs of the node have none of their own"), "add --health-cmd")
+	}
+	return nil
+}

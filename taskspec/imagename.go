@@ -1,0 +1,146 @@
+package taskspec
+
+import (
+	"regexp"
+	"strings"
+
+	"warden"
+)
+
+// Which image a reference names, and which images a pattern of a zone's policy allows. Docker Engines and Warden's own code read some references in
+// different ways, or as the ID of an image that a node happens to have. Such a reference has no name here, so that no pattern allows it.
+//
+// All managers must judge alike: what these functions return changes only with a higher warden.ApplyVersion.
+
+// AnyImage is the pattern that allows each image.
+const AnyImage = "*"
+
+const (
+	defaultRegistry = "docker.io"
+	officialImages  = "library" // the folder of the default registry whose name is left out
+	below           = "/*"      // ends a pattern that allows each repository below a folder
+)
+
+// imageName is a reference to an image in its one spelling.
+type imageName struct {
+	repository string // "docker.io/library/nginx"; "": it is not in a registry, or nobody can tell in which
+	digest     string // "sha256:…"; "": none
+}
+
+var (
+	digestPattern   = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
+	registryPattern = regexp.MustCompile(`^([a-z0-9]([a-z0-9.-]*[a-z0-9])?|\[[0-9a-f:.]+\])(:[0-9]{1,5})?$`)
+	pathPattern     = regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
+	tagPattern      = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
+	imageIDPattern  = regexp.MustCompile(`^([0-9a-f]+|sha256:.*)$`)
+)
+
+// nameImage returns what a reference names.
+func nameImage(ref string) (n imageName) {
+	rest, digest, pinned := cutLast(ref, "@")
+	if pinned {
+		if !digestPattern.MatchString(digest) {
+			return imageName{}
+		}
+		n.digest = digest
+	}
+	if !pinned && imageIDPattern.MatchString(rest) {
+		return n
+	}
+	if i := strings.LastIndexByte(rest, ':'); i > strings.LastIndexByte(rest, '/') {
+		if !tagPattern.MatchString(rest[i+1:]) {
+			return n
+		}
+		rest = rest[:i]
+	}
+	n.repository = repository(rest, true)
+	return n
+}
+
+// IsPinned reports whether an image is the same on every node, whenever it gets it: it has a digest, or is a program of the node.
+func IsPinned(image string) bool {
+	return image == warden.HostImage || digestPattern.MatchString(image) || nameImage(image).digest != ""
+}
+
+// repository returns the one spelling of a repository without a tag, "" where there is none. With official, a single word is an official image of the
+// default registry, else a folder there.
+func repository(s string, official bool) string {
+	registry, path, found := strings.Cut(s, "/")
+	if !found || !strings.ContainsAny(registry, ".:") {
+		registry, path = defaultRegistry, s
+	}
+	if registry == "index.docker.io" {
+		registry = defaultRegistry
+	}
+	first, _, _ := strings.Cut(path, "/")
+	switch {
+	case !registryPattern.MatchString(registry) || !pathPattern.MatchString(path):
+		return ""
+	case first == "localhost" && registry == defaultRegistry && (first != path || !official): // Docker means this host, others a user of the default registry
+		return ""
+	case official && registry == defaultRegistry && first == path:
+		path = officialImages + "/" + path
+	}
+	return registry + "/" + path
+}
+
+// cutLast cuts s at the last sep.
+func cutLast(s, sep string) (before, after string, found bool) {
+	if i := strings.LastIndex(s, sep); i >= 0 {
+		return s[:i], s[i+len(sep):], true
+	}
+	return s, "", false
+}
+
+// ImagePattern returns the one spelling of a pattern that people write as "nginx", "registry.example/shop/*", "nginx@sha256:…", "sha256:…", "host" or
+// "*". Errors: CodeInvalid.
+func ImagePattern(s string) (string, error) {
+	bad := func(format string, args ...any) (string, error) {
+		return "", warden.Hint(invalid(format, args...), `write a repository such as "nginx" or "registry.example/shop/web", all below a folder as "registry.example/shop/*", a digest as "sha256:…", or "host"`)
+	}
+	if len(s) > imageMax {
+		return bad("a pattern of images has %d bytes; the limit is %d", len(s), imageMax)
+	}
+	if s == AnyImage || s == warden.HostImage || digestPattern.MatchString(s) {
+		return s, nil
+	}
+	if folder, ok := strings.CutSuffix(s, below); ok {
+		if strings.ContainsAny(folder, ".:") && !strings.Contains(folder, "/") && registryPattern.MatchString(folder) { // all of a registry
+			if folder == "index.docker.io" {
+				folder = defaultRegistry
+			}
+			return folder + below, nil
+		}
+		if r := repository(folder, false); r != "" {
+			return r + below, nil
+		}
+		return bad("%q is not a pattern of images", warden.Clip(s))
+	}
+	name, digest, pinned := cutLast(s, "@")
+	if strings.LastIndexByte(name, ':') > strings.LastIndexByte(name, '/') {
+		return bad("%q has a tag, and a tag can be moved to another image", warden.Clip(s))
+	}
+	r := repository(name, true)
+	if r == "" || pinned && !digestPattern.MatchString(digest) {
+		return bad("%q is not a pattern of images", warden.Clip(s))
+	}
+	if pinned {
+		r += "@" + digest
+	}
+	return r, nil
+}
+
+// allowedBy reports whether a pattern in its one spelling allows the image.
+func (n imageName) allowedBy(pattern string) bool {
+	if folder, ok := strings.CutSuffix(pattern, below); ok {
+		return strings.HasPrefix(n.repository, folder+"/")
+	}
+	name, digest, pinned := strings.Cut(pattern, "@")
+	switch {
+	case pinned:
+		return n.repository == name && n.digest == digest
+	case digestPattern.MatchString(pattern):
+		return n.digest == pattern
+	}
+	return n.repository != "" && n.repository == name
+}

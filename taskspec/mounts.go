@@ -1,0 +1,136 @@
+package taskspec
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"warden"
+)
+
+// Mount is a place in a task's file system that is not its image's. Its fields are those of api.Mount.
+type Mount struct {
+	Type          string // MountVolume, MountBind or MountTmpfs
+	Source        string // of a volume: its name, or empty for one that ends with the task; of a bind mount: the absolute path on the node
+	Target        string // absolute path in the task
+	ReadOnly      bool
+	Propagation   string // of a bind mount; "": rprivate
+	NonRecursive  bool
+	WritableBelow bool // of a read-only bind mount: what is mounted below its source stays writable
+	NoCopy        bool
+	Subpath       string
+	Labels        map[string]string
+	TmpfsBytes    int64  // 0: as much as the task may have
+	TmpfsMode     uint32 // 0: 01777
+
+	// Allowed has the paths that the task's zone allows tasks to mount. Its node fills it in for a bind mount: no link may lead out of them.
+	Allowed []string
+	// Cluster and Zone say whose data a volume may have, and Node which node that is, for people. It fills them in, too.
+	Cluster, Zone, Node string
+}
+
+// Types of mounts.
+const (
+	MountVolume = "volume"
+	MountBind   = "bind"
+	MountTmpfs  = "tmpfs"
+)
+
+// Bounds of mounts.
+const (
+	mountsMax    = 256
+	mountPathMax = 2048
+)
+
+// Propagations are those that a spec can have. With "shared", a task would mount something for its node.
+var Propagations = []string{"rprivate", "private", "rslave", "slave"}
+
+// WhyNoSlave says why no task gets the propagations rslave and slave. The kernel gives mounts that come later the options that they have on the node:
+// mount_setattr(2) changes only those that are there.
+const WhyNoSlave = "what the node mounts there later would be writable in the task, with its devices and set-uid programs"
+
+// checkAskedMounts refuses what older managers have let in, and nodes refuse.
+func checkAskedMounts(mounts []Mount) error {
+	for _, m := range mounts {
+		if strings.HasSuffix(m.Propagation, "slave") {
+			return warden.Hint(invalid("the mount at %s has the propagation %s: %s", warden.Clip(m.Target), m.Propagation, WhyNoSlave),
+				"leave out bind-propagation. Tasks see what is mounted when they start: `wardenctl service update --force SERVICE` replaces them")
+		}
+	}
+	return nil
+}
+
+// checkMounts refuses mounts that no task can have. Errors: CodeInvalid, CodeTooLarge.
+func checkMounts(mounts []Mount, configs []File) error {
+	if len(mounts) > mountsMax {
+		return tooLarge("%d mounts; the limit is %d", len(mounts), mountsMax)
+	}
+	targets := make(map[string]bool, len(mounts))
+	for _, m := range mounts {
+		if targets[m.Target] {
+			return warden.Hint(invalid("two mounts have the target %s", warden.Clip(m.Target)), "give each mount its own target")
+		}
+		targets[m.Target] = true
+		if err := m.check(); err != nil {
+			return err
+		}
+		taken := map[string]string{warden.SecretsDir: "secrets", "/.warden": "Warden itself"}
+		for _, f := range configs {
+			taken[f.Target] = "the config " + warden.Clip(f.Secret)
+		}
+		for dir, whose := range taken {
+			// Memory may have such a place in it, as /run has: it ends with the task, and nobody else sees it.
+			if Within(m.Target, dir) || m.Type != MountTmpfs && Within(dir, m.Target) {
+				return warden.Hint(invalid("a mount cannot have the target %s: %s is for %s", warden.Clip(m.Target), warden.Clip(dir), whose), "choose another target")
+			}
+		}
+	}
+	return nil
+}
+
+// cleanPath reports whether the text is an absolute path in its one spelling.
+func cleanPath(text string) bool {
+	return path.IsAbs(text) && path.Clean(text) == text && len(text) <= mountPathMax && !strings.ContainsAny(text, "\x00\n")
+}
+
+func (m Mount) check() error {
+	switch t := m.Target; {
+	case !cleanPath(t) || t == "/":
+		return warden.Hint(invalid("the target %q of a mount is not the absolute path of a file or folder", warden.Clip(t)), "write it as target=/data")
+	case t == "/proc" || t == "/sys" || t == "/dev" || strings.HasPrefix(t, "/proc/"):
+		return warden.Hint(invalid("a mount cannot have the target %s: it is the kernel's", warden.Clip(t)), "choose another target")
+	}
+	isVolume, isBind, isTmpfs := m.Type == MountVolume, m.Type == MountBind, m.Type == MountTmpfs
+	switch {
+	case !isVolume && !isBind && !isTmpfs:
+		return invalid("the mount at %s has the type %q; it must be volume, bind or tmpfs", warden.Clip(m.Target), warden.Clip(m.Type))
+	case isTmpfs && m.Source != "":
+		return warden.Hint(invalid("the mount at %s has type=tmpfs and a source", warden.Clip(m.Target)), "leave out the source")
+	case isBind && !cleanPath(m.Source):
+		return warden.Hint(invalid("the source %q of the mount at %s is not an absolute path", warden.Clip(m.Source), warden.Clip(m.Target)), "write the path that the nodes have, or use type=volume")
+	case !isVolume && (m.NoCopy || m.Subpath != "" || len(m.Labels) > 0), !isBind && (m.Propagation != "" || m.NonRecursive || m.WritableBelow),
+		!isTmpfs && (m.TmpfsBytes != 0 || m.TmpfsMode != 0):
+		return invalid("the mount at %s has type=%s and options of another type", warden.Clip(m.Target), m.Type)
+	case m.WritableBelow && (!m.ReadOnly || m.NonRecursive):
+		return invalid("the mount at %s keeps what is below writable, and is not read-only or has nothing below", warden.Clip(m.Target))
+	case m.TmpfsBytes < 0 || m.TmpfsBytes > resourceMax:
+		return invalid("the mount at %s has a size of %d bytes; it must be from 0 to %d", warden.Clip(m.Target), m.TmpfsBytes, int64(resourceMax))
+	case m.TmpfsMode > 0o7777:
+		return invalid("the mount at %s has the mode %#o; it has more than the bits 07777", warden.Clip(m.Target), m.TmpfsMode)
+	case m.Subpath != "" && (!cleanPath("/"+m.Subpath) || m.Source == ""):
+		return warden.Hint(invalid("the mount at %s has the subpath %q", warden.Clip(m.Target), warden.Clip(m.Subpath)), "name a volume, and a folder in it without \"..\" or a / at its begin or end")
+	}
+	if m.Propagation != "" && !slices.Contains(Propagations, m.Propagation) {
+		return warden.Hint(invalid("the mount at %s has the propagation %q", warden.Clip(m.Target), warden.Clip(m.Propagation)),
+			"leave it out: the mounts of a task and of its node are apart, as with rprivate")
+	}
+	if isVolume && m.Source != "" {
+		if err := CheckVolumeSource(m.Source); err != nil {
+			if path.IsAbs(m.Source) {
+				return warden.Hint(err, "to mount a path of the node, use type=bind")
+			}
+			return err
+		}
+	}
+	return warden.CheckLabels("labels of a volume", m.Labels)
+}

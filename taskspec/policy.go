@@ -1,0 +1,193 @@
+package taskspec
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"warden"
+)
+
+// Policy is what a zone allows its tasks. The zero value allows ordinary confinement, its standard capabilities and any image.
+//
+// All managers must judge alike: what its methods refuse changes only with a higher warden.ApplyVersion.
+type Policy struct {
+	Strict                        bool     // no ordinary confinement
+	CapabilityAdd, CapabilityDrop []string // as of a Container: beside the standard ones, and of these
+	Images                        []string // patterns, see ImagePattern; empty: any
+	BindMounts                    []string // paths of nodes that tasks may mount, with all below them; empty: none
+}
+
+// Confinement returns the least confinement that tasks may have.
+func (p Policy) Confinement() string {
+	if p.Strict {
+		return ConfinementStrict
+	}
+	return ConfinementOrdinary
+}
+
+// AllowedImages returns the patterns of images that tasks may run.
+func (p Policy) AllowedImages() []string {
+	if len(p.Images) == 0 {
+		return []string{AnyImage}
+	}
+	return p.Images
+}
+
+// Capabilities returns the capabilities that tasks may have, sorted.
+func (p Policy) Capabilities() []string {
+	return Container{Confinement: p.Confinement(), CapabilityAdd: p.CapabilityAdd, CapabilityDrop: p.CapabilityDrop}.Capabilities()
+}
+
+// Valid refuses a policy that says nothing definite. Errors: CodeInvalid, CodeTooLarge.
+func (p Policy) Valid() error {
+	for _, name := range slices.Concat(p.CapabilityAdd, p.CapabilityDrop) {
+		if err := checkCapability(name); err != nil {
+			return err
+		}
+	}
+	if n := max(len(p.CapabilityAdd), len(p.CapabilityDrop)); n > len(capabilities)+1 {
+		return tooLarge("a list of %d capabilities; there are %d", n, len(capabilities))
+	}
+	if len(p.BindMounts) > mountsMax {
+		return tooLarge("%d paths that tasks may mount; the limit is %d", len(p.BindMounts), mountsMax)
+	}
+	for _, allowed := range p.BindMounts {
+		if !cleanPath(allowed) {
+			return warden.Hint(invalid("%q is not an absolute path", warden.Clip(allowed)), "write the path that the nodes have, without a / at its end")
+		}
+	}
+	if len(p.Images) > warden.ZoneImagesMax {
+		return tooLarge("%d patterns of images; the limit is %d", len(p.Images), warden.ZoneImagesMax)
+	}
+	for _, pattern := range p.Images {
+		if spelled, err := ImagePattern(pattern); err != nil {
+			return err
+		} else if spelled != pattern {
+			return invalid("the pattern %q of images is not in its one spelling, %q", pattern, spelled)
+		}
+	}
+	return nil
+}
+
+// Check refuses a program that the policy of the zone does not allow. had is what its service was allowed to ask for before, nil for nothing: that
+// may stay, so that the rest of the service can be changed. Errors: CodeWrongZone.
+func (p Policy) Check(zone string, s Program, had *Program) error {
+	refuse := func(change, also, format string, args ...any) error {
+		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s "+format, append([]any{zone}, args...)...),
+			fmt.Sprintf("%san operator can allow it: `wardenctl zone update %s %s`", also, change, zone))
+	}
+	if p.Strict && !s.Container.IsStrict() && (had == nil || had.Container.IsStrict()) {
+		return refuse("--confinement ordinary", "use --confinement strict; or ", "allows only strict confinement")
+	}
+	if lacks := p.lacks(s.Container, had); len(lacks) > 0 {
+		also := ""
+		if slices.Contains(s.Container.CapabilityAdd, allCapabilities) {
+			lacks = []string{allCapabilities}
+		} else if !slices.ContainsFunc(lacks, func(name string) bool { return slices.Contains(s.Container.CapabilityAdd, name) }) { // standard ones
+			also = "use --cap-drop " + strings.Join(lacks, " --cap-drop ") + "; or "
+		}
+		return refuse("--cap-add "+strings.Join(lacks, " --cap-add "), also, "does not allow the capability %s", strings.Join(lacks, ", "))
+	}
+	for _, m := range s.Mounts {
+		had := had != nil && slices.ContainsFunc(had.Mounts, func(h Mount) bool { return h.Type == MountBind && h.Source == m.Source })
+		if m.Type != MountBind || had {
+			continue
+		}
+		if paths := LacksPaths(m.Source, p.BindMounts, guarded); len(paths) > 0 {
+			return refuse("--bind-mount-add "+strings.Join(paths, " --bind-mount-add "), "", "does not allow tasks to mount %s of their nodes", strings.Join(paths, ", "))
+		}
+	}
+	if p.allowsImage(s.Image) || had != nil && had.Image == s.Image {
+		return nil
+	}
+	name := nameImage(s.Image)
+	switch {
+	case s.Image == warden.HostImage:
+		return refuse("--image-add "+warden.HostImage, "", `does not allow programs of its nodes (the image "host")`)
+	case name.repository != "":
+		return refuse("--image-add "+name.repository, "", "does not allow the image %s", name.repository)
+	case name.digest != "":
+		return refuse("--image-add "+name.digest, "", "does not allow the image %s", warden.Clip(s.Image))
+	}
+	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s allows only some images, and %s does not say which one it is", zone, warden.Clip(s.Image)),
+		"write REGISTRY/REPOSITORY, for example docker.io/library/nginx, or add the image's digest: @sha256:…")
+}
+
+// lacks returns the capabilities of a container that the zone does not allow, less those that its service had.
+func (p Policy) lacks(c Container, had *Program) []string {
+	wants := c.Capabilities()
+	if len(wants) == 0 {
+		return nil
+	}
+	allowed := p.Capabilities()
+	if had != nil {
+		allowed = append(allowed, had.Container.Capabilities()...)
+	}
+	return slices.DeleteFunc(wants, func(name string) bool { return slices.Contains(allowed, name) })
+}
+
+// guarded are paths that give a task the rights of its node, where they usually are.
+var guarded = []string{warden.DefaultStateDir, warden.DefaultSocket, "/run/docker.sock", "/var/run/docker.sock"}
+
+// LacksPaths returns the paths that have to be allowed before tasks can mount source of their node. What is in one of the guarded paths, or has one in
+// it, needs that path itself to be allowed. Pure.
+func LacksPaths(source string, allowed, guarded []string) (lacks []string) {
+	allows := func(path, below string) bool {
+		return slices.ContainsFunc(allowed, func(a string) bool { return Within(a, below) && Within(path, a) })
+	}
+	if !allows(source, "/") {
+		lacks = append(lacks, source)
+	}
+	for _, g := range guarded {
+		switch {
+		case Within(source, g) && !allows(source, g) && len(lacks) == 0:
+			lacks = append(lacks, source)
+		case source != g && Within(g, source) && !slices.Contains(allowed, g):
+			lacks = append(lacks, g)
+		}
+	}
+	return lacks
+}
+
+func (p Policy) allowsImage(image string) bool {
+	if slices.Contains(p.AllowedImages(), AnyImage) {
+		return true
+	}
+	if image == warden.HostImage {
+		return slices.Contains(p.Images, image)
+	}
+	name := nameImage(image)
+	return slices.ContainsFunc(p.Images, name.allowedBy)
+}
+
+// MayAllow reports whether tasks may run the image, or may run it with some digest.
+func (p Policy) MayAllow(image string) bool {
+	if p.allowsImage(image) {
+		return true
+	}
+	name := nameImage(image)
+	return name.repository != "" && slices.ContainsFunc(p.Images, func(pattern string) bool { return strings.HasPrefix(pattern, name.repository+"@") })
+}
+
+// ChangeCapabilities changes lists of capabilities to add and to drop as Docker does: what is added is no longer dropped, and the other way round;
+// RESET empties a list.
+func ChangeCapabilities(added, dropped, add, drop []string) (a, d []string) {
+	move := func(to, from []string, names []string) ([]string, []string) {
+		for _, name := range names {
+			name = CapabilityName(name)
+			if name == "RESET" {
+				to = nil
+				continue
+			}
+			from = slices.DeleteFunc(slices.Clone(from), func(have string) bool { return have == name })
+			if !slices.Contains(to, name) {
+				to = append(slices.Clone(to), name)
+			}
+		}
+		return to, from
+	}
+	a, d = move(added, dropped, add)
+	d, a = move(d, a, drop)
+	return a, d
+}

@@ -1,0 +1,57 @@
+package taskspec
+
+import (
+	"crypto/sha256"
+	"strings"
+
+	"warden"
+)
+
+// All managers must judge alike: what these functions return changes only with a higher warden.ApplyVersion.
+
+// Registry returns the host of the registry that an image comes from, "docker.io" or "registry.example:5000"; "" where it comes from none, or nobody
+// can tell from which.
+func Registry(image string) string {
+	if image == warden.HostImage {
+		return ""
+	}
+	host, _, _ := strings.Cut(nameImage(image).repository, "/")
+	return host
+}
+
+// registryMax is in bytes: a host name and a port.
+const registryMax = warden.HostnameMax + 6
+
+// RegistryHost returns the one spelling of a registry that people write as "registry.example:5000", "https://registry.example/v2/", or not at all for
+// Docker's own. Errors: CodeInvalid.
+func RegistryHost(s string) (string, error) {
+	host := strings.ToLower(strings.TrimSpace(s))
+	for _, scheme := range []string{"https://", "http://"} {
+		host = strings.TrimPrefix(host, scheme)
+	}
+	host, _, _ = strings.Cut(host, "/")
+	switch host {
+	case "", "index.docker.io", "registry-1.docker.io", "hub.docker.com":
+		host = defaultRegistry
+	}
+	if len(host) > registryMax || !registryPattern.MatchString(host) || !strings.ContainsAny(host, ".:") {
+		return "", warden.Hint(invalid("%q is not a registry", warden.Clip(s)), "write its host name as in the names of its images: registry.example or registry.example:5000")
+	}
+	return host, nil
+}
+
+// LoginName returns the name of the secret that has the login for a registry, which is in the form of other names. Pure.
+func LoginName(registry string) string {
+	name := strings.Trim(strings.Map(func(r rune) rune {
+		if r == ':' || r == '[' || r == ']' {
+			return '_'
+		}
+		return r
+	}, registry), "_")
+	if len(name) <= warden.NameMax && !strings.Contains(registry, "[") {
+		return name
+	}
+	const tail = 10
+	sum := sha256.Sum256([]byte(registry))
+	return strings.TrimRight(name[:min(len(name), warden.NameMax-tail-1)], "._-") + "-" + warden.Base36(sum[:6], tail)
+}

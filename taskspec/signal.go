@@ -1,0 +1,49 @@
+package taskspec
+
+import (
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Real-time signals as the C library counts them: it keeps the kernel's first two for itself. Init systems in images stop on one of them.
+const (
+	realTimeMin = 34
+	realTimeMax = 64
+)
+
+// SignalNumber returns the number of a signal by its name, such as "SIGTERM" or "SIGRTMIN+3"; 0 for one that does not exist.
+func SignalNumber(name string) int {
+	if offset, ok := strings.CutPrefix(name, "SIGRTMIN"); ok {
+		n, err := strconv.Atoi(strings.TrimPrefix(offset, "+"))
+		if offset == "" {
+			n, err = 0, nil
+		}
+		if err != nil || n < 0 || realTimeMin+n > realTimeMax || offset != "" && offset[0] != '+' {
+			return 0
+		}
+		return realTimeMin + n
+	}
+	return int(unix.SignalNum(name))
+}
+
+// SignalName returns the one spelling of a signal that people also write as term, TERM or 15.
+func SignalName(s string) string {
+	s = strings.ToUpper(strings.TrimSpace(s))
+	if n, err := strconv.Atoi(s); err == nil {
+		switch name := unix.SignalName(unix.Signal(n)); {
+		case name != "":
+			return name
+		case n == realTimeMin:
+			return "SIGRTMIN"
+		case n > realTimeMin && n <= realTimeMax:
+			return "SIGRTMIN+" + strconv.Itoa(n-realTimeMin)
+		}
+		return s
+	}
+	if s != "" && !strings.HasPrefix(s, "SIG") {
+		s = "SIG" + s
+	}
+	return s
+}

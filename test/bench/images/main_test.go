@@ -1,0 +1,13 @@
+package images
+
+import (
+	"testing"
+
+	"warden/test/bed"
+	"warden/test/leaktest"
+)
+
+func TestMain(m *testing.M) {
+	bed.Main()
+	leaktest.Main(m)
+}

@@ -1,0 +1,30 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestHealthUnderLoad: an update to a version that takes seconds to become healthy fails no request, and one that never does pauses.
+func TestHealthUnderLoad(t *testing.T) {
+	t.Parallel()
+	_, hosts, client := networkBed(t)
+	m := hosts[0]
+	serve(m, "web", 2, "-p", "80:80", "--health-cmd", "true")
+	for _, h := range hosts {
+		callers(t, client, "tcp", h.IP+":80", 2, client.IP)
+	}
+	end := client.Load(hosts[1].IP + ":80")
+	m.Ctl("service", "update", "--detach=false", "--health-start-interval", "1s", "--health-cmd", `echo x >> /tmp/checks; test $(wc -l < /tmp/checks) -gt 3`, "web")
+	if out := strings.TrimSpace(m.Ctl("service", "inspect", "--format", "{{.UpdateStatus.State}} {{.UpdateStatus.Completed}}", "web")); out != "completed 2" {
+		t.Errorf("after the update, service inspect says %q", out)
+	}
+	_, stderr, code := m.Try("service", "update", "--detach=false", "--health-cmd", "echo no database; exit 1", "--health-interval", "1s", "--health-retries", "2", "web")
+	if code == 0 || !strings.Contains(stderr, "the update is paused") || !strings.Contains(stderr, "unhealthy: the health check ended with code 1: no database") {
+		t.Errorf("update to a version that is never healthy = exit %d, %s", code, stderr)
+	}
+	servers(t, hosts, "web", 2)
+	if l := end(); l.Failures > 0 || len(l.Answers) < 3 {
+		t.Errorf("%d failures, answers %v, longest %s\n%s", l.Failures, l.Answers, l.Longest, strings.Join(l.Failed, "\n"))
+	}
+}

@@ -1,0 +1,183 @@
+package e2e
+
+import (
+	"archive/tar"
+	"bytes"
+	"encoding/pem"
+	"errors"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/registry"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+
+	"warden/test/testcluster"
+)
+
+// private is a registry on loopback with TLS and a password. Daemons that start after it trust it.
+type private struct {
+	t     *testing.T
+	host  string
+	layer v1.Layer // has wardenctl, whose help says who runs
+}
+
+func newPrivate(t *testing.T) *private {
+	t.Helper()
+	inner := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if u, p, _ := r.BasicAuth(); u != "ci" || p != canary {
+			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
+			http.Error(w, `{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}`, http.StatusUnauthorized)
+			return
+		}
+		inner.ServeHTTP(w, r)
+	}))
+	s.Config.ErrorLog = log.New(io.Discard, "", 0)
+	s.StartTLS()
+	t.Cleanup(s.Close)
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600)
+	t.Setenv("SSL_CERT_FILE", ca)
+	program, rerr := os.ReadFile(filepath.Join(testcluster.Bin(t), "wardenctl"))
+	var b bytes.Buffer
+	w := tar.NewWriter(&b)
+	err = errors.Join(err, rerr, w.WriteHeader(&tar.Header{Name: "tmp/", Typeflag: tar.TypeDir, Mode: 0o1777}), w.WriteHeader(&tar.Header{Name: "wardenctl", Mode: 0o755, Size: int64(len(program))}))
+	_, werr := w.Write(program)
+	err = errors.Join(err, werr, w.Close())
+	layer, lerr := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b.Bytes())), nil })
+	if err := errors.Join(err, lerr); err != nil {
+		t.Fatal(err)
+	}
+	return &private{t, strings.TrimPrefix(s.URL, "https://"), layer}
+}
+
+// push has a tag name an image that prints the help of a command, and returns the tag's whole name.
+func (p *private) push(tag, command string) string {
+	p.t.Helper()
+	img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"},
+		Config: v1.Config{Entrypoint: []string{"/wardenctl", "help", command}}})
+	if err == nil {
+		img, err = mutate.AppendLayers(img, p.layer)
+	}
+	ref, rerr := name.ParseReference(p.host + "/warden-e2e/app:" + tag)
+	if err := errors.Join(err, rerr); err != nil {
+		p.t.Fatal(err)
+	}
+	tr := remote.DefaultTransport.(*http.Transport).Clone()
+	defer tr.CloseIdleConnections()
+	if err := remote.Write(ref, img, remote.WithAuth(&authn.Basic{Username: "ci", Password: canary}), remote.WithTransport(tr)); err != nil {
+		p.t.Fatal(err)
+	}
+	return ref.String()
+}
+
+// TestPrivateRegistry: with a login, both executors run what a tag named when the service was created, whatever it names later. Nobody sees the password
+// (searchCanary).
+func TestPrivateRegistry(t *testing.T) {
+	testcluster.Root(t)
+	p := newPrivate(t)
+	c := testcluster.New(t)
+	m := c.Host("m1")
+	m.Ctl("swarm", "init", "--availability", "active")
+	nodes := []string{"m1"}
+	if out, err := exec.Command("docker", "version", "--format", "{{.Server.Version}}").CombinedOutput(); err == nil {
+		c.Host("w1", "--executor", "docker").Join(m.Token("worker"), m)
+		nodes = append(nodes, "w1")
+	} else {
+		t.Logf("no Docker Engine: %s", out)
+	}
+	image := p.push("1", "swarm")
+	t.Cleanup(func() {
+		ids, _ := exec.Command("docker", "images", "--quiet", "--no-trunc", p.host+"/warden-e2e/app").Output()
+		for _, id := range strings.Fields(string(ids)) {
+			exec.Command("docker", "rmi", "--force", id).Run()
+		}
+	})
+	says := func(service, what string, times int) {
+		t.Helper()
+		testcluster.Await(t, 60*time.Second, func() error {
+			if out, stderr, _ := m.Try("service", "logs", "--raw", service); strings.Count(out, what) != times { // a task that has not begun has none
+				return errors.New(out + stderr + m.Ctl("service", "ps", service))
+			}
+			return nil
+		})
+	}
+	create := func(node, service string) (stderr string) {
+		t.Helper()
+		_, stderr, code := m.Try("service", "create", "--name", service, "--constraint", "node.hostname=="+node, "--restart-condition", "none", "--network", "none", image)
+		if code != 0 {
+			t.Fatal(stderr)
+		}
+		return stderr
+	}
+	if stderr := create("m1", "early"); !strings.Contains(stderr, "could not record the digest") {
+		t.Errorf("service create without a login says %q", stderr)
+	}
+	testcluster.Await(t, 60*time.Second, func() error {
+		if out := m.Ctl("service", "ps", "early", "--format", "{{.Error}}"); !strings.Contains(out, p.host) {
+			return errors.New(out)
+		}
+		return nil
+	})
+	m.CtlIn(canary+"\n", "registry", "login", "--username", "ci", "--password-stdin", p.host)
+	for _, node := range nodes {
+		if stderr := create(node, node); stderr != "" {
+			t.Errorf("service create says %q", stderr)
+		}
+		says(node, "Manage the cluster", 1)
+	}
+	p.push("1", "node")
+	for _, node := range nodes {
+		m.Ctl("service", "update", "--force", node)
+		says(node, "Manage the cluster", 2)
+		m.Ctl("service", "update", "--image", image, node)
+		says(node, "Manage nodes", 1)
+	}
+	m.Ctl("registry", "logout", p.host)
+
+	// The image before the update stays while its service may go back to it.
+	if out := m.Ctl("image", "ls"); strings.Count(out, "warden-e2e/app") < 2 {
+		t.Errorf("image ls = %s, want the images before and after the update", out)
+	}
+	for _, node := range nodes {
+		if out := m.Ctl("image", "prune", "--node", node); strings.Contains(out, "removed") {
+			t.Errorf("image prune on %s = %s, want that nothing is removed", node, out)
+		}
+	}
+	// On an engine, what somebody has tagged stays, too.
+	others := 0
+	if len(nodes) > 1 {
+		ids, err := exec.Command("docker", "images", "--quiet", "--no-trunc", p.host+"/warden-e2e/app").Output()
+		if all := strings.Fields(string(ids)); err != nil || len(all) != 2 {
+			t.Fatalf("the engine has images %q, %v, want 2", all, err)
+		} else if out, err := exec.Command("docker", "tag", all[0], p.host+"/warden-e2e/app:mine").CombinedOutput(); err != nil {
+			t.Fatalf("docker tag: %v %s", err, out)
+		}
+		others = 1
+	}
+	m.Ctl(append([]string{"service", "rm", "early"}, nodes...)...)
+	for i, node := range nodes {
+		testcluster.Await(t, 60*time.Second, func() error {
+			m.Ctl("image", "prune", "--node", node)
+			if out := m.Ctl("image", "ls", "--node", node); strings.Count(out, "warden-e2e") != i*others {
+				return errors.New(out)
+			}
+			return nil
+		})
+	}
+}

@@ -1,0 +1,158 @@
+package guest_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"warden/test/guest"
+	"warden/test/testcluster"
+)
+
+// TestNetworks: on a host with systemd, tasks stay connected while the unit is restarted and stopped and while the package is upgraded, and what is
+// left on the host goes with `warden disconnect` or with the package. A host that cannot connect tasks says what it lacks.
+func TestNetworks(t *testing.T) {
+	testcluster.Root(t)
+	dir, next := t.TempDir(), t.TempDir()
+	build(t, dir, programs{"boot": "test/guest/boot", "echo": "test/bed/echo", "guest.test": "test/guest"})
+	command(t, "make", "-C", "../..", "TEST_BIN="+next, "TEST_VERSION=next", "bin/test/warden")
+	pack(t, testcluster.Bin(t), dir, "PACKAGE_VERSION=1")
+	pack(t, next, dir, "PACKAGE_VERSION=2")
+	run(t, dir, someTime, guest.Guest{Own: true, Systemd: true, Jobs: []guest.Job{
+		tests("connected", "guest.test", "^TestConnected$"),
+		tests("lacking", "guest.test", "^TestLacking$"),
+	}})
+}
+
+const address = "10.9.0.1"
+
+// install makes a host with a network device, a client behind it, and the package.
+func install(t *testing.T) {
+	t.Helper()
+	command(t, "sh", "-ec", `ip netns add client
+ip link add eth0 type veth peer name eth0 netns client
+ip addr add `+address+`/24 dev eth0 && ip link set eth0 up
+ip -n client addr add 10.9.0.2/24 dev eth0 && ip -n client link set eth0 up && ip -n client link set lo up && ip -n client route add default via `+address+`
+rm -f /usr/sbin/policy-rc.d
+cp `+guest.Shared+`/echo /usr/local/bin/warden-echo
+mkdir -p /run/dpkg/info /run/dpkg/updates && touch /run/dpkg/status`)
+	dpkg(t, "-i", guest.Shared+"/warden_1_amd64.deb")
+	awaitDaemon(t)
+}
+
+func awaitDaemon(t *testing.T) {
+	t.Helper()
+	await(t, "the daemon answers", func() bool { return exec.Command("wardenctl", "version").Run() == nil })
+}
+
+// client runs the program echo on the other host until stop is called, which returns what it printed.
+func client(t *testing.T, args ...string) (stop func() []byte) {
+	t.Helper()
+	var out bytes.Buffer
+	cmd := exec.Command("ip", append([]string{"netns", "exec", "client", "warden-echo"}, args...)...)
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	return func() []byte {
+		_ = cmd.Process.Signal(syscall.SIGTERM)
+		if err := cmd.Wait(); err != nil {
+			t.Errorf("echo %q: %v\n%s", args, err, out.Bytes())
+		}
+		return out.Bytes()
+	}
+}
+
+// answers reports whether a task answers the client.
+func answers() bool {
+	return exec.Command("ip", "netns", "exec", "client", "warden-echo", "call", "tcp", address+":80").Run() == nil
+}
+
+// ours returns what Warden has on the host's network.
+func ours(t *testing.T) string {
+	t.Helper()
+	return command(t, "sh", "-c", `ip -brief link | grep ^wd; nft list tables | grep warden; ip rule | grep 'proto 119'; pgrep -af 'internal-(network|tunnel)'; true`)
+}
+
+// TestConnected is the life of a host's network, from the package to its removal.
+func TestConnected(t *testing.T) {
+	inGuest(t)
+	install(t)
+	command(t, "wardenctl", "swarm", "init", "--availability", "active")
+	command(t, "wardenctl", "service", "create", "--detach=false", "--name", "web", "--replicas", "2", "-p", "80:80", "host", "warden-echo", "serve", "web", "80")
+	await(t, "a task answers", answers)
+	await(t, "the tunnel's process has a memory limit", func() bool {
+		return command(t, "sh", "-c", "systemctl show --property=MemoryMax --value 'warden-tunnel-*.scope'") == "536870912\n"
+	})
+	held, load := client(t, "hold", address+":80"), client(t, "load", address+":80")
+	command(t, "systemctl", "restart", "warden")
+	awaitDaemon(t)
+	await(t, "the daemon is well", func() bool { return exec.Command("wardenctl", "status").Run() == nil })
+	dpkg(t, "-i", guest.Shared+"/warden_2_amd64.deb")
+	command(t, "systemctl", "restart", "warden")
+	awaitDaemon(t)
+	await(t, "the daemon is well", func() bool { return exec.Command("wardenctl", "status").Run() == nil })
+	if got := ours(t); !strings.Contains(got, "internal-network next") || strings.Contains(got, "internal-network test") {
+		t.Errorf("after the upgrade, these are there:\n%s", got)
+	}
+	command(t, "systemctl", "stop", "warden")
+	if !answers() {
+		t.Error("no task answers after the daemon has stopped")
+	}
+	held()
+	_, result, _ := bytes.Cut(load(), []byte("\n"))
+	var l struct {
+		Failures int
+		Failed   []string
+	}
+	if err := json.Unmarshal(result, &l); err != nil || l.Failures > 0 {
+		t.Errorf("calls failed meanwhile: %v, %d: %q", err, l.Failures, l.Failed)
+	}
+	if journal := command(t, "journalctl", "--no-pager", "--output=cat"); strings.Contains(journal, "left-over") || strings.Contains(journal, "remains running") {
+		t.Errorf("systemd warns of processes in the unit:\n%s", journal)
+	}
+
+	command(t, "warden", "disconnect")
+	if left := ours(t); left != "" {
+		t.Errorf("warden disconnect left\n%s", left)
+	}
+	command(t, "systemctl", "start", "warden")
+	await(t, "the tasks are connected again", answers)
+	dpkg(t, "-r", "warden")
+	if left := ours(t); left != "" {
+		t.Errorf("the removal of the package left\n%s", left)
+	}
+	if left, err := exec.Command("pgrep", "-af", "warden-echo serve").Output(); err == nil {
+		t.Errorf("tasks run on after the removal of the package:\n%s", left)
+	}
+	command(t, "rm", "-r", "/var/lib/warden")
+	command(t, "ip", "netns", "del", "client")
+}
+
+// TestLacking: a node that may not set up networks says so, runs what needs no network, and gets nothing else.
+func TestLacking(t *testing.T) {
+	inGuest(t)
+	const settings, says = "/run/systemd/system/warden.service.d/lacks.conf", "the daemon lacks the capability NET_ADMIN"
+	install(t) // again: the package was removed, and not purged
+	command(t, "systemctl", "stop", "warden")
+	command(t, "rm", "-rf", "/var/lib/warden")
+	command(t, "sh", "-ec", `mkdir -p "${0%/*}"; printf '[Service]\nCapabilityBoundingSet=~CAP_NET_ADMIN\n' >"$0"`, settings)
+	command(t, "systemctl", "daemon-reload")
+	command(t, "systemctl", "start", "warden")
+	awaitDaemon(t)
+	command(t, "wardenctl", "swarm", "init", "--availability", "active")
+	command(t, "wardenctl", "service", "create", "--detach=false", "--name", "plain", "host", "sleep", "1000")
+	await(t, "network check says what is missing", func() bool {
+		said, _ := exec.Command("wardenctl", "network", "check").CombinedOutput()
+		return bytes.Contains(said, []byte(says))
+	})
+	command(t, "wardenctl", "service", "create", "--name", "web", "-p", "80:80", "host", "warden-echo", "serve", "web", "80")
+	await(t, "the service's task says why it waits", func() bool {
+		out, _ := exec.Command("wardenctl", "service", "ps", "--no-trunc", "web").CombinedOutput()
+		return bytes.Contains(out, []byte("no suitable node")) && bytes.Contains(out, []byte(says))
+	})
+	command(t, "wardenctl", "swarm", "leave", "--force")
+}
