@@ -45,6 +45,20 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
+// A node that reports one key twice is the key's only holder, until it reports another.
+func TestTunnelKeyReportedTwice(t *testing.T) {
+	w := newWorld(t)
+	w.ok(storetest.Connect(w.worker, hash(1), hash(1)), storetest.Connect(w.pci, hash(1)))
+	storetest.CheckLaws(t, w.s.View())
+	if first, second := w.s.View().Node(w.worker.Id), w.s.View().Node(w.pci.Id); !first.Connects() || second.Connects() {
+		t.Errorf("the nodes have %v and %v, want a key for the first alone", first.Network, second.Network)
+	}
+	w.ok(storetest.Connect(w.worker, hash(2)), storetest.Connect(w.pci, hash(1)))
+	if !w.s.View().Node(w.pci.Id).Connects() {
+		t.Error("the key is still taken after its node gave it up")
+	}
+}
+
 func TestServiceOnNetworks(t *testing.T) {
 	w := newWorld(t)
 	front, both := storetest.Network("front", "default"), storetest.Network("both", "default", "pci")

@@ -46,7 +46,9 @@ func checkNetworks(t interface {
 		hold(n.Network.Address, "node "+n.Id)
 		hold(fmt.Sprint("number ", n.Network.Number), "node "+n.Id)
 		for _, k := range n.Network.Keys {
-			hold(fmt.Sprintf("key %x", k.PublicKey), "node "+n.Id)
+			if key := fmt.Sprintf("key %x", k.PublicKey); holders[key] != "node "+n.Id { // a node may report its own key twice
+				hold(key, "node "+n.Id)
+			}
 			if hash := sha256.Sum256(k.PublicKey); v.TombstoneByKey(hash[:]) != nil {
 				t.Fatalf("node %s has a tunnel key of a removed node", n.Id)
 			}
