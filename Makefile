@@ -115,6 +115,8 @@ containers: build ## three managers and two workers as containers on this machin
 	@test/bed/containers/containers.sh bin/containers
 .PHONY: containers
 
+# Property tests draw the same cases in each run. `make laws` draws new ones.
+test: export RAPID_SEED ?= 1
 test: setup setup-engine check bin/test/warden ## everything
 	@$(call RUNTESTS,-count=1 -p 4 -parallel 4 -timeout 60m $(PKGS))
 
@@ -163,6 +165,14 @@ FUZZ     ?= .
 fuzz: ## every fuzz target for FUZZTIME
 	@set -e; targets=$$($(GO) test ./test/fuzz -list '^Fuzz'); for t in $$(echo "$$targets" | grep '^Fuzz' | grep -e '$(FUZZ)'); do \
 		echo "== $$t"; $(GO) test ./test/fuzz -run '^$$' -fuzz "^$$t\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x; done
+
+# A failure prints its seed. `RAPID_SEED=N make laws` repeats it.
+CHECKS    ?= 2000
+LAW_FILES  = $(shell git grep -l 'rapid\.Check' '*_test.go')
+LAWS       = $(shell awk -F '[ ()]' '/^func /{name=$$2} /rapid\.Check/{print name}' $(LAW_FILES) | paste -sd '|')
+laws: setup ## every property test with CHECKS new cases
+	@RAPID_CHECKS=$(CHECKS) RAPID_NOFAILFILE=true $(GO) test -count=1 -timeout 2h -run '^($(LAWS))$$' $(addprefix ./,$(sort $(dir $(LAW_FILES))))
+.PHONY: laws
 
 SOAK ?= 30m
 soak: bin/test/warden ## random calls on clusters under faults, one run after the other, for SOAK
