@@ -37,7 +37,8 @@ type Scope struct {
 	Services map[string]*api.ServiceEndpoint // by ID
 	Tasks    map[string]*api.TaskEndpoint    // by ID
 
-	size int // bytes of the messages as encoded
+	size   int  // bytes of the messages as encoded
+	midway bool // more parts of a change follow: some entries are newer than Index
 }
 
 // State is what a node knows about the network. The zero value is empty. Not safe for concurrent use.
@@ -142,7 +143,7 @@ func (s *State) take(in *api.NetworkScope, d *Delta) {
 		d.Networks = append(d.Networks, id)
 	}
 	scope := s.Scopes[id]
-	if in.GetIndex() != 0 {
+	if scope.midway = in.GetIndex() == 0; !scope.midway {
 		scope.Index = in.GetIndex()
 	}
 	if in.GetNetwork() != nil {
@@ -169,11 +170,13 @@ func merge[T proto.Message](scope string, size *int, into map[string]T, remove [
 	return changed
 }
 
-// Have returns the index up to which each scope is complete, for managers; 0 if a scope is not complete yet.
+// Have returns the index up to which each scope is complete, for managers; 0 if a scope waits for more parts.
 func (s *State) Have() map[string]uint64 {
 	have := make(map[string]uint64, len(s.Scopes))
 	for id, scope := range s.Scopes {
-		have[id] = scope.Index
+		if have[id] = scope.Index; scope.midway {
+			have[id] = 0
+		}
 	}
 	return have
 }

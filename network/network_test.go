@@ -46,7 +46,7 @@ func TestState(t *testing.T) {
 	take(t, &s, &api.NetworkSet{Index: 9})
 	has(9, true, "a", "b") // nothing had changed
 	take(t, &s, &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: id, RemoveTasks: []string{"a", "none"}}}})
-	has(9, true, "b") // more follows
+	has(0, true, "b") // more follows: no other manager can go on from here
 	d := take(t, &s, &api.NetworkSet{Index: 6, Scopes: []*api.NetworkScope{{Id: id, Index: 6, Whole: true, PutTasks: tasks("c")}}})
 	has(6, false, "c") // of a manager that is behind
 	if len(d.Tasks) != 2 || s.Scopes[id].Network == nil {

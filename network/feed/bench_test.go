@@ -83,7 +83,7 @@ func (l *large) put(t *api.Task) {
 // publish has the feed take what was put.
 func (l *large) publish() {
 	l.index++
-	l.feed.take(store.Changes{Keys: l.keys, Index: l.index})
+	l.feed.take(l, store.Changes{Keys: l.keys, Index: l.index})
 	l.keys = nil
 }
 
@@ -129,7 +129,7 @@ func BenchmarkElsewhere(b *testing.B) {
 			l := newLarge(c.servicesOf, c.on)
 			l.keys = nil
 			before, start := heap(), cpu()
-			l.feed.take(store.Changes{Resync: true})
+			l.feed.take(l, store.Changes{Resync: true})
 			begun, held := cpu()-start, heap()-before
 			var bytes, again, other int
 			var node, manager time.Duration
@@ -183,7 +183,7 @@ func BenchmarkElsewhere(b *testing.B) {
 func BenchmarkRollingUpdate(b *testing.B) {
 	l := newLarge(1000, largeNodes)
 	l.keys = nil
-	l.feed.take(store.Changes{Resync: true})
+	l.feed.take(l, store.Changes{Resync: true})
 	var all []*Follower
 	for id := range l.nodes {
 		f := l.feed.Follow(id, "a", nil, func() {})

@@ -72,7 +72,7 @@ func (f *Feed) Run(ctx context.Context) error {
 			}
 		}
 	}()
-	f.take(store.Changes{Resync: true})
+	f.take(f.view(), store.Changes{Resync: true})
 	var p pace
 	for {
 		changes, err := w.Next(ctx)
@@ -82,7 +82,7 @@ func (f *Feed) Run(ctx context.Context) error {
 			}
 			return err
 		}
-		if !f.take(changes) {
+		if !f.take(changes.View, changes) {
 			continue // nobody was told
 		}
 		timer := time.NewTimer(p.next(time.Now()))
@@ -106,10 +106,10 @@ func (p *pace) next(now time.Time) time.Duration {
 	return max(0, p.due.Sub(now)-(atOnce-1)*batchTime)
 }
 
-// take brings the world up to date, and reports whether a node has to be told.
-func (f *Feed) take(changes store.Changes) bool {
+// take brings the world up to v, and reports whether a node has to be told. v must have no later changes than these: other managers rely on a node's
+// copy being exactly the state at its index.
+func (f *Feed) take(v view, changes store.Changes) bool {
 	now := time.Now()
-	v := f.view()
 	f.mu.Lock()
 	f.world.take(v, changes, now)
 	woken := f.concerned(now)
@@ -300,7 +300,7 @@ func (fo *Follower) fill() bool {
 	for s := range fo.behind {
 		at, told := fo.has[s.id]
 		if !told {
-			if at = nowhere; fo.had[s.id] >= w.gap {
+			if at = nowhere; !w.gaps.contain(fo.had[s.id]) {
 				at = s.placeOf(fo.had[s.id])
 			}
 			delete(fo.had, s.id)

@@ -38,6 +38,14 @@ type fed struct {
 	follower *Follower
 }
 
+func newCluster(t *rapid.T) *cluster {
+	first := newState()
+	for _, z := range []string{"a", "b", "c"} {
+		first.zones[z] = &api.Zone{Id: z, Name: z}
+	}
+	return &cluster{t: t, history: []*state{first}, nodes: map[string]*fed{}}
+}
+
 func (c *cluster) now() *state { return c.history[len(c.history)-1] }
 
 func (c *cluster) change(kind api.Kind, id string, f func(*state)) {
@@ -54,7 +62,9 @@ func (c *cluster) change(kind api.Kind, id string, f func(*state)) {
 			next.nodes[id].Meta = meta
 		}
 	case api.Kind_KIND_SERVICE:
-		next.services[id].Meta = meta
+		if next.services[id] != nil {
+			next.services[id].Meta = meta
+		}
 	case api.Kind_KIND_NETWORK:
 		if next.networks[id] != nil {
 			next.networks[id].Meta = meta
@@ -81,7 +91,7 @@ func pick[V any](t *rapid.T, m map[string]V) (id string, ok bool) {
 func (c *cluster) newManager() *manager {
 	m := &manager{view: c.now().index, told: c.now().index}
 	m.feed = &Feed{world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]bool{}, view: func() view { return c.history[m.view-1] }}
-	m.feed.take(store.Changes{Resync: true})
+	m.feed.take(c.now(), store.Changes{Resync: true})
 	return m
 }
 
@@ -91,8 +101,14 @@ func (c *cluster) learn(m *manager, view, told uint64) {
 	if told = min(told, m.view); told <= m.told {
 		return
 	}
-	m.feed.take(store.Changes{Keys: c.changes[m.told-1 : told-1], Index: told})
+	m.feed.take(c.history[told-1], store.Changes{Keys: c.changes[m.told-1 : told-1], Index: told})
 	m.told = told
+}
+
+// catchUp has the manager take the rest of the history in one batch, and end what lingers.
+func (c *cluster) catchUp(m *manager) {
+	c.learn(m, c.now().index, c.now().index)
+	m.feed.tidy(time.Now().Add(2 * lingers))
 }
 
 // feed gives the node up to n sets.
@@ -133,7 +149,7 @@ func (c *cluster) randomChange() {
 	t, s := c.t, c.now()
 	zones := []string{"a", "b", "c"}
 	zone := rapid.SampledFrom(zones)
-	switch rapid.IntRange(0, 11).Draw(t, "change") {
+	switch rapid.IntRange(0, 13).Draw(t, "change") {
 	case 0:
 		id := c.id("node")
 		n := &api.Node{Id: id, Zone: zone.Draw(t, "zone"), Ip: "192.0.2.1"}
@@ -191,13 +207,25 @@ func (c *cluster) randomChange() {
 					DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_ASSIGNED}}
 			})
 		}
+	case 9:
+		if id, ok := pick(t, s.services); ok {
+			c.change(api.Kind_KIND_SERVICE, id, func(s *state) { delete(s.services, id) })
+		}
+	case 10:
+		if id, ok := pick(t, s.networks); ok {
+			n := api.Clone(s.networks[id])
+			n.Zones = slices.Compact([]string{zone.Draw(t, "zone"), zone.Draw(t, "zone")})
+			c.change(api.Kind_KIND_NETWORK, id, func(s *state) { s.networks[id] = n })
+		}
 	default:
 		if id, ok := pick(t, s.tasks); ok {
 			c.change(api.Kind_KIND_TASK, id, func(s *state) {
 				task := api.Clone(s.tasks[id])
 				switch rapid.IntRange(0, 3).Draw(t, "step") {
 				case 0:
-					task.Status = &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Ready: rapid.Bool().Draw(t, "ready")}
+					if !task.Status.State.Ended() {
+						task.Status = &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Ready: rapid.Bool().Draw(t, "ready")}
+					}
 				case 1:
 					task.DesiredState = api.TaskState_TASK_SHUTDOWN
 				case 2:
@@ -216,11 +244,7 @@ func (c *cluster) randomChange() {
 // knows what the state says, and so does one that comes new.
 func TestNodesLoseNoChange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		first := newState()
-		for _, z := range []string{"a", "b", "c"} {
-			first.zones[z] = &api.Zone{Id: z, Name: z}
-		}
-		c := &cluster{t: t, history: []*state{first}, nodes: map[string]*fed{}}
+		c := newCluster(t)
 		c.managers = []*manager{c.newManager(), c.newManager()}
 		any := func() *manager { return rapid.SampledFrom(c.managers).Draw(t, "manager") }
 		for range rapid.IntRange(1, 120).Draw(t, "steps") {
@@ -244,8 +268,7 @@ func TestNodesLoseNoChange(t *testing.T) {
 			}
 		}
 		for _, m := range c.managers {
-			c.learn(m, c.now().index, c.now().index)
-			m.feed.tidy(time.Now().Add(2 * lingers))
+			c.catchUp(m)
 		}
 		for _, id := range slices.Sorted(maps.Keys(c.now().nodes)) {
 			n := c.nodes[id]

@@ -34,7 +34,7 @@ type name struct {
 // at most the changes with a higher one.
 //
 // An entry may have changed and changed back before this manager looked, while another manager told its nodes of it. Such a change is in the
-// log as a hidden one: only nodes that come from elsewhere get it.
+// log as a hidden one: only nodes that come from elsewhere get it. See also gap.
 type scope struct {
 	id      string
 	entries map[name]proto.Message // their messages are never changed

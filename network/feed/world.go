@@ -19,9 +19,9 @@ type world struct {
 	start  uint64 // index of the view that it was first made from; 0: it knows nothing yet
 	view   uint64 // … and that it was made from last
 	index  uint64 // all changes up to it are in
-	gap    uint64 // before this index there were changes that no log has: who comes with less gets all
 	seen   uint64 // index of the store at the last tidy
-	views  []view // the newest that is no newer than index, and those since
+	last   view   // that it was made from
+	gaps   gaps
 	scopes map[string]*scope
 
 	nodes    map[string]node             // by ID
@@ -71,20 +71,21 @@ func newWorld() *world {
 		ports: map[string][]string{}, joins: map[string][][2]string{}, joined: map[[2]string]int{}, tasks: map[string]member{}, uses: map[string]map[string]*uses{}}
 }
 
-// take makes the world as the view shows it, where changes tells what differs from before. It costs what the changes concern; a resync
+// take makes the world as the view shows it, where changes tells all that differs from before. It costs what the changes concern; a resync
 // looks at every record once.
 func (w *world) take(v view, changes store.Changes, now time.Time) {
-	w.now = now
-	w.view = max(w.view, v.Index())
+	w.changed, w.touched, w.zones, w.every = map[*scope]bool{}, map[string]bool{}, map[string]bool{}, changes.Resync
+	if v.Index() < w.view { // the first view had these changes already
+		return
+	}
+	before, batch := w.last, gap{w.view, v.Index()}
+	w.now, w.last, w.view, w.index = now, v, v.Index(), max(w.index, v.Index())
 	if w.start == 0 {
 		w.start = w.view
 	}
-	before := w.before()
-	if w.index = max(w.index, changes.Index); changes.Resync {
-		w.index, w.gap = w.view, w.view
+	if changes.Resync || !w.noteHidden(before, v, changes.Keys) {
+		w.gaps = w.gaps.with(batch)
 	}
-	w.views = append(w.views, v)
-	w.changed, w.touched, w.zones, w.every = map[*scope]bool{}, map[string]bool{}, map[string]bool{}, changes.Resync
 	ids := map[api.Kind]map[string]bool{}
 	for _, k := range changes.Keys {
 		if ids[k.Kind] == nil {
@@ -94,8 +95,6 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 	}
 	if changes.Resync {
 		ids = w.all(v)
-	} else {
-		w.seek(before, v, changes.Keys)
 	}
 	for id := range ids[api.Kind_KIND_NETWORK] {
 		w.network(v, id)
@@ -118,54 +117,6 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 	if w.every || len(w.zones) > 0 {
 		w.pools = map[string][]string{}
 	}
-}
-
-// before returns a view from before all changes that were not taken yet.
-func (w *world) before() view {
-	for len(w.views) > 1 && w.views[1].Index() <= w.index {
-		w.views = w.views[1:]
-	}
-	if len(w.views) == 0 {
-		return nil
-	}
-	return w.views[0]
-}
-
-// seek finds what may have changed twice since the view before, so that the scopes do not show all of it.
-func (w *world) seek(before, now view, keys []store.Key) {
-	for _, k := range keys {
-		old, next := versionOf(before, k), versionOf(now, k)
-		if k.Kind != api.Kind_KIND_TASK {
-			if k.Kind != api.Kind_KIND_ADDRESS_BLOCK && k.Kind != api.Kind_KIND_CLUSTER && (next > old+1 || next == 0 && old == 0) {
-				w.gap = w.view
-			}
-			continue
-		}
-		t := now.Task(k.ID)
-		if t == nil && !before.Task(k.ID).GetStatus().GetState().Ended() && w.tasks[k.ID].entry == nil {
-			w.gap = w.view // it may have lived meanwhile
-		}
-		if next > old+1 && t.GetAddress() != "" {
-			for _, id := range w.scopesOf(t) {
-				w.scope(id).note(change{w.view, name{aTask, k.ID}, true})
-			}
-		}
-	}
-}
-
-// versionOf returns the version of the record; 0: there is none.
-func versionOf(v view, k store.Key) uint64 {
-	switch k.Kind {
-	case api.Kind_KIND_TASK:
-		return v.Task(k.ID).GetMeta().GetVersion()
-	case api.Kind_KIND_SERVICE:
-		return v.Service(k.ID).GetMeta().GetVersion()
-	case api.Kind_KIND_NODE:
-		return v.Node(k.ID).GetMeta().GetVersion()
-	case api.Kind_KIND_NETWORK:
-		return v.Network(k.ID).GetMeta().GetVersion()
-	}
-	return 0
 }
 
 // scopesOf returns the scopes that the task is in while it has an address.
