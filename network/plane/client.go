@@ -159,8 +159,10 @@ func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.Netwo
 		if err != nil {
 			return err
 		}
-		if first { // the manager sends nothing before it
-			c.memory.fits(ack.GetHave())
+		if first && !c.memory.fits(ack.GetHave()) { // the manager sends nothing before it, and whole scopes after it
+			for id := range ack.GetHave() {
+				ack.Have[id] = 0
+			}
 		}
 		if err := manager.Send(ack); err != nil {
 			return err

@@ -370,3 +370,20 @@ func TestMemory(t *testing.T) {
 	knows(next, "the one of another version")
 	end()
 }
+
+// A session ended while a set was on its way to the process, so that the daemon remembers another state. Changes alone would leave it a part of each
+// scope, and the next process would take that for the whole.
+func TestMemoryThatDiffersIsFilledAgain(t *testing.T) {
+	c, _ := start(t, t.TempDir(), "1")
+	m, _ := feed(t, c)
+	<-m.acks
+	id := network.PortsScope("default")
+	m.sets <- &api.NetworkSet{Index: 7, Scopes: []*api.NetworkScope{{Id: id, Index: 7, Whole: true}}}
+	<-m.acks
+	c.memory.take(&api.NetworkSet{Index: 8})
+
+	next, _ := feed(t, c)
+	if index, named := (<-next.acks).GetHave()[id]; !named || index != 0 {
+		t.Errorf("the node names the scope: %t, with index %d; want index 0, which asks for all of it", named, index)
+	}
+}
