@@ -52,9 +52,10 @@ type Config struct {
 	Network   Network // nil: this node connects no tasks
 	Offline   Offline // nil: tasks go on without a manager for ever
 	Describe  func() *api.NodeDescription
-	Dial      func(ctx context.Context) (net.Conn, string, error) // picks the next manager and returns its node ID; the agent backs off
-	Renew     func() (csr []byte, err error)                      // makes a pending key
-	Install   func(*api.InstallRequest) error                     // durable when it returns; the agent then redials
+	// Dial picks the next manager and returns its node ID; the agent backs off. silent is the manager that has just stopped answering, or "".
+	Dial    func(ctx context.Context, silent string) (net.Conn, string, error)
+	Renew   func() (csr []byte, err error)  // makes a pending key
+	Install func(*api.InstallRequest) error // durable when it returns; the agent then redials
 
 	SetManagers func(*api.ManagerList)  // the list has changed
 	Evicted     func(*api.EvictRequest) // called once, after all tasks were stopped and wiped; Run returns after it
@@ -192,9 +193,10 @@ func (a *Agent) dial(parent context.Context) error {
 	defer cancel()
 	var sessions sync.WaitGroup
 	var order atomic.Pointer[api.EvictRequest]
-	backoff := dialBackoffMin
+	backoff, silent := dialBackoffMin, ""
 	for ctx.Err() == nil {
-		conn, manager, err := a.cfg.Dial(ctx)
+		conn, manager, err := a.cfg.Dial(ctx, silent)
+		silent = ""
 		if err == nil {
 			s := newSession(a, manager)
 			sessions.Go(func() { // ends with conn or ctx
@@ -207,6 +209,9 @@ func (a *Agent) dial(parent context.Context) error {
 			select {
 			case <-s.renewed:
 			case <-s.done:
+				if s.fellSilent {
+					silent = manager
+				}
 			}
 			if s.endedWell() {
 				backoff = dialBackoffMin

@@ -34,6 +34,7 @@ type host struct {
 
 	mu      sync.Mutex // guards the fields below
 	dials   []time.Time
+	silent  []string // the argument of each dial
 	evicted []*api.EvictRequest
 }
 
@@ -63,9 +64,9 @@ func newHost(t *testing.T) *host {
 	return h
 }
 
-func (h *host) dial(context.Context) (net.Conn, string, error) {
+func (h *host) dial(_ context.Context, silent string) (net.Conn, string, error) {
 	h.mu.Lock()
-	h.dials = append(h.dials, time.Now())
+	h.dials, h.silent = append(h.dials, time.Now()), append(h.silent, silent)
 	h.mu.Unlock()
 	if h.refuse {
 		return nil, "", errors.New("refused")
@@ -152,6 +153,13 @@ func TestSilentManager(t *testing.T) {
 		dials := h.dialled()
 		if since := dials[1].Sub(dials[0]); since != 141*time.Second {
 			t.Errorf("redialled after %v, want 141 s", since)
+		}
+		synctest.Wait()
+		manager, _ := h.Session()
+		h.Redial()
+		<-h.clients
+		if want := []string{"", manager, ""}; manager == "" || !slices.Equal(h.silent, want) {
+			t.Errorf("the dials named %q as silent, want %q", h.silent, want)
 		}
 	})
 }

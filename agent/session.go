@@ -41,6 +41,8 @@ type session struct {
 	evict    chan *api.EvictRequest // capacity 1: the first one
 	evicted  chan struct{}          // closed when all tasks are gone after an Evict
 
+	fellSilent bool // it ended because the manager stopped answering; read after done
+
 	assigning chan struct{} // held by the one Assign stream that is served
 	assigned  Assignment    // used by that stream alone
 }
@@ -135,7 +137,7 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 			why = "redialling"
 			graceful(server)
 		case <-silence.C:
-			why = "the manager stopped answering"
+			why, s.fellSilent = "the manager stopped answering", true
 		case <-lis.conn.closed:
 		case <-ctx.Done():
 			why = "the daemon stops"

@@ -118,7 +118,7 @@ func (c *cluster) newAgent() *agent.Agent {
 	})
 }
 
-func (c *cluster) dial(context.Context) (net.Conn, string, error) {
+func (c *cluster) dial(context.Context, string) (net.Conn, string, error) {
 	near, far := net.Pipe()
 	c.mu.Lock()
 	ctx, peer, isAway := c.serve, c.peer, c.isAway

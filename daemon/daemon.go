@@ -11,12 +11,9 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -30,12 +27,10 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/ca"
-	"warden/door"
 	"warden/executor"
 	"warden/internal/courier"
 	"warden/internal/durable"
 	"warden/manager"
-	"warden/peers"
 )
 
 // States of a daemon, as Info names them.
@@ -334,56 +329,6 @@ func (d *Daemon) startAgent() {
 		d.agent = a
 		d.stop = func() { cancel(); <-done; offline.save() }
 	})
-}
-
-// ownTime is how long a manager's node waits for its own manager to catch up with a leader. An election takes about a second.
-const ownTime = 3 * time.Second
-
-// dial reaches the next manager's node door. Other managers come first: this node's own may be cut off, or not be one any more.
-func (d *Daemon) dial(ctx context.Context) (net.Conn, string, error) {
-	d.mu.Lock()
-	i, m := d.identity, d.manager
-	d.mu.Unlock()
-	if i == nil {
-		return nil, "", warden.Errorf(warden.CodeUninitialized, "dialling a manager", "the node has left its cluster")
-	}
-	id, _ := i.now()
-	l, stale := i.known()
-	if m != nil && m.CaughtUpSince(time.Now().Add(-warden.PinStale)) { // one that is evicted while it is cut off never is again
-		if fresh := m.Managers(); len(fresh.Managers) > 0 {
-			l, stale = fresh, false
-		}
-	}
-	order := slices.Clone(l.Managers)
-	rand.Shuffle(len(order), func(a, b int) { order[a], order[b] = order[b], order[a] })
-	if k := slices.IndexFunc(order, func(x *api.ManagerInfo) bool { return x.NodeId == id.NodeID }); k >= 0 {
-		own := api.Clone(order[k])
-		own.Address = d.addresses.self(own.Address)
-		order = append(slices.Delete(order, k, k+1), own)
-	}
-	var errs []error
-	for _, info := range order {
-		if m != nil && info.NodeId == id.NodeID && len(order) == 1 { // beside others it is the last resort
-			ready, cancel := context.WithTimeout(ctx, ownTime)
-			m.AwaitReady(ready) // it refuses every node before
-			cancel()
-		}
-		conn, err := door.Dial(ctx, info.Address, warden.DoorNode, i.certificate(), peers.Expect(i.trust(l), info, stale))
-		if err == nil {
-			if !stale { // A loose match does not count as contact with the cluster. The session counts: it brings a new list of managers.
-				i.heard()
-			}
-			return conn, info.NodeId, nil
-		}
-		errs = append(errs, err)
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	if len(errs) == 0 {
-		return nil, "", warden.Errorf(warden.CodeUnavailable, "dialling a manager", "no manager is known")
-	}
-	return nil, "", warden.Recode(warden.CodeOf(errs[0]), "dialling a manager", errors.Join(errs...))
 }
 
 // install stores a renewed leaf. A change of role is followed once the answer is out.

@@ -202,7 +202,7 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	offline := d.openOffline()
 	a := agent.New(agent.Config{
 		NodeID: kf.NodeID, ClusterID: kf.ClusterID, Executor: d.cfg.Executor, Network: network, Offline: offline, Logger: d.logger.With("part", "agent"),
-		Dial: func(ctx context.Context) (net.Conn, string, error) { // it has no key to do so
+		Dial: func(ctx context.Context, _ string) (net.Conn, string, error) { // it has no key to do so
 			<-ctx.Done()
 			return nil, "", ctx.Err()
 		},

@@ -11,7 +11,7 @@ import (
 const (
 	// ownPatience is how long the leader's own node may be silent. Its daemon runs, since it leads: on a busy host it is only slow, or still adopts its tasks.
 	ownPatience = 2 * time.Minute
-	// movePatience is how much longer the nodes of a silent manager have. A node leaves such a session after 15 s, and may dial the same manager again.
+	// movePatience is how much longer the nodes of a silent manager have. A node leaves such a session after 15 s, and its next dial may time out, too.
 	movePatience = 2 * warden.HandshakeTimeout
 )
 

@@ -316,7 +316,7 @@ func (n *benchNode) describe() *api.NodeDescription {
 	return d
 }
 
-func (n *benchNode) dial(ctx context.Context) (net.Conn, string, error) {
+func (n *benchNode) dial(ctx context.Context, _ string) (net.Conn, string, error) {
 	n.mu.Lock()
 	cert, want := n.cert, n.expect
 	n.mu.Unlock()

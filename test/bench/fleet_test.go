@@ -261,7 +261,7 @@ func description() *api.NodeDescription {
 	return &api.NodeDescription{Hostname: "w", Os: "linux", Arch: "amd64", NanoCpus: 1000e9, MemoryBytes: 1 << 40, Version: "bench", Executor: "noop", SecretMounts: "detached", ApplyVersion: warden.ApplyVersion}
 }
 
-func (x *node) dial(ctx context.Context) (net.Conn, string, error) {
+func (x *node) dial(ctx context.Context, _ string) (net.Conn, string, error) {
 	dials <- struct{}{}
 	defer func() { <-dials }()
 	cert, root := x.identity()

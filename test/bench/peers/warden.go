@@ -228,7 +228,7 @@ func (n *wardenNode) open() error {
 // dials bounds the handshakes at once: all nodes dial from one address here, and a manager takes 128 of one.
 var dials = make(chan struct{}, 64)
 
-func (n *wardenNode) dial(ctx context.Context) (net.Conn, string, error) {
+func (n *wardenNode) dial(ctx context.Context, _ string) (net.Conn, string, error) {
 	dials <- struct{}{}
 	defer func() { <-dials }()
 	l := n.managers.Load()
