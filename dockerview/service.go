@@ -10,10 +10,14 @@ import (
 // Service shows a service and how far its last update is.
 func Service(s *api.Service, r *api.Rollout) Object {
 	st := s.GetUpdateStatus()
+	state, ended := UpdateState(s, r), st.GetEndedNs()
+	if state == api.UpdateState_UPDATE_UPDATING.Word() { // the record's update may have ended while tasks are still missing
+		ended = 0
+	}
 	members := []Member{
 		{"Spec", ServiceSpec(s.GetSpec())},
-		{"UpdateStatus", Object{{"State", UpdateState(s, r)}, {"Replicas", r.GetTotal()}, {"UpToDate", r.GetUpdated()}, {"Running", r.GetRunning()}, {"Completed", r.GetDone()},
-			{"StartedAt", Stamp(st.GetStartedNs())}, {"CompletedAt", Stamp(st.GetEndedNs())}, {"Message", st.GetMessage()}, {"Index", st.GetIndex()}}},
+		{"UpdateStatus", Object{{"State", state}, {"Replicas", r.GetTotal()}, {"UpToDate", r.GetUpdated()}, {"Running", r.GetRunning()}, {"Completed", r.GetDone()},
+			{"StartedAt", Stamp(st.GetStartedNs())}, {"CompletedAt", Stamp(ended)}, {"Message", st.GetMessage()}, {"Index", st.GetIndex()}}},
 		{"SpecVersion", s.GetSpecVersion()},
 		{"Endpoint", Object{{"Spec", endpointSpec(s.GetSpec())}, {"Ports", portViews(s.GetPorts())}, {"VirtualIPs", virtualIPs(s)}}},
 	}

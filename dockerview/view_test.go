@@ -141,3 +141,13 @@ func fill(m protoreflect.Message, path string, marks map[string]string) {
 		}
 	}
 }
+
+func TestAnUpdateUnderWayHasNoEnd(t *testing.T) {
+	s := &api.Service{UpdateStatus: &api.UpdateStatus{State: api.UpdateState_UPDATE_COMPLETED, EndedNs: 1e9}}
+	for want, r := range map[string]*api.Rollout{"updating ": {Done: 1, Total: 2}, "completed 1970-01-01T00:00:01Z": {Done: 2, Total: 2}} {
+		shown := dockerview.Service(s, r).Plain()["UpdateStatus"].(map[string]any)
+		if got := fmt.Sprint(shown["State"], " ", shown["CompletedAt"]); got != want {
+			t.Errorf("Service(%v) shows %q, want %q", r, got, want)
+		}
+	}
+}
