@@ -1949,6 +1949,7 @@ type NetworkAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`                                                                         // of the set; 0 in the first
 	Have          map[string]uint64      `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // only in the first: the index of each table
+	Sums          map[string][]byte      `protobuf:"bytes,3,rep,name=sums,proto3" json:"sums,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`  // only in the first: the checksum of each table (network.Sum). A table without one is sent whole
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1993,6 +1994,13 @@ func (x *NetworkAck) GetIndex() uint64 {
 func (x *NetworkAck) GetHave() map[string]uint64 {
 	if x != nil {
 		return x.Have
+	}
+	return nil
+}
+
+func (x *NetworkAck) GetSums() map[string][]byte {
+	if x != nil {
+		return x.Sums
 	}
 	return nil
 }
@@ -2502,14 +2510,18 @@ const file_node_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x02 \x01(\tR\tserviceId\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05ready\x18\x04 \x01(\bR\x05ready\"\x90\x01\n" +
+	"\x05ready\x18\x04 \x01(\bR\x05ready\"\xfe\x01\n" +
 	"\n" +
 	"NetworkAck\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x123\n" +
-	"\x04have\x18\x02 \x03(\v2\x1f.warden.v1.NetworkAck.HaveEntryR\x04have\x1a7\n" +
+	"\x04have\x18\x02 \x03(\v2\x1f.warden.v1.NetworkAck.HaveEntryR\x04have\x123\n" +
+	"\x04sums\x18\x03 \x03(\v2\x1f.warden.v1.NetworkAck.SumsEntryR\x04sums\x1a7\n" +
 	"\tHaveEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"H\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a7\n" +
+	"\tSumsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"H\n" +
 	"\x13CheckNetworkRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"{\n" +
@@ -2567,7 +2579,7 @@ func file_node_proto_rawDescGZIP() []byte {
 }
 
 var file_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_node_proto_goTypes = []any{
 	(LineEnd)(0),                // 0: warden.v1.LineEnd
 	(*ManagerInfo)(nil),         // 1: warden.v1.ManagerInfo
@@ -2607,74 +2619,76 @@ var file_node_proto_goTypes = []any{
 	(*ImagesReply)(nil),         // 35: warden.v1.ImagesReply
 	(*NodeImage)(nil),           // 36: warden.v1.NodeImage
 	nil,                         // 37: warden.v1.NetworkAck.HaveEntry
-	(*OldRoot)(nil),             // 38: warden.v1.OldRoot
-	(*NodeDescription)(nil),     // 39: warden.v1.NodeDescription
-	(*Task)(nil),                // 40: warden.v1.Task
-	(*TaskPolicy)(nil),          // 41: warden.v1.TaskPolicy
-	(*TaskStatus)(nil),          // 42: warden.v1.TaskStatus
-	(Role)(0),                   // 43: warden.v1.Role
-	(*HostPort)(nil),            // 44: warden.v1.HostPort
-	(*Network)(nil),             // 45: warden.v1.Network
-	(*TunnelKey)(nil),           // 46: warden.v1.TunnelKey
-	(*PortConfig)(nil),          // 47: warden.v1.PortConfig
+	nil,                         // 38: warden.v1.NetworkAck.SumsEntry
+	(*OldRoot)(nil),             // 39: warden.v1.OldRoot
+	(*NodeDescription)(nil),     // 40: warden.v1.NodeDescription
+	(*Task)(nil),                // 41: warden.v1.Task
+	(*TaskPolicy)(nil),          // 42: warden.v1.TaskPolicy
+	(*TaskStatus)(nil),          // 43: warden.v1.TaskStatus
+	(Role)(0),                   // 44: warden.v1.Role
+	(*HostPort)(nil),            // 45: warden.v1.HostPort
+	(*Network)(nil),             // 46: warden.v1.Network
+	(*TunnelKey)(nil),           // 47: warden.v1.TunnelKey
+	(*PortConfig)(nil),          // 48: warden.v1.PortConfig
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
-	38, // 1: warden.v1.ManagerList.old_roots:type_name -> warden.v1.OldRoot
-	39, // 2: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
-	40, // 3: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
+	39, // 1: warden.v1.ManagerList.old_roots:type_name -> warden.v1.OldRoot
+	40, // 2: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
+	41, // 3: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
 	5,  // 4: warden.v1.AssignmentSet.put_secrets:type_name -> warden.v1.SecretMaterial
 	2,  // 5: warden.v1.AssignmentSet.managers:type_name -> warden.v1.ManagerList
-	41, // 6: warden.v1.AssignmentSet.task_policy:type_name -> warden.v1.TaskPolicy
-	39, // 7: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
+	42, // 6: warden.v1.AssignmentSet.task_policy:type_name -> warden.v1.TaskPolicy
+	40, // 7: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
 	10, // 8: warden.v1.WatchReply.reports:type_name -> warden.v1.TaskReport
-	42, // 9: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
-	43, // 10: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
+	43, // 9: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
+	44, // 10: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
 	15, // 11: warden.v1.InstallRequest.lock:type_name -> warden.v1.LockState
 	2,  // 12: warden.v1.InstallRequest.managers:type_name -> warden.v1.ManagerList
 	0,  // 13: warden.v1.LogChunk.end:type_name -> warden.v1.LineEnd
 	25, // 14: warden.v1.NetworkSet.settings:type_name -> warden.v1.NetworkSettings
 	26, // 15: warden.v1.NetworkSet.scopes:type_name -> warden.v1.NetworkScope
-	44, // 16: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
-	45, // 17: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
+	45, // 16: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
+	46, // 17: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
 	27, // 18: warden.v1.NetworkScope.put_peers:type_name -> warden.v1.NetworkPeer
 	28, // 19: warden.v1.NetworkScope.put_services:type_name -> warden.v1.ServiceEndpoint
 	29, // 20: warden.v1.NetworkScope.put_tasks:type_name -> warden.v1.TaskEndpoint
-	46, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
-	47, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
+	47, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
+	48, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
 	37, // 23: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
-	33, // 24: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
-	33, // 25: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
-	36, // 26: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
-	3,  // 27: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
-	6,  // 28: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
-	8,  // 29: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
-	13, // 30: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
-	16, // 31: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
-	24, // 32: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
-	31, // 33: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
-	34, // 34: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
-	18, // 35: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
-	20, // 36: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
-	11, // 37: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	22, // 38: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	4,  // 39: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 40: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 41: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	14, // 42: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	17, // 43: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	30, // 44: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	32, // 45: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	35, // 46: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	19, // 47: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	21, // 48: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	12, // 49: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	23, // 50: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	39, // [39:51] is the sub-list for method output_type
-	27, // [27:39] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	38, // 24: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
+	33, // 25: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
+	33, // 26: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
+	36, // 27: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
+	3,  // 28: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
+	6,  // 29: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
+	8,  // 30: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
+	13, // 31: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
+	16, // 32: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
+	24, // 33: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
+	31, // 34: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
+	34, // 35: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
+	18, // 36: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
+	20, // 37: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	11, // 38: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	22, // 39: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	4,  // 40: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 41: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	9,  // 42: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	14, // 43: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	17, // 44: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	30, // 45: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	32, // 46: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	35, // 47: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	19, // 48: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	21, // 49: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	12, // 50: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	23, // 51: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	40, // [40:52] is the sub-list for method output_type
+	28, // [28:40] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_node_proto_init() }
@@ -2689,7 +2703,7 @@ func file_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_proto_rawDesc), len(file_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,7 +20,7 @@ const (
 	renewMessageMax    = warden.CSRBytesMax + 1<<10
 	lineMessageMax     = warden.LogLineMax + 1<<10
 	emptyMessageMax    = 1 << 10
-	haveMessageMax     = 256 << 10 // scopes of some thousand networks
+	haveMessageMax     = 512 << 10 // index and checksum of warden.NetworksMax scopes
 	checkMessageMax    = 256 << 10
 )
 

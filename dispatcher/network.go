@@ -69,7 +69,7 @@ func (s *session) feedOnce(ctx context.Context) error {
 	})}
 	f.late.Stop()
 	defer f.late.Stop()
-	f.follower = s.d.feed.Follow(s.peer.NodeID, s.peer.Zone, first.GetHave(), f.wake) // busy until there is a follower to ask
+	f.follower = s.d.feed.Follow(s.peer.NodeID, s.peer.Zone, first, f.wake) // busy until there is a follower to ask
 	defer f.follower.Close()
 	f.next(ctx)
 	for {

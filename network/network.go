@@ -37,8 +37,7 @@ type Scope struct {
 	Services map[string]*api.ServiceEndpoint // by ID
 	Tasks    map[string]*api.TaskEndpoint    // by ID
 
-	size   int  // bytes of the messages as encoded
-	midway bool // more parts of a change follow: some entries are newer than Index
+	size int // bytes of the messages as encoded
 }
 
 // State is what a node knows about the network. The zero value is empty. Not safe for concurrent use.
@@ -87,7 +86,7 @@ func (s *State) Take(set *api.NetworkSet) (Delta, error) {
 		s.Index = set.GetIndex()
 		for _, scope := range s.Scopes {
 			if scope.Index != 0 {
-				scope.Index = max(scope.Index, s.Index)
+				scope.Index = s.Index
 			}
 		}
 	}
@@ -143,7 +142,7 @@ func (s *State) take(in *api.NetworkScope, d *Delta) {
 		d.Networks = append(d.Networks, id)
 	}
 	scope := s.Scopes[id]
-	if scope.midway = in.GetIndex() == 0; !scope.midway {
+	if in.GetIndex() != 0 {
 		scope.Index = in.GetIndex()
 	}
 	if in.GetNetwork() != nil {
@@ -170,15 +169,31 @@ func merge[T proto.Message](scope string, size *int, into map[string]T, remove [
 	return changed
 }
 
-// Have returns the index up to which each scope is complete, for managers; 0 if a scope waits for more parts.
+// Have returns the index up to which each scope is complete, for managers; 0 if a scope is not complete yet.
 func (s *State) Have() map[string]uint64 {
 	have := make(map[string]uint64, len(s.Scopes))
 	for id, scope := range s.Scopes {
-		if have[id] = scope.Index; scope.midway {
-			have[id] = 0
-		}
+		have[id] = scope.Index
 	}
 	return have
+}
+
+// Everything returns a delta that names all there is.
+func (s *State) Everything() Delta {
+	d := Delta{Settings: true}
+	for id, scope := range s.Scopes {
+		d.Networks = append(d.Networks, id)
+		for k := range scope.Peers {
+			d.Peers = append(d.Peers, Entry{Scope: id, ID: k})
+		}
+		for k := range scope.Services {
+			d.Services = append(d.Services, Entry{Scope: id, ID: k})
+		}
+		for k := range scope.Tasks {
+			d.Tasks = append(d.Tasks, Entry{Scope: id, ID: k})
+		}
+	}
+	return d
 }
 
 // Peers returns the scope of peers; an empty one where there is none.

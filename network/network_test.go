@@ -46,7 +46,7 @@ func TestState(t *testing.T) {
 	take(t, &s, &api.NetworkSet{Index: 9})
 	has(9, true, "a", "b") // nothing had changed
 	take(t, &s, &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: id, RemoveTasks: []string{"a", "none"}}}})
-	has(0, true, "b") // more follows: no other manager can go on from here
+	has(9, true, "b") // more follows
 	d := take(t, &s, &api.NetworkSet{Index: 6, Scopes: []*api.NetworkScope{{Id: id, Index: 6, Whole: true, PutTasks: tasks("c")}}})
 	has(6, false, "c") // of a manager that is behind
 	if len(d.Tasks) != 2 || s.Scopes[id].Network == nil {
@@ -93,5 +93,19 @@ func TestHostileSets(t *testing.T) {
 	take(t, &s, &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: id, Whole: true, PutTasks: tasks("a")}}}) // in the place of all that
 	if len(s.Scopes[id].Services) != 0 {
 		t.Error("a whole scope left what was there")
+	}
+}
+
+func TestABatchIsBounded(t *testing.T) {
+	for want, set := range map[int]*api.NetworkSet{1024: {}, 127: {Settings: &api.NetworkSettings{Zone: strings.Repeat("z", 1<<20)}}} {
+		var b network.Batch
+		for i := range want {
+			if sets, err := b.Add(set); sets != nil || err != nil {
+				t.Fatalf("Add(set %d) = %d sets, %v; want it kept", i, len(sets), err)
+			}
+		}
+		if _, err := b.Add(set); warden.CodeOf(err) != warden.CodeTooLarge {
+			t.Errorf("Add(set %d) = %v, want code %s", want, err, warden.CodeTooLarge)
+		}
 	}
 }

@@ -36,7 +36,7 @@ func (m *machine) Apply(l *raft.Log) any {
 	if slices.ContainsFunc(keys, func(k Key) bool { return k.Kind == api.Kind_KIND_CLUSTER }) {
 		m.mark()
 	}
-	m.hub.publish(m.view.Load(), keys, false)
+	m.hub.publish(l.Index, keys, false)
 	return result
 }
 
@@ -53,7 +53,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	m.state = s
 	m.view.Store(s.View())
 	m.mark()
-	m.hub.publish(m.view.Load(), nil, true)
+	m.hub.publish(s.index, nil, true)
 	return nil
 }
 

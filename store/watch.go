@@ -23,7 +23,6 @@ type Changes struct {
 	Resync bool
 	Keys   []Key
 	Index  uint64
-	View   *View // the state at Index
 }
 
 // Watcher collects changes from its making on. It holds at most warden.WatchKeysMax keys, then asks for a resync: a slow
@@ -36,7 +35,7 @@ type Watcher struct {
 
 	pending map[Key]struct{} // guarded by hub.mu, as the two below
 	resync  bool
-	view    *View // after the newest pending change
+	index   uint64
 }
 
 // Next waits for changes. One reader at a time. Errors: those of ctx; CodeUnavailable after Close of the watcher or store.
@@ -78,11 +77,11 @@ func (w *Watcher) Take() (Changes, bool) {
 	if !w.resync && len(w.pending) == 0 {
 		return Changes{}, false
 	}
-	c := Changes{Resync: w.resync, Index: w.view.Index(), View: w.view}
+	c := Changes{Resync: w.resync, Index: w.index}
 	if !w.resync {
 		c.Keys = sortedKeys(w.pending)
 	}
-	w.resync, w.pending, w.view = false, map[Key]struct{}{}, nil
+	w.resync, w.pending = false, map[Key]struct{}{}
 	return c, true
 }
 
@@ -114,8 +113,8 @@ func (h *hub) watch(kinds []api.Kind) *Watcher {
 	return w
 }
 
-// publish tells the watchers what the command that led to v changed. resync: everything may have.
-func (h *hub) publish(v *View, keys []Key, resync bool) {
+// publish tells the watchers what the command at index changed. resync: everything may have.
+func (h *hub) publish(index uint64, keys []Key, resync bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	close(h.tick)
@@ -142,7 +141,7 @@ func (h *hub) publish(v *View, keys []Key, resync bool) {
 		if !woken {
 			continue
 		}
-		w.view = v
+		w.index = index
 		select {
 		case w.signal <- struct{}{}:
 		default:

@@ -93,17 +93,6 @@ func TestWatchOverflowResyncs(t *testing.T) {
 	}
 }
 
-func TestChangesCarryTheirView(t *testing.T) {
-	s := storetest.New(t)
-	w := s.Watch(api.Kind_KIND_ZONE)
-	defer w.Close()
-	made := storetest.Propose(t, s, store.Put(storetest.Zone("a"), 0))
-	storetest.Propose(t, s, store.Put(storetest.Token(api.Role_ROLE_WORKER), 0))
-	if c, ok := w.Take(); !ok || c.View.Index() != made.Index || c.View.Zone("a") == nil {
-		t.Errorf("Take = %+v, %t; want the state at index %d", c, ok, made.Index)
-	}
-}
-
 func TestWatchEndsWithTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := storetest.New(t)

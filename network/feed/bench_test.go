@@ -68,7 +68,7 @@ func newLarge(servicesOf, on int) *large {
 				DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Ready: true}})
 		}
 	}
-	l.feed = &Feed{world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]bool{}, view: func() view { return l }}
+	l.feed = &Feed{world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]*time.Timer{}, view: func() view { return l }}
 	return l
 }
 
@@ -83,7 +83,7 @@ func (l *large) put(t *api.Task) {
 // publish has the feed take what was put.
 func (l *large) publish() {
 	l.index++
-	l.feed.take(l, store.Changes{Keys: l.keys, Index: l.index})
+	l.feed.take(store.Changes{Keys: l.keys, Index: l.index})
 	l.keys = nil
 }
 
@@ -129,7 +129,7 @@ func BenchmarkElsewhere(b *testing.B) {
 			l := newLarge(c.servicesOf, c.on)
 			l.keys = nil
 			before, start := heap(), cpu()
-			l.feed.take(l, store.Changes{Resync: true})
+			l.feed.take(store.Changes{Resync: true})
 			begun, held := cpu()-start, heap()-before
 			var bytes, again, other int
 			var node, manager time.Duration
@@ -137,7 +137,7 @@ func BenchmarkElsewhere(b *testing.B) {
 			state := new(network.State)
 			for b.Loop() {
 				state = new(network.State)
-				l.feed.world.tidy(time.Now(), l.index) // forgets what was encoded
+				l.feed.world.tidy(time.Now()) // forgets what was encoded
 				f := l.feed.Follow(id, "a", nil, func() {})
 				start := cpu()
 				bytes = drain(b, f, nil)
@@ -148,7 +148,7 @@ func BenchmarkElsewhere(b *testing.B) {
 				drain(b, f, state)
 				node += cpu() - start
 				f.Close()
-				f = l.feed.Follow(id, "a", state.Have(), func() {})
+				f = l.feed.Follow(id, "a", state.Greeting(), func() {})
 				again = drain(b, f, state)
 				for _, t := range l.tasks {
 					if state.Scopes[t.Spec.Network.Networks[0].NetworkId] == nil {
@@ -183,7 +183,7 @@ func BenchmarkElsewhere(b *testing.B) {
 func BenchmarkRollingUpdate(b *testing.B) {
 	l := newLarge(1000, largeNodes)
 	l.keys = nil
-	l.feed.take(l, store.Changes{Resync: true})
+	l.feed.take(store.Changes{Resync: true})
 	var all []*Follower
 	for id := range l.nodes {
 		f := l.feed.Follow(id, "a", nil, func() {})

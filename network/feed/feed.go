@@ -11,13 +11,13 @@ package feed
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"warden"
 	"warden/api"
 	"warden/store"
 )
@@ -37,6 +37,10 @@ const (
 // tidyPeriod is how often the feed looks for what nobody needs any more.
 const tidyPeriod = 10 * time.Second
 
+// aheadMax is how long a node that has a higher index than this manager waits for it. A manager that may send is at most warden.LeasePush behind.
+// If it still lacks the index after that, no change for nodes led there, or a recovery or a restored backup has lost it.
+const aheadMax = warden.LeasePush + 2*time.Second
+
 // setBytes is how much one set carries, but for its last piece, which may go over.
 const setBytes = pieceBytes
 
@@ -48,12 +52,12 @@ type Feed struct {
 	mu        sync.Mutex // guards what follows, and the fields of followers; held for computation only
 	world     *world
 	followers map[string]map[*Follower]bool // by node ID
-	ahead     map[*Follower]bool            // whose node has more than this manager: they wait for it
+	ahead     map[*Follower]*time.Timer     // whose node has more than this manager: they wait for it, until the timer fires
 }
 
 // New returns an empty Feed. Run fills it.
 func New(source Source) *Feed {
-	return &Feed{view: func() view { return source.View() }, watch: func(kinds ...api.Kind) *store.Watcher { return source.Watch(kinds...) }, world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]bool{}}
+	return &Feed{view: func() view { return source.View() }, watch: func(kinds ...api.Kind) *store.Watcher { return source.Watch(kinds...) }, world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]*time.Timer{}}
 }
 
 // Run keeps the feed up to date until ctx ends (its cause) or the watch fails.
@@ -72,7 +76,7 @@ func (f *Feed) Run(ctx context.Context) error {
 			}
 		}
 	}()
-	f.take(f.view(), store.Changes{Resync: true})
+	f.take(store.Changes{Resync: true})
 	var p pace
 	for {
 		changes, err := w.Next(ctx)
@@ -82,7 +86,7 @@ func (f *Feed) Run(ctx context.Context) error {
 			}
 			return err
 		}
-		if !f.take(changes.View, changes) {
+		if !f.take(changes) {
 			continue // nobody was told
 		}
 		timer := time.NewTimer(p.next(time.Now()))
@@ -106,10 +110,10 @@ func (p *pace) next(now time.Time) time.Duration {
 	return max(0, p.due.Sub(now)-(atOnce-1)*batchTime)
 }
 
-// take brings the world up to v, and reports whether a node has to be told. v must have no later changes than these: other managers rely on a node's
-// copy being exactly the state at its index.
-func (f *Feed) take(v view, changes store.Changes) bool {
+// take brings the world up to date, and reports whether a node has to be told.
+func (f *Feed) take(changes store.Changes) bool {
 	now := time.Now()
+	v := f.view()
 	f.mu.Lock()
 	f.world.take(v, changes, now)
 	woken := f.concerned(now)
@@ -121,9 +125,8 @@ func (f *Feed) take(v view, changes store.Changes) bool {
 }
 
 func (f *Feed) tidy(now time.Time) {
-	index := f.view().Index()
 	f.mu.Lock()
-	f.world.tidy(now, index)
+	f.world.tidy(now)
 	woken := f.concerned(now)
 	f.mu.Unlock()
 	for fo := range woken {
@@ -161,7 +164,7 @@ func (f *Feed) concerned(now time.Time) map[*Follower]bool {
 	for fo := range f.ahead {
 		if fo.ahead <= f.world.index {
 			look(fo)
-			delete(f.ahead, fo)
+			fo.endWait()
 		}
 	}
 	for fo := range woken {
@@ -186,8 +189,8 @@ type Follower struct {
 	zone   string // of the session
 	wake   func()
 
-	had      map[string]uint64 // index by scope, as the node said at the beginning
-	ahead    uint64            // the highest of them
+	had      map[string][]byte // checksum by scope, as the node said at the beginning
+	ahead    uint64            // the highest index that it said
 	has      map[string]place  // of each scope, once the node has taken what was given out
 	follows  map[string]*scope // that it is told of
 	behind   map[*scope]bool   // that changed since
@@ -198,13 +201,13 @@ type Follower struct {
 	since    time.Time // when it was first behind; zero: it is not
 }
 
-// Follow starts the feed of a node. have is the index up to which the node has each scope. The feed calls wake when Next may return a set: from any
+// Follow starts the feed of a node. greeting says what the node has. The feed calls wake when Next may return a set: from any
 // goroutine, without a lock, and for the first time before Follow returns. wake must not block.
-func (f *Feed) Follow(nodeID, zone string, have map[string]uint64, wake func()) *Follower {
-	fo := &Follower{f: f, nodeID: nodeID, zone: zone, wake: wake, had: maps.Clone(have), has: map[string]place{}, follows: map[string]*scope{}, behind: map[*scope]bool{},
+func (f *Feed) Follow(nodeID, zone string, greeting *api.NetworkAck, wake func()) *Follower {
+	fo := &Follower{f: f, nodeID: nodeID, zone: zone, wake: wake, had: map[string][]byte{}, has: map[string]place{}, follows: map[string]*scope{}, behind: map[*scope]bool{},
 		look: true, since: time.Now()}
-	for _, index := range have {
-		fo.ahead = max(fo.ahead, index)
+	for id, index := range greeting.GetHave() {
+		fo.had[id], fo.ahead = greeting.GetSums()[id], max(fo.ahead, index)
 	}
 	f.mu.Lock()
 	if f.followers[nodeID] == nil {
@@ -223,7 +226,7 @@ func (fo *Follower) Close() {
 	for _, s := range fo.follows {
 		delete(s.followers, fo)
 	}
-	delete(fo.f.ahead, fo)
+	fo.endWait()
 	all := fo.f.followers[fo.nodeID]
 	if delete(all, fo); len(all) == 0 {
 		delete(fo.f.followers, fo.nodeID)
@@ -250,7 +253,7 @@ func (fo *Follower) Next() *Set {
 	fo.f.mu.Lock()
 	defer fo.f.mu.Unlock()
 	w := fo.f.world
-	if w.start == 0 {
+	if w.index == 0 {
 		return nil // the feed does not know anything yet
 	}
 	set := &Set{Since: fo.since}
@@ -285,7 +288,7 @@ func (fo *Follower) fill() bool {
 		return false // a new session comes with a new leaf
 	}
 	if fo.ahead > w.index {
-		fo.f.ahead[fo] = true
+		fo.wait()
 		return false
 	}
 	if fo.look {
@@ -300,12 +303,10 @@ func (fo *Follower) fill() bool {
 	for s := range fo.behind {
 		at, told := fo.has[s.id]
 		if !told {
-			if at = nowhere; !w.gaps.contain(fo.had[s.id]) {
-				at = s.placeOf(fo.had[s.id])
-			}
+			at = s.placeOf(fo.had[s.id])
 			delete(fo.had, s.id)
 		}
-		fo.queue = append(fo.queue, s.since(at, !told, w.index)...)
+		fo.queue = append(fo.queue, s.since(at, w.index)...)
 		fo.has[s.id] = s.end()
 	}
 	clear(fo.behind)
@@ -315,6 +316,28 @@ func (fo *Follower) fill() bool {
 	}
 	fo.index = w.index
 	return true
+}
+
+// wait keeps this manager from setting the node back, for aheadMax. Called with mu held.
+func (fo *Follower) wait() {
+	if fo.f.ahead[fo] != nil {
+		return
+	}
+	fo.f.ahead[fo] = time.AfterFunc(aheadMax, func() {
+		fo.f.mu.Lock()
+		fo.endWait()
+		fo.f.mu.Unlock()
+		fo.wake()
+	})
+}
+
+// endWait is the inverse of wait. Called with mu held.
+func (fo *Follower) endWait() {
+	if timer := fo.f.ahead[fo]; timer != nil {
+		timer.Stop()
+		delete(fo.f.ahead, fo)
+	}
+	fo.ahead = 0
 }
 
 // choose makes the node follow these scopes, and drop all others that it has.

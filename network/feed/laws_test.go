@@ -51,24 +51,8 @@ func (c *cluster) now() *state { return c.history[len(c.history)-1] }
 func (c *cluster) change(kind api.Kind, id string, f func(*state)) {
 	next := c.now().next()
 	f(next)
-	meta := &api.Meta{Index: next.index, Version: versionOf(c.now(), store.Key{Kind: kind, ID: id}) + 1}
-	switch kind {
-	case api.Kind_KIND_TASK:
-		if next.tasks[id] != nil {
-			next.tasks[id].Meta = meta
-		}
-	case api.Kind_KIND_NODE:
-		if next.nodes[id] != nil {
-			next.nodes[id].Meta = meta
-		}
-	case api.Kind_KIND_SERVICE:
-		if next.services[id] != nil {
-			next.services[id].Meta = meta
-		}
-	case api.Kind_KIND_NETWORK:
-		if next.networks[id] != nil {
-			next.networks[id].Meta = meta
-		}
+	if task := next.tasks[id]; task != nil {
+		task.Meta = &api.Meta{Index: next.index}
 	}
 	c.history, c.changes = append(c.history, next), append(c.changes, store.Key{Kind: kind, ID: id})
 }
@@ -90,8 +74,8 @@ func pick[V any](t *rapid.T, m map[string]V) (id string, ok bool) {
 
 func (c *cluster) newManager() *manager {
 	m := &manager{view: c.now().index, told: c.now().index}
-	m.feed = &Feed{world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]bool{}, view: func() view { return c.history[m.view-1] }}
-	m.feed.take(c.now(), store.Changes{Resync: true})
+	m.feed = &Feed{world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]*time.Timer{}, view: func() view { return c.history[m.view-1] }}
+	m.feed.take(store.Changes{Resync: true})
 	return m
 }
 
@@ -101,7 +85,7 @@ func (c *cluster) learn(m *manager, view, told uint64) {
 	if told = min(told, m.view); told <= m.told {
 		return
 	}
-	m.feed.take(c.history[told-1], store.Changes{Keys: c.changes[m.told-1 : told-1], Index: told})
+	m.feed.take(store.Changes{Keys: c.changes[m.told-1 : told-1], Index: told})
 	m.told = told
 }
 
@@ -140,7 +124,7 @@ func (c *cluster) connect(id string, m *manager) *fed {
 	if n.follower != nil {
 		n.follower.Close()
 	}
-	n.follower = m.feed.Follow(id, c.now().nodes[id].Zone, n.state.Have(), func() {})
+	n.follower = m.feed.Follow(id, c.now().nodes[id].Zone, n.state.Greeting(), func() {})
 	return n
 }
 

@@ -3,21 +3,38 @@ package feed
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
 	"warden/api"
+	"warden/network"
 )
 
-// move has a node come to a manager with the copy that another one gave it at an index, and reports whether it got a scope whole.
-func (c *cluster) move(t interface{ Fatalf(string, ...any) }, id string, index uint64, to *manager) (whole bool) {
-	state := expected(c.history[index-1], id)
+// copyOf returns what a manager with this state has told the node.
+func copyOf(s *state, id string) *network.State {
+	state := expected(s, id)
 	for _, scope := range state.Scopes {
-		scope.Index = index
+		scope.Index = s.index
 	}
-	follower := to.feed.Follow(id, c.now().nodes[id].Zone, state.Have(), func() {})
+	return state
+}
+
+type fataler interface{ Fatalf(string, ...any) }
+
+// move has a node come to a manager with the copy of a state, and reports whether it got a scope whole.
+func (c *cluster) move(t fataler, id string, from *state, to *manager) (whole bool) {
+	state := copyOf(from, id)
+	follower := to.feed.Follow(id, c.now().nodes[id].Zone, state.Greeting(), func() {})
 	defer follower.Close()
+	return c.converge(t, state, follower)
+}
+
+// converge gives a node all its sets. It must then know the newest state.
+func (c *cluster) converge(t fataler, state *network.State, follower *Follower) (whole bool) {
+	id, had := follower.nodeID, state.Have()
 	for set := follower.Next(); set != nil; set = follower.Next() {
 		var m api.NetworkSet
 		if err := proto.Unmarshal(slices.Concat(set.Parts...), &m); err != nil {
@@ -29,7 +46,7 @@ func (c *cluster) move(t interface{ Fatalf(string, ...any) }, id string, index u
 		whole = whole || slices.ContainsFunc(m.Scopes, (*api.NetworkScope).GetWhole)
 	}
 	if got, want := text(state), text(expected(c.now(), id)); got != want {
-		t.Fatalf("node %s came with index %d and knows\n%s\n\nwant\n%s", id, index, got, want)
+		t.Fatalf("node %s came with %v and knows\n%s\n\nwant\n%s", id, had, got, want)
 	}
 	return whole
 }
@@ -51,7 +68,7 @@ func TestNodesComeFromAnyIndex(t *testing.T) {
 		id, _ := pick(t, c.now().nodes)
 		for _, s := range c.history {
 			if s.nodes[id] != nil {
-				c.move(t, id, s.index, m)
+				c.move(t, id, s, m)
 			}
 		}
 	})
@@ -81,21 +98,19 @@ func (c *cluster) putTask(at api.TaskState) {
 	})
 }
 
-// A manager takes two changes in one batch. Only a node that comes from between them may cost it whole scopes.
+// A manager takes two changes in one batch. Only a node that comes from between them gets a scope whole.
 func TestNodesComeFromInsideABatch(t *testing.T) {
 	for _, batch := range []struct {
 		name    string
-		whole   bool
 		changes func(*cluster)
 	}{
-		{"a node connects and is removed", true, func(c *cluster) {
+		{"a node connects and is removed", func(c *cluster) {
 			c.putNode("other", "b", true)
 			c.change(api.Kind_KIND_NODE, "other", func(s *state) { delete(s.nodes, "other") })
 		}},
-		{"a node connects and its zone is parted", true, func(c *cluster) { c.putNode("other", "b", true); c.putService() }},
-		{"a task starts and its port is closed", true, func(c *cluster) { c.putTask(api.TaskState_TASK_RUNNING); c.putService() }},
-		{"a task starts and fails", false, func(c *cluster) { c.putTask(api.TaskState_TASK_RUNNING); c.putTask(api.TaskState_TASK_FAILED) }},
-		{"two nodes connect", false, func(c *cluster) { c.putNode("other", "b", true); c.putNode("third", "a", true) }},
+		{"a node connects and its zone is parted", func(c *cluster) { c.putNode("other", "b", true); c.putService() }},
+		{"a task starts and its port is closed", func(c *cluster) { c.putTask(api.TaskState_TASK_RUNNING); c.putService() }},
+		{"a task starts and fails", func(c *cluster) { c.putTask(api.TaskState_TASK_RUNNING); c.putTask(api.TaskState_TASK_FAILED) }},
 	} {
 		t.Run(batch.name, func(t *testing.T) {
 			c := newCluster(nil)
@@ -105,17 +120,52 @@ func TestNodesComeFromInsideABatch(t *testing.T) {
 			m, before := c.newManager(), c.now().index
 			batch.changes(c)
 			c.catchUp(m)
-			for i, want := range []bool{false, batch.whole, false} {
-				if got := c.move(t, "mover", before+uint64(i), m); got != want {
+			for i, want := range []bool{false, true, false} {
+				if got := c.move(t, "mover", c.history[int(before)-1+i], m); got != want {
 					t.Errorf("a node that has %d of the changes gets whole scopes: %t, want %t", i, got, want)
 				}
 			}
-			for range 2 * gapsMax { // so many that the first gap is merged with others
-				c.putService()
-				c.putService()
-				c.catchUp(m)
-			}
-			c.move(t, "mover", before+1, m)
 		})
+	}
+}
+
+// A recovery or a restored backup has lost changes that a node knows, and their indexes are used again.
+func TestNodesComeFromALostHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lost, c := newCluster(nil), newCluster(nil)
+		lost.putNode("mover", "a", true)
+		lost.putNode("forgotten", "a", true)
+		c.putNode("mover", "a", true)
+		m, state, woken := c.newManager(), copyOf(lost.now(), "mover"), make(chan time.Time, 2)
+
+		follower := m.feed.Follow("mover", "a", state.Greeting(), func() { woken <- time.Now() })
+		came := <-woken
+		if follower.Next() != nil {
+			t.Fatal("a manager that may just be behind set the node back")
+		}
+		if waited := (<-woken).Sub(came); waited != aheadMax {
+			t.Errorf("the node waited for %v, want %v", waited, aheadMax)
+		}
+		c.converge(t, state, follower)
+		follower.Close()
+		for id, index := range state.Have() {
+			if index != c.now().index {
+				t.Errorf("scope %s has index %d, want %d", id, index, c.now().index)
+			}
+		}
+
+		c.putNode("new", "a", true) // a node that comes late finds its index again
+		c.catchUp(m)
+		c.move(t, "mover", lost.now(), m)
+	})
+}
+
+// Nodes of older versions send no checksums.
+func TestNodesWithoutSumsGetAll(t *testing.T) {
+	c := newCluster(nil)
+	c.putNode("mover", "a", true)
+	state := copyOf(c.now(), "mover")
+	if !c.converge(t, state, c.newManager().feed.Follow("mover", "a", &api.NetworkAck{Have: state.Have()}, func() {})) {
+		t.Error("the manager relied on the indexes")
 	}
 }

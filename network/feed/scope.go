@@ -1,14 +1,15 @@
 package feed
 
 import (
+	"bytes"
 	"maps"
 	"slices"
-	"sort"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"warden/api"
+	"warden/network"
 )
 
 // Kinds of entries of a scope.
@@ -27,20 +28,14 @@ type name struct {
 	id   string
 }
 
-// scope is one table that many nodes have a copy of. It knows what changed since any index that is not long ago.
-//
-// A change is found by two numbers. Its place in the log orders it for the sessions of this manager. Its index is that of the view that it was
-// read from, which may be newer than the change itself, never older: so a node that has all up to an index, from whichever manager, lacks
-// at most the changes with a higher one.
-//
-// An entry may have changed and changed back before this manager looked, while another manager told its nodes of it. Such a change is in the
-// log as a hidden one: only nodes that come from elsewhere get it. See also gap.
+// scope is one table that many nodes have a copy of. It knows what changed since each of its recent contents. A node that comes with one of them, from
+// whichever manager, gets the changes. Any other gets the whole table.
 type scope struct {
 	id      string
 	entries map[name]proto.Message // their messages are never changed
-	log     []change               // by index
+	log     []change               // the oldest first
 	first   place                  // of log
-	floor   uint64                 // log has all changes after this index
+	sum     network.Sum            // of entries
 
 	followers map[*Follower]struct{}
 	made      map[place]pieces // encoded changes from a place on, until the next change
@@ -54,9 +49,8 @@ const nowhere place = -1
 
 // change says that an entry was put or removed.
 type change struct {
-	index  uint64
 	name   name
-	hidden bool
+	before network.Sum // of the scope
 }
 
 const (
@@ -69,13 +63,13 @@ const (
 // complete then.
 type pieces [][]byte
 
-// newScope returns an empty one that has not changed since the index.
-func newScope(id string, index uint64) *scope {
-	return &scope{id: id, floor: index, entries: map[name]proto.Message{}, followers: map[*Follower]struct{}{}}
+func newScope(id string) *scope {
+	return &scope{id: id, entries: map[name]proto.Message{}, followers: map[*Follower]struct{}{}}
 }
 
-// put makes the entry m, or removes it where m is nil, and reports whether that changed something. index is that of the view.
-func (s *scope) put(index uint64, n name, m proto.Message) bool {
+// put makes the entry m, or removes it where m is nil, and reports whether that changed something.
+func (s *scope) put(n name, m proto.Message) bool {
+	before := s.sum
 	old, had := s.entries[n]
 	switch {
 	case m == nil && !had, m != nil && had && (old == m || proto.Equal(old, m)):
@@ -84,53 +78,49 @@ func (s *scope) put(index uint64, n name, m proto.Message) bool {
 		delete(s.entries, n)
 	default:
 		s.entries[n] = m
+		s.sum.Toggle(m)
+	}
+	if had {
+		s.sum.Toggle(old)
 	}
 	s.made = nil
-	if index == s.floor && len(s.log) == 0 {
-		s.first++ // it is what the scope was first made from, and every copy is older
-		return true
-	}
-	s.note(change{index, n, false})
-	return true
-}
-
-func (s *scope) note(c change) {
-	if s.log = append(s.log, c); len(s.log) > max(logMin, 2*len(s.entries)) {
+	if s.log = append(s.log, change{n, before}); len(s.log) > max(logMin, 2*len(s.entries)) {
 		s.forget(len(s.log) / 2)
 	}
+	return true
 }
 
 // forget drops the oldest changes.
 func (s *scope) forget(n int) {
-	s.floor = s.log[n-1].index
 	s.first += place(n)
-	s.log = slices.Clone(s.log[n:])
+	s.log = append([]change(nil), s.log[n:]...)
 }
 
 // end returns the place behind all changes.
 func (s *scope) end() place { return s.first + place(len(s.log)) }
 
-// placeOf returns from where on a node lacks changes whose copy is complete up to the index; 0: it has none.
-func (s *scope) placeOf(index uint64) place {
-	if index == 0 || index < s.floor {
-		return nowhere
+// placeOf returns from where on a node lacks changes whose copy has this checksum.
+func (s *scope) placeOf(sum []byte) place {
+	if bytes.Equal(sum, s.sum[:]) {
+		return s.end()
 	}
-	return s.first + place(sort.Search(len(s.log), func(i int) bool { return s.log[i].index > index }))
+	for i := len(s.log) - 1; i >= 0 && sum != nil; i-- {
+		if bytes.Equal(sum, s.log[i].before[:]) {
+			return s.first + place(i)
+		}
+	}
+	return nowhere
 }
 
-// since returns the changes from the place on; nil: none. comes: the node was fed by somebody else until then. complete is the index up to
-// which the scope has all changes.
-func (s *scope) since(p place, comes bool, complete uint64) pieces {
+// since returns the changes from the place on; nil: none. complete is the index up to which the scope has all changes.
+func (s *scope) since(p place, complete uint64) pieces {
 	if p < s.first {
-		p, comes = nowhere, false
+		p = nowhere
 	}
-	if made, ok := s.made[p]; ok && !comes {
+	if made, ok := s.made[p]; ok {
 		return made
 	}
-	made := s.make(p, comes, complete)
-	if comes {
-		return made
-	}
+	made := s.make(p, complete)
 	if s.made == nil || len(s.made) >= madeMax {
 		s.made = map[place]pieces{}
 	}
@@ -138,14 +128,14 @@ func (s *scope) since(p place, comes bool, complete uint64) pieces {
 	return made
 }
 
-func (s *scope) make(p place, comes bool, complete uint64) (out pieces) {
+func (s *scope) make(p place, complete uint64) (out pieces) {
 	var names []name
 	if p == nowhere {
 		names = slices.Collect(maps.Keys(s.entries))
 	} else {
 		seen := map[name]bool{}
 		for _, c := range s.log[p-s.first:] {
-			if (comes || !c.hidden) && !seen[c.name] {
+			if !seen[c.name] {
 				seen[c.name] = true
 				names = append(names, c.name)
 			}

@@ -16,12 +16,7 @@ import (
 
 // world is the replicated state as the scopes show it, and what is needed to change them by what changed alone. Pure but for its own fields.
 type world struct {
-	start  uint64 // index of the view that it was first made from; 0: it knows nothing yet
-	view   uint64 // … and that it was made from last
-	index  uint64 // all changes up to it are in
-	seen   uint64 // index of the store at the last tidy
-	last   view   // that it was made from
-	gaps   gaps
+	index  uint64 // all changes up to it are in; 0: it knows nothing yet
 	scopes map[string]*scope
 
 	nodes    map[string]node             // by ID
@@ -71,21 +66,15 @@ func newWorld() *world {
 		ports: map[string][]string{}, joins: map[string][][2]string{}, joined: map[[2]string]int{}, tasks: map[string]member{}, uses: map[string]map[string]*uses{}}
 }
 
-// take makes the world as the view shows it, where changes tells all that differs from before. It costs what the changes concern; a resync
+// take makes the world as the view shows it, where changes tells what differs from before. It costs what the changes concern; a resync
 // looks at every record once.
 func (w *world) take(v view, changes store.Changes, now time.Time) {
+	w.now = now
+	first := w.index == 0
+	if w.index = max(w.index, changes.Index); changes.Resync {
+		w.index = max(w.index, v.Index())
+	}
 	w.changed, w.touched, w.zones, w.every = map[*scope]bool{}, map[string]bool{}, map[string]bool{}, changes.Resync
-	if v.Index() < w.view { // the first view had these changes already
-		return
-	}
-	before, batch := w.last, gap{w.view, v.Index()}
-	w.now, w.last, w.view, w.index = now, v, v.Index(), max(w.index, v.Index())
-	if w.start == 0 {
-		w.start = w.view
-	}
-	if changes.Resync || !w.noteHidden(before, v, changes.Keys) {
-		w.gaps = w.gaps.with(batch)
-	}
 	ids := map[api.Kind]map[string]bool{}
 	for _, k := range changes.Keys {
 		if ids[k.Kind] == nil {
@@ -116,6 +105,11 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 	w.every = w.every || len(ids[api.Kind_KIND_CLUSTER]) > 0 || len(ids[api.Kind_KIND_ZONE]) > 0
 	if w.every || len(w.zones) > 0 {
 		w.pools = map[string][]string{}
+	}
+	if first {
+		for _, s := range w.scopes { // no node has a copy from before
+			s.forget(len(s.log))
+		}
 	}
 }
 
@@ -181,7 +175,7 @@ func known[T any](m map[string]T) map[string]bool {
 func (w *world) scope(id string) *scope {
 	s := w.scopes[id]
 	if s == nil {
-		s = newScope(id, w.start)
+		s = newScope(id)
 		w.scopes[id] = s
 	}
 	return s
@@ -192,7 +186,7 @@ func (w *world) put(id string, n name, m proto.Message) {
 	if m == nil && w.scopes[id] == nil {
 		return
 	}
-	if s := w.scope(id); s.put(w.view, n, m) {
+	if s := w.scope(id); s.put(n, m) {
 		w.changed[s] = true
 	}
 }
@@ -410,10 +404,8 @@ func (w *world) use(old, next member) {
 	}
 }
 
-// tidy ends what lingers and has had its time, and forgets what was encoded. It costs a look at each use. index is that of the store: what it
-// was at the last tidy, a while ago, the world has been told of by now, though nothing after its own index may have concerned it.
-func (w *world) tidy(now time.Time, index uint64) {
-	w.index, w.seen = max(w.index, w.seen), index
+// tidy ends what lingers and has had its time, and forgets what was encoded. It costs a look at each use.
+func (w *world) tidy(now time.Time) {
 	w.changed, w.touched, w.zones, w.every = nil, map[string]bool{}, nil, false
 	for id, s := range w.scopes {
 		if s.made = nil; w.networks[id] == nil && !strings.Contains(id, "/") && len(s.followers) == 0 {

@@ -25,6 +25,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/durable"
+	"warden/network"
 )
 
 // Config is what a Client needs.
@@ -135,6 +136,7 @@ func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.Netwo
 		return err
 	}
 	go func() { // ends with the manager's stream, which ends with this call
+		var batch network.Batch
 		for {
 			set, err := manager.Recv()
 			if errors.Is(err, io.EOF) {
@@ -145,7 +147,8 @@ func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.Netwo
 				cancel()
 				return
 			}
-			c.memory.take(set)
+			sets, _ := batch.Add(set) // the process refuses the same
+			c.memory.take(sets...)
 			if stream.Send(set) != nil {
 				return // the receiving side says why
 			}
@@ -159,10 +162,8 @@ func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.Netwo
 		if err != nil {
 			return err
 		}
-		if first && !c.memory.fits(ack.GetHave()) { // the manager sends nothing before it, and whole scopes after it
-			for id := range ack.GetHave() {
-				ack.Have[id] = 0
-			}
+		if first && !c.memory.fits(ack.GetHave()) { // the manager sends nothing before it
+			ack.Sums = nil // so that whole scopes fill the memory again
 		}
 		if err := manager.Send(ack); err != nil {
 			return err

@@ -110,8 +110,8 @@ func TestFeed(t *testing.T) {
 		t.Errorf("Feed() = %v at the end of the stream, want nil", err)
 	}
 	again, _ := feed(t, c)
-	if a := <-again.acks; a.GetHave()[network.PeersScope("default")] != 7 {
-		t.Errorf("after a reconnect the node has %v, want all up to index 7", a.GetHave())
+	if a := <-again.acks; a.GetHave()[network.PeersScope("default")] != 7 || len(a.GetSums()) != 1 {
+		t.Errorf("after a reconnect the node has %v, want all up to index 7, with its checksum", a)
 	}
 }
 
@@ -383,7 +383,7 @@ func TestMemoryThatDiffersIsFilledAgain(t *testing.T) {
 	c.memory.take(&api.NetworkSet{Index: 8})
 
 	next, _ := feed(t, c)
-	if index, named := (<-next.acks).GetHave()[id]; !named || index != 0 {
-		t.Errorf("the node names the scope: %t, with index %d; want index 0, which asks for all of it", named, index)
+	if ack := <-next.acks; ack.GetHave()[id] != 7 || len(ack.GetSums()) != 0 {
+		t.Errorf("the node greets with %v; want index 7 and no checksum, which asks for the whole scope", ack)
 	}
 }

@@ -46,8 +46,9 @@ type keeper struct {
 
 	mu       sync.Mutex // guards what follows, and puts what is done to the host in order
 	state    network.State
-	delta    network.Delta // what changed in the state since it was complete
-	news     chan struct{} // closed when the state has more
+	batch    *network.Batch // of the newest stream
+	delta    network.Delta  // what changed in the state since it was complete
+	news     chan struct{}  // closed when the state has more
 	attached map[string]*attached
 	made     *made // nil: the host does not let the process work
 	isOpen   bool  // something of it is on the host
@@ -231,7 +232,7 @@ func (k *keeper) claim() error {
 	if k.state.Index == 0 {
 		return nil
 	}
-	return k.follow(network.Delta{Settings: true}) // at first each of them takes all there is
+	return k.follow(k.state.Everything())
 }
 
 func hasCapability(pid, c int) bool {
@@ -291,10 +292,28 @@ func (k *keeper) tell(send func(*api.NetworkSet) error) error {
 	return nil
 }
 
-// take makes a set part of the state, and the host's network like it once the state is whole: a set without an index is followed by more.
-func (k *keeper) take(set *api.NetworkSet) error {
+// begin starts a stream of sets, and ends the one before: a set that came late would change what the greeting has described.
+func (k *keeper) begin() (greeting *api.NetworkAck, take func(*api.NetworkSet) error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	batch := &network.Batch{}
+	k.batch = batch
+	return k.state.Greeting(), func(set *api.NetworkSet) error {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		if k.batch != batch {
+			return warden.Errorf(warden.CodeUnavailable, "taking a network set", "a newer stream has begun")
+		}
+		sets, err := batch.Add(set)
+		for i := 0; err == nil && i < len(sets); i++ {
+			err = k.take(sets[i])
+		}
+		return err
+	}
+}
+
+// take makes a set part of the state, and the host's network like it once the state is whole: a set without an index is followed by more. k.mu is held.
+func (k *keeper) take(set *api.NetworkSet) error {
 	d, err := k.state.Take(set)
 	if err != nil {
 		return err

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
 	"warden"
 	"warden/api"
+	"warden/network"
 	"warden/test/wire"
 )
 
@@ -19,6 +21,42 @@ func known(t *testing.T) *keeper {
 		t.Fatal(err)
 	}
 	return k
+}
+
+// A stream breaks in the middle of a scope. Neither its first part nor a late last part changes the state.
+func TestABrokenStreamChangesNothing(t *testing.T) {
+	k := known(t)
+	_, take := k.begin()
+	if err := take(&api.NetworkSet{Scopes: []*api.NetworkScope{{Id: network.PortsScope("default"), Whole: true}}}); err != nil {
+		t.Fatal(err)
+	}
+	_, next := k.begin()
+	if err := take(&api.NetworkSet{Index: 2}); warden.CodeOf(err) != warden.CodeUnavailable {
+		t.Errorf("take() of the older stream = %v, want code %s", err, warden.CodeUnavailable)
+	}
+	if err := next(&api.NetworkSet{Index: 3}); err != nil || k.state.Index != 3 || len(k.state.Scopes) != 0 {
+		t.Errorf("take() of the newer stream = %v, with index %d and scopes %v; want index 3 and none", err, k.state.Index, k.have())
+	}
+}
+
+// The state comes before the keeper can take charge of the host, for example while the last process ends.
+func TestNamesAfterALateClaim(t *testing.T) {
+	wire.NeedRoot(t)
+	t.Chdir(t.TempDir())
+	k := known(t)
+	k.logger = slog.New(slog.NewTextHandler(t.Output(), nil))
+	err := k.take(&api.NetworkSet{Index: 2, Scopes: []*api.NetworkScope{{Id: red, Index: 2, Whole: true, Network: &api.Network{Id: red, Name: "red", Internal: true},
+		PutServices: []*api.ServiceEndpoint{{ServiceId: web, Name: "web", VirtualIp: "10.200.0.5"}}}}})
+	defer k.release()
+	if err := errors.Join(err, k.claim()); err != nil {
+		t.Fatal(err)
+	}
+	defer k.made.close()
+	ns := wire.Space(t)
+	if err := k.made.names.Serve(&api.Task{Id: "t1", Spec: &api.TaskSpec{Network: &api.TaskNetwork{Networks: []*api.NetworkAttachment{{NetworkId: red}}}}}, ns); err != nil {
+		t.Fatal(err)
+	}
+	wire.Until(t, "the task finds web", func() bool { return strings.Contains(lookup(ns, "web"), "10.200.0.5") })
 }
 
 // TestAttachForNobody: the call for a task that ends meanwhile is cancelled, and the task is detached. What connected it afterwards would stay for good.
@@ -63,7 +101,8 @@ func TestTunnelsDoNotWait(t *testing.T) {
 	if trouble := k.status.trouble(); trouble != "" {
 		t.Fatalf("the keeper cannot work: %s", trouble)
 	}
-	err := k.take(&api.NetworkSet{Index: 1, Settings: address})
+	_, take := k.begin()
+	err := take(&api.NetworkSet{Index: 1, Settings: address})
 	if err == nil {
 		k.mu.Lock()
 		err = k.open()

@@ -22,11 +22,13 @@ type memory struct {
 	state network.State
 }
 
-// take adds a set. One that the process would refuse changes nothing.
-func (m *memory) take(set *api.NetworkSet) {
+// take adds sets. One that the process would refuse changes nothing.
+func (m *memory) take(sets ...*api.NetworkSet) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, _ = m.state.Take(set)
+	for _, set := range sets {
+		_, _ = m.state.Take(set)
+	}
 }
 
 // fits reports whether the memory is that of a process that has these scopes. If not it is empty afterwards: a part would be taken for the whole.

@@ -103,7 +103,8 @@ func run(ctx context.Context, version string, logger *slog.Logger, ready func())
 	k := newKeeper(version, logger)
 	defer k.close()
 	memory := os.NewFile(memoryFD, "memory")
-	if err := read(memory, k.take); err != nil {
+	_, take := k.begin()
+	if err := read(memory, take); err != nil {
 		logger.Warn("could not read the last network state; waiting for managers to send it", "error", err)
 	}
 	memory.Close()

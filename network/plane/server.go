@@ -114,7 +114,8 @@ func (s *server) Hello(context.Context, *api.PlaneHello) (*api.PlaneStatus, erro
 }
 
 func (s *server) Update(stream grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error {
-	if err := stream.Send(&api.NetworkAck{Have: s.keeper.have()}); err != nil {
+	greeting, take := s.keeper.begin()
+	if err := stream.Send(greeting); err != nil {
 		return err
 	}
 	for {
@@ -125,7 +126,7 @@ func (s *server) Update(stream grpc.BidiStreamingServer[api.NetworkSet, api.Netw
 		if err != nil {
 			return err
 		}
-		if err := s.keeper.take(set); err != nil {
+		if err := take(set); err != nil {
 			return api.Error(err)
 		}
 		if err := stream.Send(&api.NetworkAck{Index: set.GetIndex()}); err != nil {

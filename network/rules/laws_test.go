@@ -141,7 +141,7 @@ func TestChangesAddUp(t *testing.T) {
 		fresh := newCluster(newElements(), newRoutes())
 		fresh.ports = known.ports
 		attach(fresh, here)
-		fresh.apply(s, everything(s))
+		fresh.apply(s, s.Everything())
 		got, want := known.summary(t), fresh.summary(t)
 		if !maps.Equal(got, want) {
 			t.Fatalf("after the changes = %v\nfrom the result = %v", slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)))

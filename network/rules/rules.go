@@ -136,7 +136,7 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	}
 	if own != h.own {
 		h.begin(own, s.Settings)
-		d = everything(s)
+		d = s.Everything()
 	}
 	h.cluster.ports = network.PortsScope(s.Settings.GetZone())
 	if d.Settings {
@@ -170,24 +170,6 @@ func (h *Host) clear() {
 func (h *Host) add(l *local) {
 	h.cluster.attach(l)
 	h.routes.put(route{tableNodes, single(l.address)}, hop{device: taskDevice(l.address)})
-}
-
-// everything returns a delta that names all there is.
-func everything(s *network.State) network.Delta {
-	d := network.Delta{Settings: true}
-	for id, scope := range s.Scopes {
-		d.Networks = append(d.Networks, id)
-		for k := range scope.Peers {
-			d.Peers = append(d.Peers, network.Entry{Scope: id, ID: k})
-		}
-		for k := range scope.Services {
-			d.Services = append(d.Services, network.Entry{Scope: id, ID: k})
-		}
-		for k := range scope.Tasks {
-			d.Tasks = append(d.Tasks, network.Entry{Scope: id, ID: k})
-		}
-	}
-	return d
 }
 
 // Taken says which ports programs of this host have: they go on getting what comes there, whatever services publish.
