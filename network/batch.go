@@ -13,10 +13,10 @@ type Batch struct {
 	size int
 }
 
-// Bounds of a batch: it may remove all entries and put as many, in sets of about 1 MiB.
+// Bounds of a batch: it may remove all entries and put as many, in sets of about 1 MiB and one more for each scope.
 const (
 	batchBytesMax = 2 * sizeMax
-	batchSetsMax  = 1 << 10
+	batchSetsMax  = scopesMax + 1<<10
 )
 
 // Add returns nothing while more sets follow, and then all of them. Errors: CodeTooLarge.

@@ -97,7 +97,7 @@ func TestHostileSets(t *testing.T) {
 }
 
 func TestABatchIsBounded(t *testing.T) {
-	for want, set := range map[int]*api.NetworkSet{1024: {}, 127: {Settings: &api.NetworkSettings{Zone: strings.Repeat("z", 1<<20)}}} {
+	for want, set := range map[int]*api.NetworkSet{warden.NetworksMax + 4 + 1024: {}, 127: {Settings: &api.NetworkSettings{Zone: strings.Repeat("z", 1<<20)}}} {
 		var b network.Batch
 		for i := range want {
 			if sets, err := b.Add(set); sets != nil || err != nil {

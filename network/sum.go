@@ -9,8 +9,9 @@ import (
 	"warden/api"
 )
 
-// Sum is a checksum of the entries of a scope, in any order. It tells a manager which copy a node has. A raft index does not: managers take changes
+// Sum is a checksum of the entries of a scope, in any order. It tells a manager which copy a node has. A raft index alone does not: managers take changes
 // in different batches, and a restored backup uses indexes again. Versions that encode an entry differently only cost a node a whole scope.
+// It is linear, so it does not resist somebody who chooses many entries.
 type Sum [16]byte
 
 // Toggle adds an entry to the sum, or takes it out again.

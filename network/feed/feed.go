@@ -189,7 +189,7 @@ type Follower struct {
 	zone   string // of the session
 	wake   func()
 
-	had      map[string][]byte // checksum by scope, as the node said at the beginning
+	had      map[string]claim  // by scope, as the node said at the beginning
 	ahead    uint64            // the highest index that it said
 	has      map[string]place  // of each scope, once the node has taken what was given out
 	follows  map[string]*scope // that it is told of
@@ -204,10 +204,10 @@ type Follower struct {
 // Follow starts the feed of a node. greeting says what the node has. The feed calls wake when Next may return a set: from any
 // goroutine, without a lock, and for the first time before Follow returns. wake must not block.
 func (f *Feed) Follow(nodeID, zone string, greeting *api.NetworkAck, wake func()) *Follower {
-	fo := &Follower{f: f, nodeID: nodeID, zone: zone, wake: wake, had: map[string][]byte{}, has: map[string]place{}, follows: map[string]*scope{}, behind: map[*scope]bool{},
+	fo := &Follower{f: f, nodeID: nodeID, zone: zone, wake: wake, had: map[string]claim{}, has: map[string]place{}, follows: map[string]*scope{}, behind: map[*scope]bool{},
 		look: true, since: time.Now()}
 	for id, index := range greeting.GetHave() {
-		fo.had[id], fo.ahead = greeting.GetSums()[id], max(fo.ahead, index)
+		fo.had[id], fo.ahead = claim{index, greeting.GetSums()[id]}, max(fo.ahead, index)
 	}
 	f.mu.Lock()
 	if f.followers[nodeID] == nil {

@@ -169,3 +169,19 @@ func TestNodesWithoutSumsGetAll(t *testing.T) {
 		t.Error("the manager relied on the indexes")
 	}
 }
+
+// While a node is away, a hostile worker brings the checksum of a changed scope back to that of the node's copy.
+func TestALaterContentWithTheSameSumDoesNotCount(t *testing.T) {
+	c := newCluster(nil)
+	c.putNode("mover", "a", true)
+	c.putService(80)
+	m, then := c.newManager(), c.now()
+	ports := m.feed.world.scope(network.PortsScope("a"))
+	sum := ports.sum
+	c.putService(81)
+	c.catchUp(m)
+	ports.sum = sum
+	c.move(t, "mover", then, m)
+	ports.forget(len(ports.log))
+	c.move(t, "mover", then, m)
+}

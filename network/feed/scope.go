@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+	"sort"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -35,6 +36,7 @@ type scope struct {
 	entries map[name]proto.Message // their messages are never changed
 	log     []change               // the oldest first
 	first   place                  // of log
+	floor   uint64                 // change.after of the last change that log has forgotten
 	sum     network.Sum            // of entries
 
 	followers map[*Follower]struct{}
@@ -51,6 +53,7 @@ const nowhere place = -1
 type change struct {
 	name   name
 	before network.Sum // of the scope
+	after  uint64      // no copy up to this index has the change
 }
 
 const (
@@ -68,7 +71,7 @@ func newScope(id string) *scope {
 }
 
 // put makes the entry m, or removes it where m is nil, and reports whether that changed something.
-func (s *scope) put(n name, m proto.Message) bool {
+func (s *scope) put(after uint64, n name, m proto.Message) bool {
 	before := s.sum
 	old, had := s.entries[n]
 	switch {
@@ -84,7 +87,7 @@ func (s *scope) put(n name, m proto.Message) bool {
 		s.sum.Toggle(old)
 	}
 	s.made = nil
-	if s.log = append(s.log, change{n, before}); len(s.log) > max(logMin, 2*len(s.entries)) {
+	if s.log = append(s.log, change{n, before, after}); len(s.log) > max(logMin, 2*len(s.entries)) {
 		s.forget(len(s.log) / 2)
 	}
 	return true
@@ -92,6 +95,9 @@ func (s *scope) put(n name, m proto.Message) bool {
 
 // forget drops the oldest changes.
 func (s *scope) forget(n int) {
+	if n > 0 {
+		s.floor = s.log[n-1].after
+	}
 	s.first += place(n)
 	s.log = append([]change(nil), s.log[n:]...)
 }
@@ -99,13 +105,24 @@ func (s *scope) forget(n int) {
 // end returns the place behind all changes.
 func (s *scope) end() place { return s.first + place(len(s.log)) }
 
-// placeOf returns from where on a node lacks changes whose copy has this checksum.
-func (s *scope) placeOf(sum []byte) place {
-	if bytes.Equal(sum, s.sum[:]) {
+// claim is what a node says about its copy of a scope.
+type claim struct {
+	index uint64
+	sum   []byte
+}
+
+// placeOf returns from where on a node lacks changes. Contents that are newer than its index do not count: a hostile worker with many tasks could
+// steer the checksum back to that of a node which is away.
+func (s *scope) placeOf(c claim) place {
+	if c.sum == nil || c.index <= s.floor {
+		return nowhere
+	}
+	known := sort.Search(len(s.log), func(i int) bool { return s.log[i].after >= c.index })
+	if known == len(s.log) && bytes.Equal(c.sum, s.sum[:]) {
 		return s.end()
 	}
-	for i := len(s.log) - 1; i >= 0 && sum != nil; i-- {
-		if bytes.Equal(sum, s.log[i].before[:]) {
+	for i := min(known, len(s.log)-1); i >= 0; i-- {
+		if bytes.Equal(c.sum, s.log[i].before[:]) {
 			return s.first + place(i)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 // world is the replicated state as the scopes show it, and what is needed to change them by what changed alone. Pure but for its own fields.
 type world struct {
 	index  uint64 // all changes up to it are in; 0: it knows nothing yet
+	after  uint64 // change.after of the last take
 	scopes map[string]*scope
 
 	nodes    map[string]node             // by ID
@@ -71,8 +72,10 @@ func newWorld() *world {
 func (w *world) take(v view, changes store.Changes, now time.Time) {
 	w.now = now
 	first := w.index == 0
+	w.after = w.index
 	if w.index = max(w.index, changes.Index); changes.Resync {
 		w.index = max(w.index, v.Index())
+		w.after = max(w.after+1, w.index) - 1
 	}
 	w.changed, w.touched, w.zones, w.every = map[*scope]bool{}, map[string]bool{}, map[string]bool{}, changes.Resync
 	ids := map[api.Kind]map[string]bool{}
@@ -186,7 +189,7 @@ func (w *world) put(id string, n name, m proto.Message) {
 	if m == nil && w.scopes[id] == nil {
 		return
 	}
-	if s := w.scope(id); s.put(n, m) {
+	if s := w.scope(id); s.put(w.after, n, m) {
 		w.changed[s] = true
 	}
 }
