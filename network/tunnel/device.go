@@ -212,7 +212,16 @@ func (d *device) setUp(mtu int) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(netlink.LinkSetAlias(rt, fmt.Sprint(aliasEpoch, d.epoch)), netlink.LinkSetMTU(rt, mtu), netlink.LinkSetUp(rt))
+	return errors.Join(d.mark(), netlink.LinkSetMTU(rt, mtu), netlink.LinkSetUp(rt))
+}
+
+// mark notes the epoch on the host's device, for the next process.
+func (d *device) mark() error {
+	rt, err := netlink.LinkByName(d.name())
+	if err != nil {
+		return err
+	}
+	return netlink.LinkSetAlias(rt, fmt.Sprint(aliasEpoch, d.epoch))
 }
 
 // explainPort returns err, in plain words if it says that the port is taken.

@@ -283,7 +283,9 @@ func (t *Tunnels) Apply(s *network.State, d network.Delta) (moved []string, err 
 			t.peers[id] = &peer{NetworkPeer: in, since: time.Now()}
 		}
 	}
-	t.epoch = max(t.epoch, own.GetEpoch())
+	if own != nil {
+		t.epoch = own.GetEpoch()
+	}
 	err = t.turn()
 	for id := range changed {
 		if p := t.peers[id]; p != nil {
@@ -304,8 +306,11 @@ func (t *Tunnels) turn() error {
 		return nil
 	}
 	if d.engine == nil && !t.open {
-		d.epoch = max(d.epoch, t.epoch)
+		d.epoch = t.epoch
 		return nil
+	}
+	if d.epoch > t.epoch {
+		return t.setBack(d)
 	}
 	epoch := t.lacks()
 	if epoch == d.epoch {
@@ -319,6 +324,18 @@ func (t *Tunnels) turn() error {
 	t.devices = append(t.devices, next)
 	slices.SortFunc(t.devices, byEpoch)
 	return t.repair()
+}
+
+// setBack takes a key for the cluster's epoch after a recovery or a restored backup has lowered that. Otherwise the node would share no epoch with
+// nodes that start later. Its peers are back when they have done the same.
+func (t *Tunnels) setBack(d *device) error {
+	t.cfg.Logger.Warn("the cluster has lost a rotation of the tunnel keys", "epoch", t.epoch, "key_epoch", d.epoch)
+	d.epoch = t.epoch
+	gone := map[wgtypes.Key]link{}
+	for key := range d.has {
+		gone[key] = link{}
+	}
+	return errors.Join(t.set(d, gone, nil), d.mark())
 }
 
 func byEpoch(a, b *device) int { return cmp.Compare(a.epoch, b.epoch) }

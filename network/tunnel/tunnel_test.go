@@ -509,6 +509,28 @@ func TestRotationsInARow(t *testing.T) {
 	}
 }
 
+// A restored backup sets the cluster's epoch back. Nodes that have a later one must reach a node that joins, and not one that the backup lacks.
+func TestEpochGoesBack(t *testing.T) {
+	all := newHosts(t, 3)
+	forgotten, stays, joins := all[0], all[1], all[2]
+	tell(all[:2], 3) // both take their first key for this epoch
+	tell(all[:2], 3) // both know it
+	forgotten.open()
+	stays.open()
+	meet(all[:2])
+
+	joins.open()
+	tell(all[1:], 0)
+	tell(all[1:], 0)
+	meet(all[1:])
+	if _, kept := stays.newest().has[forgotten.newest().key.PublicKey()]; kept {
+		t.Error("the node keeps a peer that the state does not name")
+	}
+	if tell(all[1:], 1); len(stays.Keys()) != 2 {
+		t.Errorf("after the next rotation the node has the keys %v, want a new one", stays.Keys())
+	}
+}
+
 // TestIPv6 holds that nodes may reach each other by IPv6.
 func TestIPv6(t *testing.T) {
 	hosts := newHosts(t, 2)
