@@ -106,6 +106,9 @@ func New(cfg Config) (*Tunnels, error) {
 	}
 	slices.SortFunc(t.devices, byEpoch)
 	t.epoch = t.newest().epoch
+	if link, err := netlink.LinkByName(t.newest().name()); err == nil { // as an earlier process measured it
+		t.mtu = min(link.Attrs().MTU, mtuMax)
+	}
 	return t, nil
 }
 

@@ -531,6 +531,25 @@ func TestEpochGoesBack(t *testing.T) {
 	}
 }
 
+// The MTU is measured when the first device is made. Devices of later processes get it, too.
+func TestTheNextProcessKeepsTheMTU(t *testing.T) {
+	const measured = 1300
+	hosts := newHosts(t, 1)
+	h := hosts[0]
+	h.Tunnels.open, h.mtu = true, measured
+	h.open()
+	h.Close()
+	h.begin()
+	tell(hosts, 1)
+	h.in(func() error {
+		link, err := netlink.LinkByName(devices[1])
+		if err == nil && link.Attrs().MTU != measured {
+			t.Errorf("the device of the next key has MTU %d, want %d", link.Attrs().MTU, measured)
+		}
+		return err
+	})
+}
+
 // TestIPv6 holds that nodes may reach each other by IPv6.
 func TestIPv6(t *testing.T) {
 	hosts := newHosts(t, 2)
