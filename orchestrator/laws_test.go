@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"pgregory.net/rapid"
@@ -17,7 +18,9 @@ import (
 // do, and every service has what it wants: replicas tasks, fewer only by those that ended for good, each in its own slot and
 // on a node that it may be on. While an update starts new tasks first, a slot may have an old one as well.
 func TestReconcileLaws(t *testing.T) {
+	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
+		drawIDs(t)
 		b := newBed(t)
 		secret := storetest.Secret("card", "pci")
 		b.apply(store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
@@ -98,6 +101,11 @@ func pick[T any](t *rapid.T, from []T) T {
 		return none
 	}
 	return from[rapid.IntRange(0, len(from)-1).Draw(t, "which")]
+}
+
+// drawnIDs returns what makes all new IDs follow from a case's seed. IDs order the records, so that a case does not repeat otherwise.
+func drawnIDs(test *testing.T) func(*rapid.T) {
+	return func(t *rapid.T) { cryptotest.SetGlobalRandom(test, rapid.Uint64().Draw(t, "IDs")) }
 }
 
 func workers(v *store.View) []*api.Node {

@@ -155,7 +155,9 @@ func TestRebalanceToBadNode(t *testing.T) {
 
 // A rebalance ends, moves each task once at most, takes no more away than the update policy lets it, and leaves nothing for the next one to do.
 func TestRebalanceLaws(t *testing.T) {
+	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
+		drawIDs(t)
 		b := newBed(t)
 		nodes := 0
 		join := func(from, to int) {

@@ -13,7 +13,9 @@ import (
 // An update takes no more tasks away than its parallelism, and none where new ones start first: neither if the new version works, nor if it fails at once.
 // It always ends, and with it the service has as many tasks as before.
 func TestUpdateLaws(t *testing.T) {
+	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
+		drawIDs(t)
 		replicas, fate := rapid.IntRange(1, 7).Draw(t, "replicas"), rapid.SampledFrom([]string{good, crashes, silent}).Draw(t, "fate")
 		policy := &api.UpdatePolicy{
 			Parallelism: uint32(rapid.IntRange(1, replicas).Draw(t, "parallelism")), Order: api.UpdateOrder(rapid.IntRange(1, 2).Draw(t, "order")),

@@ -489,7 +489,9 @@ func TestPoliciesCountForTasksThatRun(t *testing.T) {
 // Whatever comes between, a roll-out stops running tasks only while fewer slots than its parallelism are down, waits its delay, does the
 // same on the same view, and comes to its end if tasks start.
 func TestRolloutLaws(t *testing.T) {
+	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
+		drawIDs(t)
 		b := newBed(t)
 		for i := range 4 {
 			b.node(fmt.Sprint("n", i), b.token)
@@ -626,9 +628,12 @@ func lawfulRound(t *rapid.T, b *bed, service string) {
 		if x.DesiredState != api.TaskState_TASK_RUNNING {
 			continue
 		}
+		if x.NodeId == "" && x.StartAfterNs > 0 && x.Restarts == 0 && !api.Changed(want, x.Spec) { // it waits for its next run, after one that worked
+			down--
+		}
 		if x.Status.State == api.TaskState_TASK_RUNNING || api.Finished(want, x) {
 			down--
-			if !api.Changed(want, x.Spec) && !s.UpdateStatus.Steady && x.RunningNs+int64(warden.UpdateMonitor) > in.Now {
+			if !api.Changed(want, x.Spec) && !s.UpdateStatus.Steady && !api.Finished(want, x) && x.RunningNs+int64(warden.UpdateMonitor) > in.Now {
 				t.Fatalf("the roll-out goes on %v after a first task came to run", time.Duration(in.Now-x.RunningNs))
 			}
 			if !api.Changed(want, x.Spec) && x.Meta.UpdatedNs+policy.GetDelayNs() > in.Now {
