@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -164,6 +165,34 @@ func TestOpenConnectionsSurvive(t *testing.T) {
 		talks.end()
 	}
 	paths(l)
+}
+
+// TestOpenConnectionsWaitForTheirRoute: routes come back one by one, and for a moment only that of the whole pool may be there. It refuses new calls alone.
+func TestOpenConnectionsWaitForTheirRoute(t *testing.T) {
+	l := newLab(t, Config{})
+	for from, route := range map[string]struct{ node, prefix string }{"a1": {"a", labNodes[1].GetBlocks()[0]}, "b": {"b", "10.192.2.2/32"}} {
+		var c net.Conn
+		word := make([]byte, 64)
+		within(t, l.at[from], func() (err error) {
+			c, err = net.DialTimeout("tcp4", "10.192.2.2:8080", patience)
+			return err
+		})
+		defer c.Close()
+		must(t, c.SetDeadline(time.Now().Add(time.Minute)))
+		_, err := c.Read(word)
+		must(t, err)
+		within(t, l.at[route.node], func() error {
+			return netlink.RouteDel(&netlink.Route{Table: tableNodes, Dst: ipNet(netip.MustParsePrefix(route.prefix)), Scope: netlink.SCOPE_NOWHERE})
+		})
+		_, err = c.Write([]byte("word"))
+		must(t, err)
+		l.try(from, "tcp", "10.192.2.2:8080", refused)
+		_, err = l.hosts[route.node].Mend(t.Context())
+		must(t, err)
+		if n, err := c.Read(word); string(word[:n]) != "word" {
+			t.Errorf("the connection from %s says %q, %v", from, word[:n], err)
+		}
+	}
 }
 
 // TestPolicyRulesComeBack deletes them as systemd-networkd does when it starts. Nobody calls Mend.

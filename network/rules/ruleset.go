@@ -105,8 +105,8 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		}},
 		{hook("output", nftables.ChainTypeFilter, out, filter), []exprs{
 			rule(oif(tunnels), udpPort(passPort), fromProgram(), drop()), // oifname "wdf*" udp dport 7790 meta skuid 0-4294967295 drop
-			// ct status & dnat == 0 oifname "wdx0" meta mark & 0xff != { 0xd7, 0xd8 } goto refuse: of what was sent on, oifname is the old device
-			rule(ct(expr.CtKeySTATUS), masked(expr.CmpOpEq, statusDNAT, 0), nowhere(), goTo("refuse")),
+			// ct status & dnat == 0 oifname "wdx0" meta mark & 0xff != { 0xd7, 0xd8 } goto nowhere: of what was sent on, oifname is the old device
+			rule(ct(expr.CtKeySTATUS), masked(expr.CmpOpEq, statusDNAT, 0), nowhere(), goTo("nowhere")),
 		}},
 		{hook("forward", nftables.ChainTypeFilter, fwd, filter), []exprs{
 			// iif @closed oif @closed drop
@@ -114,7 +114,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(notIif(ours), notOif(ours), accept()), // iifname != "wd*" oifname != "wd*" accept
 			segmentSize(), // tcp flags syn tcp option maxseg size set rt mtu
 			rule(state(expr.CtStateBitINVALID), drop()), // ct state invalid drop
-			rule(nowhere(), goTo("refuse")),
+			rule(nowhere(), goTo("nowhere")),
 			rule(state(open), accept()), // ct state established,related accept
 			// iifname "wdx0" oifname "wdt*" ip saddr != @pools ip saddr != @sources ip daddr . meta l4proto . th dport @published accept
 			rule(iif(passing), oif(tasks), notFrom(setPools), notFrom(setSources), target(), in(setPublished), accept()),
@@ -141,6 +141,11 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		}},
 		// Who may call a task of this node.
 		{&nftables.Chain{Name: "receiver"}, append(shared(false), drop())},
+		// An open connection waits: its route may be about to come back. If its task has gone, it is cut, and its next packet is refused.
+		{&nftables.Chain{Name: "nowhere"}, []exprs{
+			rule(state(open), drop()), // ct state established,related drop
+			goTo("refuse"),
+		}},
 		// At once, so that no caller waits. The kernel limits ICMP errors to one a second for each receiver; it does not limit resets.
 		{&nftables.Chain{Name: "refuse"}, []exprs{
 			rule(protocol(unix.IPPROTO_TCP), exprs{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}}), // meta l4proto tcp reject with tcp reset
