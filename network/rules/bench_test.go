@@ -189,7 +189,7 @@ func BenchmarkCut(b *testing.B) {
 			var spent cpu
 			spent.begin()
 			for b.Loop() {
-				c.cut(map[uint32]bool{0x0ac00001: true})
+				c.cut(sweep{gone: map[uint32]bool{0x0ac00001: true}})
 				c.wait()
 				must(b, c.lastErr)
 			}

@@ -3,6 +3,7 @@ package rules
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
 	"net/netip"
 	"sync"
 	"time"
@@ -19,41 +20,35 @@ const partTime = 300 * time.Millisecond
 // while the last pass ran.
 type cutter struct {
 	netns   string
-	mu      sync.Mutex      // guards what follows
-	gone    map[uint32]bool // true: all connections of the address; false: those that it has not answered
+	mu      sync.Mutex // guards what follows
+	next    *sweep     // nil: nothing to do
 	isAtIt  bool
 	passes  sync.WaitGroup
 	lastErr error
 }
 
-// part has callers that these addresses have not answered by then get another task when they call again: the one they called may be about to stop.
-func (c *cutter) part(addresses map[uint32]bool) {
-	if len(addresses) == 0 {
-		return
-	}
-	unanswered := map[uint32]bool{}
-	for a := range addresses {
-		unanswered[a] = false
-	}
-	c.passes.Go(func() {
-		time.Sleep(partTime)
-		c.cut(unanswered)
-	})
+// sweep is what one pass does with the table.
+type sweep struct {
+	gone map[uint32]bool // addresses whose connections end
+	// parting are addresses that may be about to stop. Calls that they have not answered are overdue after partTime. Younger calls stay: one that
+	// is answered while it is cut would hang.
+	parting map[uint32]bool
+	overdue map[string]bool // calls that end if they still have no answer, so that the caller's next try gets another task; by connection.name
 }
 
-// cut has connections of these addresses ended soon: all, or where the value is false, those that they have not answered.
-func (c *cutter) cut(addresses map[uint32]bool) {
-	if len(addresses) == 0 {
+// cut has a pass made soon. It keeps none of the maps.
+func (c *cutter) cut(p sweep) {
+	if len(p.gone)+len(p.parting)+len(p.overdue) == 0 {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.gone == nil {
-		c.gone = map[uint32]bool{}
+	if c.next == nil {
+		c.next = &sweep{map[uint32]bool{}, map[uint32]bool{}, map[string]bool{}}
 	}
-	for a, all := range addresses {
-		c.gone[a] = c.gone[a] || all
-	}
+	maps.Copy(c.next.gone, p.gone)
+	maps.Copy(c.next.parting, p.parting)
+	maps.Copy(c.next.overdue, p.overdue)
 	if !c.isAtIt {
 		c.isAtIt = true
 		c.passes.Go(c.run)
@@ -64,16 +59,22 @@ func (c *cutter) cut(addresses map[uint32]bool) {
 func (c *cutter) run() {
 	for {
 		c.mu.Lock()
-		gone := c.gone
-		c.gone = nil
-		if c.isAtIt = gone != nil; !c.isAtIt {
+		p := c.next
+		c.next = nil
+		if c.isAtIt = p != nil; !c.isAtIt {
 			c.mu.Unlock()
 			return
 		}
 		c.mu.Unlock()
 		err := inside(c.netns, func() error {
-			_, err := cutAll(gone)
-			return err
+			cuts, waiting, err := p.read()
+			if len(waiting) > 0 {
+				c.passes.Go(func() {
+					time.Sleep(partTime)
+					c.cut(sweep{overdue: waiting})
+				})
+			}
+			return errors.Join(err, send(cuts))
 		})
 		c.mu.Lock()
 		c.lastErr = err
@@ -86,24 +87,24 @@ func (c *cutter) wait() { c.passes.Wait() }
 // cutsAtOnce is how many connections one message to the kernel ends.
 const cutsAtOnce = 64
 
-// cutAll ends the connections that cut names in the network namespace of the thread, and returns how many it found.
-func cutAll(gone map[uint32]bool) (found int, err error) {
-	cuts, found, err := cutsOf(gone)
-	return found, errors.Join(err, send(cuts))
-}
-
-// cutsOf returns the messages that end the connections. Each names its connection by the direction that has the address: by the time that the kernel reads it, the caller may
+// read goes through the table of the thread's network namespace. It returns the messages that end connections, and the calls that wait for a parting address.
+//
+// Each message names its connection by the direction that has the address: by the time that the kernel reads it, the caller may
 // have opened another one from the same port to the same virtual IP, which another task answers. The kernel's ID of a connection does not tell the two apart, as it is made
 // of the caller's direction and a place in memory.
-func cutsOf(gone map[uint32]bool) (cuts []*batch, found int, err error) {
+func (p sweep) read() (cuts []*batch, waiting map[string]bool, err error) {
+	found, waiting := 0, map[string]bool{}
 	err = connections(func(c connection) {
-		all, isNamed := gone[c.to]
 		tuple := uint16(nl.CTA_TUPLE_REPLY)
-		if !all && (!isNamed || c.answered) {
-			if !gone[c.from] {
-				return
-			}
+		switch {
+		case p.gone[c.to], !c.answered && len(p.overdue) > 0 && p.overdue[c.name()]:
+		case p.gone[c.from]:
 			tuple = nl.CTA_TUPLE_ORIG
+		default:
+			if !c.answered && p.parting[c.to] {
+				waiting[c.name()] = true
+			}
+			return
 		}
 		if found%cutsAtOnce == 0 {
 			cuts = append(cuts, &batch{})
@@ -121,7 +122,7 @@ func cutsOf(gone map[uint32]bool) (cuts []*batch, found int, err error) {
 		}
 		binary.NativeEndian.PutUint32(t.b[at:], uint32(len(t.b)-at))
 	})
-	return cuts, found, err
+	return cuts, waiting, err
 }
 
 func send(cuts []*batch) error {
@@ -144,6 +145,16 @@ type connection struct {
 	from, to uint32 // who opened it, and who answers
 	answered bool
 	message  []byte // the attributes that the kernel tells of it; good until each returns
+}
+
+// name finds the connection again in a later pass.
+func (c connection) name() (name string) {
+	for kind, content := range attributes(c.message) {
+		if kind == nl.CTA_TUPLE_REPLY || kind == nl.CTA_ID {
+			name += string(content)
+		}
+	}
+	return name
 }
 
 // connections calls each for all connections of IPv4 in the network namespace of the thread. It keeps none of them: there may be hundreds of thousands.

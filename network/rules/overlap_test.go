@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"warden/api"
 	"warden/network"
@@ -51,9 +52,18 @@ func TestClientUsesAPortAgain(t *testing.T) {
 			t.Errorf("the connection by way of %s says %q, %v", c.RemoteAddr(), got, err)
 		}
 	}
+	within(t, l.at["client"], func() error { // its delayed acknowledgements stay away
+		return netlink.LinkSetDown(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}})
+	})
 	within(t, l.at["b"], func() error { // they can be cut as all others
 		for _, want := range []int{len(open), 0} {
-			n, err := cutAll(map[uint32]bool{binary.BigEndian.Uint32([]byte{10, 192, 2, 2}): true})
+			n, task := 0, binary.BigEndian.Uint32([]byte{10, 192, 2, 2})
+			cuts, _, err := sweep{gone: map[uint32]bool{task: true}}.read()
+			err = errors.Join(err, connections(func(c connection) {
+				if c.to == task && c.answered { // a late packet may begin another entry
+					n++
+				}
+			}), send(cuts))
 			if err != nil || n != want {
 				t.Errorf("%d connections of the task cut, %v, want %d", n, err, want)
 			}

@@ -252,8 +252,7 @@ func (h *Host) commit() error {
 		}
 		err = errors.Join(err, h.update())
 	}
-	h.cutter.cut(h.cluster.gone)
-	h.cutter.part(h.cluster.parting)
+	h.cutter.cut(sweep{gone: h.cluster.gone, parting: h.cluster.parting})
 	clear(h.cluster.gone)
 	clear(h.cluster.parting)
 	return err
