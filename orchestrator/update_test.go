@@ -565,6 +565,7 @@ func TestRolloutLaws(t *testing.T) {
 			b.live[n.Id] = api.Liveness_LIVENESS_READY
 			b.changeNode(n.Id, func(n *api.Node) { n.Availability, n.Labels = api.Availability_AVAILABILITY_ACTIVE, nil })
 		}
+		b.now = b.now.Add(time.Second) // earlier failures do not count for the last update
 		b.changeService(web, func(s *api.Service) { s.Spec.Task.Restart, s.UpdateStatus = api.RestartCondition_RESTART_ANY, nil })
 		for range 40 {
 			b.settle()
