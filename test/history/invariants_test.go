@@ -117,19 +117,32 @@ func (r *run) wantCleanProcesses(m *member) {
 	}
 }
 
-// wantNoPorts: a worker opens no TCP port (I5). One that is promoted may.
+// wantNoPorts: a worker opens no TCP port (I5). One that is promoted may. So may a host that joins: only the grant tells it its role.
 func (r *run) wantNoPorts(m *member) {
-	if !slices.Contains(r.workers[1:], m) {
+	if !slices.Contains(r.workers[1:], m) || len(listeners(m)) == 0 {
 		return
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	before, _ := m.local.Info(ctx, &api.InfoRequest{})
+	ports := listeners(m)
+	after, _ := m.local.Info(ctx, &api.InfoRequest{})
+	if id := before.GetNodeId(); len(ports) > 0 && id != "" && id == after.GetNodeId() {
+		r.violated("I5", "worker %s listens at %s", m.Name, ports)
+	}
+}
+
+// listeners returns the TCP addresses at which a host listens, as the kernel writes them.
+func listeners(m *member) (all []string) {
 	for _, table := range []string{"tcp", "tcp6"} {
 		b, _ := os.ReadFile(strings.TrimSuffix(m.Root(), "root") + "net/" + table)
 		for line := range strings.Lines(string(b)) {
 			if f := strings.Fields(line); len(f) > 3 && f[3] == "0A" {
-				r.violated("I5", "worker %s listens at %s", m.Name, f[1])
+				all = append(all, f[1])
 			}
 		}
 	}
+	return all
 }
 
 // wantSoundReplica: what one manager's replica shows at one moment obeys I1 (uses of tokens, zones), I6 (placements) and has each name
