@@ -10,7 +10,8 @@ package warden
 //	3  networks, addresses and published ports
 //	4  what a task's program finds around it (api.Container), configs, volumes, where tasks run (api.Placement), further addresses of nodes, which operators add,
 //	   how long the tasks of a zone go on without a manager, nodes that move to another zone in steps, and roots that change
-const ApplyVersion = 4
+//	5  the features whose constants below are 5
+const ApplyVersion = 5
 
 // The versions from which on the state has a feature. What an operator asks for is refused before, and a node that knows a lower version does not
 // honour it.
