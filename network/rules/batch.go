@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -216,13 +217,20 @@ func (t *batch) element(kind uint16, s *set, e *element) {
 // openSocket returns a socket for batches in the namespace of the thread.
 func openSocket() (int, error) {
 	s, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
-	if err == nil {
-		err = errors.Join(unix.Bind(s, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}), unix.SetsockoptInt(s, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 1<<30-1))
-		if err != nil {
-			unix.Close(s)
-		}
+	if err != nil {
+		return 0, err
 	}
-	return s, err
+	// A batch has to fit into the send buffer. Only the host's own root may exceed
+	// net.core.wmem_max; in a user namespace the socket gets as much as that limit allows.
+	const size = 1<<30 - 1
+	if err = unix.SetsockoptInt(s, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, size); errors.Is(err, unix.EPERM) {
+		err = unix.SetsockoptInt(s, unix.SOL_SOCKET, unix.SO_SNDBUF, size)
+	}
+	if err = errors.Join(err, unix.Bind(s, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})); err != nil {
+		unix.Close(s)
+		return 0, err
+	}
+	return s, nil
 }
 
 // send has the kernel carry the batch out: all of it, or nothing and an error. When the call returns, it is done.
@@ -231,30 +239,38 @@ func (t *batch) send(socket int) error {
 	return t.pass(socket, 0)
 }
 
-// pass gives the kernel the messages, and returns its first refusal, but for the number that is fine.
+// pass gives the kernel the messages, and returns its first refusal other than fine. It reads all
+// answers, so that the next batch finds none of them.
 func (t *batch) pass(socket int, fine syscall.Errno) error {
-	if err := unix.Sendto(socket, t.b, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+	err := unix.Sendto(socket, t.b, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})
+	if errors.Is(err, unix.EMSGSIZE) {
+		return fmt.Errorf("%d bytes of rules exceed the send buffer; on the host, run `sysctl -w net.core.wmem_max=%d`: %w", len(t.b), 2*len(t.b), err)
+	}
+	if err != nil {
 		return err
 	}
-	var failed error
+	var failed, lost error
 	for b := make([]byte, 8<<10); ; {
 		n, _, err := unix.Recvfrom(socket, b, unix.MSG_DONTWAIT)
-		if errors.Is(err, unix.EAGAIN) {
-			return failed
-		}
-		if err != nil {
+		switch {
+		case errors.Is(err, unix.EAGAIN):
+			return cmp.Or(failed, lost)
+		case errors.Is(err, unix.ENOBUFS):
+			// When the kernel refuses a table, it also refuses each message for that table. It
+			// reports the overflow first, but the earliest answers, with the cause, are still there.
+			lost = err
+			continue
+		case err != nil:
 			return errors.Join(failed, err)
 		}
-		all, err := syscall.ParseNetlinkMessage(b[:n])
-		if err != nil {
-			return err
+		// Each refusal is a datagram: a header, the error number, and the message that was refused.
+		// The end of a long message does not fit into b, and is not needed.
+		if failed != nil || n < 2*unix.SizeofNlMsghdr+4 || binary.NativeEndian.Uint16(b[4:]) != unix.NLMSG_ERROR {
+			continue
 		}
-		for _, m := range all { // the kernel answers what it refuses alone
-			if m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 8 && failed == nil {
-				if number := syscall.Errno(-int32(binary.NativeEndian.Uint32(m.Data))); number != 0 && number != fine {
-					failed = fmt.Errorf("message of type %#x: %w", binary.NativeEndian.Uint16(m.Data[8:]), number)
-				}
-			}
+		refusal := b[unix.SizeofNlMsghdr:]
+		if number := syscall.Errno(-int32(binary.NativeEndian.Uint32(refusal))); number != 0 && number != fine {
+			failed = fmt.Errorf("message of type %#x: %w", binary.NativeEndian.Uint16(refusal[8:]), number)
 		}
 	}
 }

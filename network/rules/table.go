@@ -48,7 +48,11 @@ func (f *filter) send(t *batch) error {
 			return fmt.Errorf("opening a netlink socket: %w", err)
 		}
 	}
-	return t.send(f.socket)
+	err := t.send(f.socket)
+	if errors.Is(err, unix.EMSGSIZE) {
+		f.close() // the next socket gets a larger buffer if the operator has raised the limit
+	}
+	return err
 }
 
 // close leaves our tables without an owner.
@@ -69,6 +73,10 @@ func (f *filter) load(own [4]byte, e *elements) error {
 			clear(e.changed)
 			e.isNew = false
 			return f.remember()
+		case errors.Is(err, unix.EPERM) && !f.isBlind:
+			// In a user namespace, recent kernels refuse the egress rule, which writes to packets.
+			f.isBlind = true
+			continue
 		case !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT):
 		case f.flags != 0:
 			f.flags = 0
