@@ -83,6 +83,7 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,ip,iproute2)
 	@$(call INSTALL,nft,nftables)
 	@$(call INSTALL,openssl,openssl)
+	@$(call INSTALL,certtool,gnutls-bin)
 	@$(call INSTALL,softhsm2-util,softhsm2)
 	@$(call INSTALL,gcc,gcc libc6-dev)
 	@$(call INSTALL,haproxy,haproxy)

@@ -24,4 +24,5 @@ const (
 	OfflineVersion    = 4 // zones whose tasks end on a node that is cut off for too long
 	ApprovalsVersion  = 4 // approvals of nodes that were away for long
 	RootsVersion      = 4 // root rotation, and root keys outside the state
+	OutsidersVersion  = 5 // for programs outside the cluster: stored revocation lists, the CAs above the root, DNS names in leaves, directory-name constraints
 )

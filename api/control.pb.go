@@ -1417,14 +1417,18 @@ func (*RequestIssuingRequest) Descriptor() ([]byte, []int) {
 
 // RotateCARequest has its certificates in DER. Which fields it needs depends on the place.
 type RotateCARequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Place         RootPlace              `protobuf:"varint,1,opt,name=place,proto3,enum=warden.v1.RootPlace" json:"place,omitempty"`      // of the root key from now on
-	RootCert      []byte                 `protobuf:"bytes,2,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`          // in the state or an HSM it may be empty: the cluster makes one
-	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`                                  // secret. In the state: the key of root_cert, PKCS #8. In an HSM: the URI of the key
-	IssuingCert   []byte                 `protobuf:"bytes,4,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"` // elsewhere: signed by root_cert, for the key of RequestIssuing
-	CrossCert     []byte                 `protobuf:"bytes,5,opt,name=cross_cert,json=crossCert,proto3" json:"cross_cert,omitempty"`       // optional: the same, signed by the root that is replaced
-	DeadlineNs    int64                  `protobuf:"varint,6,opt,name=deadline_ns,json=deadlineNs,proto3" json:"deadline_ns,omitempty"`   // from now; 0: the default
-	OnDeadline    OnDeadline             `protobuf:"varint,7,opt,name=on_deadline,json=onDeadline,proto3,enum=warden.v1.OnDeadline" json:"on_deadline,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Place       RootPlace              `protobuf:"varint,1,opt,name=place,proto3,enum=warden.v1.RootPlace" json:"place,omitempty"`      // of the root key from now on
+	RootCert    []byte                 `protobuf:"bytes,2,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`          // in the state or an HSM it may be empty: the cluster makes one
+	Data        []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`                                  // secret. In the state: the key of root_cert, PKCS #8. In an HSM: the URI of the key
+	IssuingCert []byte                 `protobuf:"bytes,4,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"` // elsewhere: signed by root_cert, for the key of RequestIssuing
+	CrossCert   []byte                 `protobuf:"bytes,5,opt,name=cross_cert,json=crossCert,proto3" json:"cross_cert,omitempty"`       // optional: the same, signed by the root that is replaced
+	DeadlineNs  int64                  `protobuf:"varint,6,opt,name=deadline_ns,json=deadlineNs,proto3" json:"deadline_ns,omitempty"`   // from now; 0: the default
+	OnDeadline  OnDeadline             `protobuf:"varint,7,opt,name=on_deadline,json=onDeadline,proto3,enum=warden.v1.OnDeadline" json:"on_deadline,omitempty"`
+	RootChain   *RootChain             `protobuf:"bytes,8,opt,name=root_chain,json=rootChain,proto3" json:"root_chain,omitempty"` // optional: the CAs above root_cert
+	// Optional, for a root key in a file: the revocation list of root_cert. With the present root and without issuing_cert, only the list changes.
+	RootCrl       []byte `protobuf:"bytes,9,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
+	CrossCrl      []byte `protobuf:"bytes,10,opt,name=cross_crl,json=crossCrl,proto3" json:"cross_crl,omitempty"` // optional, beside cross_cert: the last revocation list of the root that is replaced
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1506,6 +1510,27 @@ func (x *RotateCARequest) GetOnDeadline() OnDeadline {
 		return x.OnDeadline
 	}
 	return OnDeadline_ON_DEADLINE_RE_ENROL
+}
+
+func (x *RotateCARequest) GetRootChain() *RootChain {
+	if x != nil {
+		return x.RootChain
+	}
+	return nil
+}
+
+func (x *RotateCARequest) GetRootCrl() []byte {
+	if x != nil {
+		return x.RootCrl
+	}
+	return nil
+}
+
+func (x *RotateCARequest) GetCrossCrl() []byte {
+	if x != nil {
+		return x.CrossCrl
+	}
+	return nil
 }
 
 type RotateTunnelKeysRequest struct {
@@ -5332,7 +5357,7 @@ const file_control_proto_rawDesc = "" +
 	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\"\x12\n" +
 	"\x10RotateDEKRequest\"\x16\n" +
 	"\x14RotateIssuingRequest\"\x17\n" +
-	"\x15RequestIssuingRequest\"\x89\x02\n" +
+	"\x15RequestIssuingRequest\"\xf6\x02\n" +
 	"\x0fRotateCARequest\x12*\n" +
 	"\x05place\x18\x01 \x01(\x0e2\x14.warden.v1.RootPlaceR\x05place\x12\x1b\n" +
 	"\troot_cert\x18\x02 \x01(\fR\brootCert\x12\x12\n" +
@@ -5343,7 +5368,12 @@ const file_control_proto_rawDesc = "" +
 	"\vdeadline_ns\x18\x06 \x01(\x03R\n" +
 	"deadlineNs\x126\n" +
 	"\von_deadline\x18\a \x01(\x0e2\x15.warden.v1.OnDeadlineR\n" +
-	"onDeadline\"\x19\n" +
+	"onDeadline\x123\n" +
+	"\n" +
+	"root_chain\x18\b \x01(\v2\x14.warden.v1.RootChainR\trootChain\x12\x19\n" +
+	"\broot_crl\x18\t \x01(\fR\arootCrl\x12\x1b\n" +
+	"\tcross_crl\x18\n" +
+	" \x01(\fR\bcrossCrl\"\x19\n" +
 	"\x17RotateTunnelKeysRequest\"\xc7\x01\n" +
 	"\x12CreateTokenRequest\x12#\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x12\x16\n" +
@@ -5837,16 +5867,17 @@ var file_control_proto_goTypes = []any{
 	(PlacementStrategy)(0),          // 75: warden.v1.PlacementStrategy
 	(RootPlace)(0),                  // 76: warden.v1.RootPlace
 	(OnDeadline)(0),                 // 77: warden.v1.OnDeadline
-	(Role)(0),                       // 78: warden.v1.Role
-	(Availability)(0),               // 79: warden.v1.Availability
-	(*Exposure)(nil),                // 80: warden.v1.Exposure
-	(*HostPort)(nil),                // 81: warden.v1.HostPort
-	(*TaskPolicy)(nil),              // 82: warden.v1.TaskPolicy
-	(Confinement)(0),                // 83: warden.v1.Confinement
-	(*NetworkFinding)(nil),          // 84: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),             // 85: warden.v1.ServiceSpec
-	(*ImagesReply)(nil),             // 86: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 87: warden.v1.LogChunk
+	(*RootChain)(nil),               // 78: warden.v1.RootChain
+	(Role)(0),                       // 79: warden.v1.Role
+	(Availability)(0),               // 80: warden.v1.Availability
+	(*Exposure)(nil),                // 81: warden.v1.Exposure
+	(*HostPort)(nil),                // 82: warden.v1.HostPort
+	(*TaskPolicy)(nil),              // 83: warden.v1.TaskPolicy
+	(Confinement)(0),                // 84: warden.v1.Confinement
+	(*NetworkFinding)(nil),          // 85: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),             // 86: warden.v1.ServiceSpec
+	(*ImagesReply)(nil),             // 87: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 88: warden.v1.LogChunk
 }
 var file_control_proto_depIdxs = []int32{
 	73,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -5867,138 +5898,139 @@ var file_control_proto_depIdxs = []int32{
 	75,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
 	76,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
 	77,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	78,  // 18: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	79,  // 19: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	69,  // 20: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	78,  // 21: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	78,  // 22: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	80,  // 23: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	81,  // 24: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	82,  // 25: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	81,  // 26: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	81,  // 27: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	83,  // 28: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	70,  // 29: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	33,  // 30: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	33,  // 31: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	84,  // 32: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	85,  // 33: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	85,  // 34: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	85,  // 35: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	42,  // 36: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	71,  // 37: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	72,  // 38: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	50,  // 39: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	13,  // 40: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	52,  // 41: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	58,  // 42: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	59,  // 43: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	61,  // 44: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	62,  // 45: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	54,  // 46: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	56,  // 47: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	55,  // 48: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	56,  // 49: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	53,  // 50: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	53,  // 51: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	60,  // 52: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	53,  // 53: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	53,  // 54: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	53,  // 55: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	54,  // 56: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	57,  // 57: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	63,  // 58: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	73,  // 59: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	73,  // 60: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	2,   // 61: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	7,   // 62: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	16,  // 63: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	17,  // 64: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	18,  // 65: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	19,  // 66: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	20,  // 67: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	21,  // 68: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	22,  // 69: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	23,  // 70: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	15,  // 71: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	25,  // 72: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	15,  // 73: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	26,  // 74: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	28,  // 75: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	29,  // 76: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	15,  // 77: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	30,  // 78: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	15,  // 79: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	31,  // 80: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	34,  // 81: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	35,  // 82: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	36,  // 83: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	15,  // 84: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	15,  // 85: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	15,  // 86: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	38,  // 87: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	40,  // 88: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	37,  // 89: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	43,  // 90: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	45,  // 91: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	15,  // 92: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	44,  // 93: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	43,  // 94: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	45,  // 95: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	15,  // 96: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	47,  // 97: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	48,  // 98: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	49,  // 99: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	67,  // 100: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	64,  // 101: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	65,  // 102: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	3,   // 103: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	9,   // 104: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	14,  // 105: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	14,  // 106: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	14,  // 107: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	14,  // 108: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 109: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 110: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	14,  // 111: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	24,  // 112: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	14,  // 113: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	14,  // 114: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	14,  // 115: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	27,  // 116: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	14,  // 117: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	14,  // 118: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	14,  // 119: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	14,  // 120: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	14,  // 121: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	32,  // 122: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	14,  // 123: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	14,  // 124: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	14,  // 125: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	14,  // 126: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	14,  // 127: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	14,  // 128: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	39,  // 129: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	41,  // 130: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	86,  // 131: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	14,  // 132: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	46,  // 133: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	14,  // 134: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	14,  // 135: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	14,  // 136: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	46,  // 137: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	14,  // 138: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	14,  // 139: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	14,  // 140: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	51,  // 141: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	68,  // 142: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	87,  // 143: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	66,  // 144: warden.v1.Control.Events:output_type -> warden.v1.Event
-	103, // [103:145] is the sub-list for method output_type
-	61,  // [61:103] is the sub-list for method input_type
-	61,  // [61:61] is the sub-list for extension type_name
-	61,  // [61:61] is the sub-list for extension extendee
-	0,   // [0:61] is the sub-list for field type_name
+	78,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	79,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	80,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	69,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	79,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	79,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	81,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	82,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	83,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	82,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	82,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	84,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	70,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	33,  // 31: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	33,  // 32: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	85,  // 33: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	86,  // 34: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	86,  // 35: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	86,  // 36: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	42,  // 37: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	71,  // 38: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	72,  // 39: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	50,  // 40: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	13,  // 41: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	52,  // 42: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	58,  // 43: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	59,  // 44: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	61,  // 45: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	62,  // 46: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	54,  // 47: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	56,  // 48: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	55,  // 49: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	56,  // 50: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	53,  // 51: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	53,  // 52: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	60,  // 53: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	53,  // 54: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	53,  // 55: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	53,  // 56: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	54,  // 57: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	57,  // 58: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	63,  // 59: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	73,  // 60: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	73,  // 61: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	2,   // 62: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	7,   // 63: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	16,  // 64: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	17,  // 65: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	18,  // 66: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	19,  // 67: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	20,  // 68: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	21,  // 69: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	22,  // 70: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	23,  // 71: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	15,  // 72: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	25,  // 73: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	15,  // 74: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	26,  // 75: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	28,  // 76: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	29,  // 77: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	15,  // 78: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	30,  // 79: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	15,  // 80: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	31,  // 81: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	34,  // 82: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	35,  // 83: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	36,  // 84: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	15,  // 85: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	15,  // 86: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	15,  // 87: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	38,  // 88: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	40,  // 89: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	37,  // 90: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	43,  // 91: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	45,  // 92: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	15,  // 93: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	44,  // 94: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	43,  // 95: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	45,  // 96: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	15,  // 97: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	47,  // 98: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	48,  // 99: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	49,  // 100: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	67,  // 101: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	64,  // 102: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	65,  // 103: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	3,   // 104: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	9,   // 105: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	14,  // 106: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	14,  // 107: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	14,  // 108: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	14,  // 109: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 110: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 111: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	14,  // 112: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	24,  // 113: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	14,  // 114: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	14,  // 115: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	14,  // 116: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	27,  // 117: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	14,  // 118: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	14,  // 119: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	14,  // 120: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	14,  // 121: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	14,  // 122: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	32,  // 123: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	14,  // 124: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	14,  // 125: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	14,  // 126: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	14,  // 127: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	14,  // 128: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	14,  // 129: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	39,  // 130: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	41,  // 131: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	87,  // 132: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	14,  // 133: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	46,  // 134: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	14,  // 135: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	14,  // 136: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	14,  // 137: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	46,  // 138: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	14,  // 139: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	14,  // 140: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	14,  // 141: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	51,  // 142: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	68,  // 143: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	88,  // 144: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	66,  // 145: warden.v1.Control.Events:output_type -> warden.v1.Event
+	104, // [104:146] is the sub-list for method output_type
+	62,  // [62:104] is the sub-list for method input_type
+	62,  // [62:62] is the sub-list for extension type_name
+	62,  // [62:62] is the sub-list for extension extendee
+	0,   // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }

@@ -131,6 +131,7 @@ type InitRequest struct {
 	RootCert      []byte `protobuf:"bytes,9,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
 	IssuingCert   []byte `protobuf:"bytes,10,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`
 	IssuingKey    []byte `protobuf:"bytes,11,opt,name=issuing_key,json=issuingKey,proto3" json:"issuing_key,omitempty"`
+	RootCrl       []byte `protobuf:"bytes,20,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"` // optional: the first revocation list of that root, DER
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -238,6 +239,13 @@ func (x *InitRequest) GetIssuingCert() []byte {
 func (x *InitRequest) GetIssuingKey() []byte {
 	if x != nil {
 		return x.IssuingKey
+	}
+	return nil
+}
+
+func (x *InitRequest) GetRootCrl() []byte {
+	if x != nil {
+		return x.RootCrl
 	}
 	return nil
 }
@@ -889,7 +897,7 @@ const file_local_proto_rawDesc = "" +
 	"\x0eReconnectReply\x12\x1d\n" +
 	"\n" +
 	"manager_id\x18\x01 \x01(\tR\tmanagerId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xa0\x03\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xbb\x03\n" +
 	"\vInitRequest\x12\x1c\n" +
 	"\tadvertise\x18\x01 \x01(\tR\tadvertise\x12\x1a\n" +
 	"\bautolock\x18\x02 \x01(\bR\bautolock\x12\x1e\n" +
@@ -903,7 +911,8 @@ const file_local_proto_rawDesc = "" +
 	"\fissuing_cert\x18\n" +
 	" \x01(\fR\vissuingCert\x12\x1f\n" +
 	"\vissuing_key\x18\v \x01(\fR\n" +
-	"issuingKey\"g\n" +
+	"issuingKey\x12\x19\n" +
+	"\broot_crl\x18\x14 \x01(\fR\arootCrl\"g\n" +
 	"\tInitReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +

@@ -1236,8 +1236,12 @@ type Cluster struct {
 	OldRoots       []*OldRoot    `protobuf:"bytes,44,rep,name=old_roots,json=oldRoots,proto3" json:"old_roots,omitempty"`             // the roots before this one, the oldest first
 	OldRootKeys    []byte        `protobuf:"bytes,45,opt,name=old_root_keys,json=oldRootKeys,proto3" json:"old_root_keys,omitempty"`  // SHA-256 sums of the SPKI of replaced roots. None comes back, since its distrusted issuers are forgotten
 	RootRotation   *RootRotation `protobuf:"bytes,46,opt,name=root_rotation,json=rootRotation,proto3" json:"root_rotation,omitempty"` // the latest; absent: there was none
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// These three are from apply version 5 on. Only programs outside the cluster need them.
+	RootChain     *RootChain `protobuf:"bytes,60,opt,name=root_chain,json=rootChain,proto3" json:"root_chain,omitempty"` // absent: no operator has said which CAs are above the root
+	RootCrl       []byte     `protobuf:"bytes,61,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`       // DER: the revocation list that wardenctl has signed with an offline root key
+	CrossCrl      []byte     `protobuf:"bytes,62,opt,name=cross_crl,json=crossCrl,proto3" json:"cross_crl,omitempty"`    // DER: the last revocation list of the root that has signed cross_cert
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -1529,6 +1533,72 @@ func (x *Cluster) GetRootRotation() *RootRotation {
 	return nil
 }
 
+func (x *Cluster) GetRootChain() *RootChain {
+	if x != nil {
+		return x.RootChain
+	}
+	return nil
+}
+
+func (x *Cluster) GetRootCrl() []byte {
+	if x != nil {
+		return x.RootCrl
+	}
+	return nil
+}
+
+func (x *Cluster) GetCrossCrl() []byte {
+	if x != nil {
+		return x.CrossCrl
+	}
+	return nil
+}
+
+// RootChain has the CAs above a root that is an intermediate CA. The cluster does not trust them.
+type RootChain struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Certs         [][]byte               `protobuf:"bytes,1,rep,name=certs,proto3" json:"certs,omitempty"` // DER: the issuer of the root first, and as far up as the operator has given them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RootChain) Reset() {
+	*x = RootChain{}
+	mi := &file_objects_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RootChain) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RootChain) ProtoMessage() {}
+
+func (x *RootChain) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RootChain.ProtoReflect.Descriptor instead.
+func (*RootChain) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RootChain) GetCerts() [][]byte {
+	if x != nil {
+		return x.Certs
+	}
+	return nil
+}
+
 // OldRoot is a root that the cluster has replaced. All certificates are DER.
 type OldRoot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1542,7 +1612,7 @@ type OldRoot struct {
 
 func (x *OldRoot) Reset() {
 	*x = OldRoot{}
-	mi := &file_objects_proto_msgTypes[2]
+	mi := &file_objects_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1624,7 @@ func (x *OldRoot) String() string {
 func (*OldRoot) ProtoMessage() {}
 
 func (x *OldRoot) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[2]
+	mi := &file_objects_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1637,7 @@ func (x *OldRoot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldRoot.ProtoReflect.Descriptor instead.
 func (*OldRoot) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{2}
+	return file_objects_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *OldRoot) GetCert() []byte {
@@ -1609,13 +1679,14 @@ type RootRotation struct {
 	LeavingIssuers uint32                 `protobuf:"varint,6,opt,name=leaving_issuers,json=leavingIssuers,proto3" json:"leaving_issuers,omitempty"` // how many of the first distrusted_issuers are under root keys that leave at the end
 	ActorKind      string                 `protobuf:"bytes,7,opt,name=actor_kind,json=actorKind,proto3" json:"actor_kind,omitempty"`                 // who asked for it, and is the author of the removals at the deadline
 	ActorName      string                 `protobuf:"bytes,8,opt,name=actor_name,json=actorName,proto3" json:"actor_name,omitempty"`
+	LeavingChain   [][]byte               `protobuf:"bytes,9,rep,name=leaving_chain,json=leavingChain,proto3" json:"leaving_chain,omitempty"` // DER: the CAs above the old roots, until those roots leave; from apply version 5 on
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RootRotation) Reset() {
 	*x = RootRotation{}
-	mi := &file_objects_proto_msgTypes[3]
+	mi := &file_objects_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +1698,7 @@ func (x *RootRotation) String() string {
 func (*RootRotation) ProtoMessage() {}
 
 func (x *RootRotation) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[3]
+	mi := &file_objects_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1640,7 +1711,7 @@ func (x *RootRotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootRotation.ProtoReflect.Descriptor instead.
 func (*RootRotation) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{3}
+	return file_objects_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RootRotation) GetGeneration() uint64 {
@@ -1699,6 +1770,13 @@ func (x *RootRotation) GetActorName() string {
 	return ""
 }
 
+func (x *RootRotation) GetLeavingChain() [][]byte {
+	if x != nil {
+		return x.LeavingChain
+	}
+	return nil
+}
+
 // NodeDescription is what a node reports about itself. Security never depends on it.
 type NodeDescription struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -1722,7 +1800,7 @@ type NodeDescription struct {
 
 func (x *NodeDescription) Reset() {
 	*x = NodeDescription{}
-	mi := &file_objects_proto_msgTypes[4]
+	mi := &file_objects_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +1812,7 @@ func (x *NodeDescription) String() string {
 func (*NodeDescription) ProtoMessage() {}
 
 func (x *NodeDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[4]
+	mi := &file_objects_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +1825,7 @@ func (x *NodeDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDescription.ProtoReflect.Descriptor instead.
 func (*NodeDescription) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{4}
+	return file_objects_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NodeDescription) GetHostname() string {
@@ -1861,7 +1939,7 @@ type NetworkReport struct {
 
 func (x *NetworkReport) Reset() {
 	*x = NetworkReport{}
-	mi := &file_objects_proto_msgTypes[5]
+	mi := &file_objects_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +1951,7 @@ func (x *NetworkReport) String() string {
 func (*NetworkReport) ProtoMessage() {}
 
 func (x *NetworkReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[5]
+	mi := &file_objects_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +1964,7 @@ func (x *NetworkReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkReport.ProtoReflect.Descriptor instead.
 func (*NetworkReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{5}
+	return file_objects_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NetworkReport) GetKeys() []*TunnelKey {
@@ -1929,7 +2007,7 @@ type TunnelKey struct {
 
 func (x *TunnelKey) Reset() {
 	*x = TunnelKey{}
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1941,7 +2019,7 @@ func (x *TunnelKey) String() string {
 func (*TunnelKey) ProtoMessage() {}
 
 func (x *TunnelKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1954,7 +2032,7 @@ func (x *TunnelKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelKey.ProtoReflect.Descriptor instead.
 func (*TunnelKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TunnelKey) GetEpoch() uint64 {
@@ -1990,7 +2068,7 @@ type NodeNetwork struct {
 
 func (x *NodeNetwork) Reset() {
 	*x = NodeNetwork{}
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2080,7 @@ func (x *NodeNetwork) String() string {
 func (*NodeNetwork) ProtoMessage() {}
 
 func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2093,7 @@ func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeNetwork.ProtoReflect.Descriptor instead.
 func (*NodeNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *NodeNetwork) GetNumber() uint32 {
@@ -2055,7 +2133,7 @@ type Ability struct {
 
 func (x *Ability) Reset() {
 	*x = Ability{}
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2145,7 @@ func (x *Ability) String() string {
 func (*Ability) ProtoMessage() {}
 
 func (x *Ability) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2158,7 @@ func (x *Ability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ability.ProtoReflect.Descriptor instead.
 func (*Ability) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Ability) GetKind() string {
@@ -2170,7 +2248,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2182,7 +2260,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2195,7 +2273,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Node) GetId() string {
@@ -2407,7 +2485,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2419,7 +2497,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2432,7 +2510,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *IssuedCertificate) GetSerial() []byte {
@@ -2483,7 +2561,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2573,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2586,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Tombstone) GetId() string {
@@ -2603,7 +2681,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2615,7 +2693,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2628,7 +2706,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Zone) GetId() string {
@@ -2694,7 +2772,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2706,7 +2784,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2719,7 +2797,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -2768,7 +2846,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2780,7 +2858,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2793,7 +2871,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -2826,7 +2904,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +2916,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +2929,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Network) GetId() string {
@@ -2919,7 +2997,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +3009,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3022,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -3010,7 +3088,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3022,7 +3100,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3035,7 +3113,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Token) GetId() string {
@@ -3140,7 +3218,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3152,7 +3230,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3165,7 +3243,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -3245,7 +3323,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3257,7 +3335,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3270,7 +3348,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -3343,7 +3421,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3355,7 +3433,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3368,7 +3446,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -3522,7 +3600,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3534,7 +3612,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3547,7 +3625,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -3580,7 +3658,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3592,7 +3670,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3605,7 +3683,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -3671,7 +3749,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3683,7 +3761,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3696,7 +3774,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Mount) GetType() MountType {
@@ -3809,7 +3887,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3821,7 +3899,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3834,7 +3912,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -3967,7 +4045,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4057,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4070,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Ulimit) GetName() string {
@@ -4026,7 +4104,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4038,7 +4116,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4051,7 +4129,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HostEntry) GetName() string {
@@ -4079,7 +4157,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4091,7 +4169,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4104,7 +4182,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -4132,7 +4210,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4144,7 +4222,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4157,7 +4235,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -4195,7 +4273,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4207,7 +4285,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4220,7 +4298,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -4273,7 +4351,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4285,7 +4363,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4298,7 +4376,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -4362,7 +4440,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4374,7 +4452,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4387,7 +4465,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -4481,7 +4559,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4493,7 +4571,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4506,7 +4584,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -4561,7 +4639,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4573,7 +4651,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4586,7 +4664,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Service) GetId() string {
@@ -4662,7 +4740,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4674,7 +4752,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4687,7 +4765,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -4721,7 +4799,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4733,7 +4811,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4746,7 +4824,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -4810,7 +4888,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4900,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4913,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -4876,7 +4954,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4888,7 +4966,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4901,7 +4979,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -4995,7 +5073,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5007,7 +5085,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5020,7 +5098,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Task) GetId() string {
@@ -5174,7 +5252,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5186,7 +5264,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5199,7 +5277,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -5234,7 +5312,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5246,7 +5324,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5259,7 +5337,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Secret) GetId() string {
@@ -5329,7 +5407,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5341,7 +5419,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5354,7 +5432,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -5390,7 +5468,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5402,7 +5480,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5415,7 +5493,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -5509,7 +5587,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5521,7 +5599,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5534,7 +5612,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Exposure) GetId() string {
@@ -5633,7 +5711,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5645,7 +5723,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5658,7 +5736,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Volume) GetId() string {
@@ -5751,7 +5829,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5763,7 +5841,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5776,7 +5854,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -6026,7 +6104,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xed\v\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xda\f\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -6069,12 +6147,18 @@ const file_objects_proto_rawDesc = "" +
 	"\x0fdistrusted_keys\x18+ \x01(\fR\x0edistrustedKeys\x12/\n" +
 	"\told_roots\x18, \x03(\v2\x12.warden.v1.OldRootR\boldRoots\x12\"\n" +
 	"\rold_root_keys\x18- \x01(\fR\voldRootKeys\x12<\n" +
-	"\rroot_rotation\x18. \x01(\v2\x17.warden.v1.RootRotationR\frootRotation\"u\n" +
+	"\rroot_rotation\x18. \x01(\v2\x17.warden.v1.RootRotationR\frootRotation\x123\n" +
+	"\n" +
+	"root_chain\x18< \x01(\v2\x14.warden.v1.RootChainR\trootChain\x12\x19\n" +
+	"\broot_crl\x18= \x01(\fR\arootCrl\x12\x1b\n" +
+	"\tcross_crl\x18> \x01(\fR\bcrossCrl\"!\n" +
+	"\tRootChain\x12\x14\n" +
+	"\x05certs\x18\x01 \x03(\fR\x05certs\"u\n" +
 	"\aOldRoot\x12\x12\n" +
 	"\x04cert\x18\x01 \x01(\fR\x04cert\x12!\n" +
 	"\fissuing_cert\x18\x02 \x01(\fR\vissuingCert\x12\x1a\n" +
 	"\bhandover\x18\x03 \x01(\fR\bhandover\x12\x17\n" +
-	"\aleft_ns\x18\x04 \x01(\x03R\x06leftNs\"\xa8\x02\n" +
+	"\aleft_ns\x18\x04 \x01(\x03R\x06leftNs\"\xcd\x02\n" +
 	"\fRootRotation\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -6090,7 +6174,8 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"actor_kind\x18\a \x01(\tR\tactorKind\x12\x1d\n" +
 	"\n" +
-	"actor_name\x18\b \x01(\tR\tactorName\"\xcd\x05\n" +
+	"actor_name\x18\b \x01(\tR\tactorName\x12#\n" +
+	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\"\xcd\x05\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -6694,7 +6779,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 20)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -6718,175 +6803,177 @@ var file_objects_proto_goTypes = []any{
 	(Health)(0),               // 19: warden.v1.Health
 	(*Meta)(nil),              // 20: warden.v1.Meta
 	(*Cluster)(nil),           // 21: warden.v1.Cluster
-	(*OldRoot)(nil),           // 22: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 23: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 24: warden.v1.NodeDescription
-	(*NetworkReport)(nil),     // 25: warden.v1.NetworkReport
-	(*TunnelKey)(nil),         // 26: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 27: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 28: warden.v1.Ability
-	(*Node)(nil),              // 29: warden.v1.Node
-	(*IssuedCertificate)(nil), // 30: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 31: warden.v1.Tombstone
-	(*Zone)(nil),              // 32: warden.v1.Zone
-	(*TaskPolicy)(nil),        // 33: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 34: warden.v1.HostPort
-	(*Network)(nil),           // 35: warden.v1.Network
-	(*AddressBlock)(nil),      // 36: warden.v1.AddressBlock
-	(*Token)(nil),             // 37: warden.v1.Token
-	(*SecretReference)(nil),   // 38: warden.v1.SecretReference
-	(*Resources)(nil),         // 39: warden.v1.Resources
-	(*TaskSpec)(nil),          // 40: warden.v1.TaskSpec
-	(*ImagePlatforms)(nil),    // 41: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 42: warden.v1.HealthCheck
-	(*Mount)(nil),             // 43: warden.v1.Mount
-	(*Container)(nil),         // 44: warden.v1.Container
-	(*Ulimit)(nil),            // 45: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 46: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 47: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 48: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 49: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 50: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 51: warden.v1.ServiceSpec
-	(*Placement)(nil),         // 52: warden.v1.Placement
-	(*Service)(nil),           // 53: warden.v1.Service
-	(*VirtualIP)(nil),         // 54: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 55: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 56: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 57: warden.v1.TaskStatus
-	(*Task)(nil),              // 58: warden.v1.Task
-	(*StateTime)(nil),         // 59: warden.v1.StateTime
-	(*Secret)(nil),            // 60: warden.v1.Secret
-	(*RegistryLogin)(nil),     // 61: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 62: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 63: warden.v1.Exposure
-	(*Volume)(nil),            // 64: warden.v1.Volume
-	(*Object)(nil),            // 65: warden.v1.Object
-	nil,                       // 66: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 67: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 68: warden.v1.Node.LabelsEntry
-	nil,                       // 69: warden.v1.Network.LabelsEntry
-	nil,                       // 70: warden.v1.Resources.GenericEntry
-	nil,                       // 71: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 72: warden.v1.Mount.LabelsEntry
-	nil,                       // 73: warden.v1.Container.SysctlsEntry
-	nil,                       // 74: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 75: warden.v1.Secret.LabelsEntry
-	nil,                       // 76: warden.v1.Volume.LabelsEntry
+	(*RootChain)(nil),         // 22: warden.v1.RootChain
+	(*OldRoot)(nil),           // 23: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 24: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 25: warden.v1.NodeDescription
+	(*NetworkReport)(nil),     // 26: warden.v1.NetworkReport
+	(*TunnelKey)(nil),         // 27: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 28: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 29: warden.v1.Ability
+	(*Node)(nil),              // 30: warden.v1.Node
+	(*IssuedCertificate)(nil), // 31: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 32: warden.v1.Tombstone
+	(*Zone)(nil),              // 33: warden.v1.Zone
+	(*TaskPolicy)(nil),        // 34: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 35: warden.v1.HostPort
+	(*Network)(nil),           // 36: warden.v1.Network
+	(*AddressBlock)(nil),      // 37: warden.v1.AddressBlock
+	(*Token)(nil),             // 38: warden.v1.Token
+	(*SecretReference)(nil),   // 39: warden.v1.SecretReference
+	(*Resources)(nil),         // 40: warden.v1.Resources
+	(*TaskSpec)(nil),          // 41: warden.v1.TaskSpec
+	(*ImagePlatforms)(nil),    // 42: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 43: warden.v1.HealthCheck
+	(*Mount)(nil),             // 44: warden.v1.Mount
+	(*Container)(nil),         // 45: warden.v1.Container
+	(*Ulimit)(nil),            // 46: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 47: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 48: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 49: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 50: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 51: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 52: warden.v1.ServiceSpec
+	(*Placement)(nil),         // 53: warden.v1.Placement
+	(*Service)(nil),           // 54: warden.v1.Service
+	(*VirtualIP)(nil),         // 55: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 56: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 57: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 58: warden.v1.TaskStatus
+	(*Task)(nil),              // 59: warden.v1.Task
+	(*StateTime)(nil),         // 60: warden.v1.StateTime
+	(*Secret)(nil),            // 61: warden.v1.Secret
+	(*RegistryLogin)(nil),     // 62: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 63: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 64: warden.v1.Exposure
+	(*Volume)(nil),            // 65: warden.v1.Volume
+	(*Object)(nil),            // 66: warden.v1.Object
+	nil,                       // 67: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 68: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 69: warden.v1.Node.LabelsEntry
+	nil,                       // 70: warden.v1.Network.LabelsEntry
+	nil,                       // 71: warden.v1.Resources.GenericEntry
+	nil,                       // 72: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 73: warden.v1.Mount.LabelsEntry
+	nil,                       // 74: warden.v1.Container.SysctlsEntry
+	nil,                       // 75: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 76: warden.v1.Secret.LabelsEntry
+	nil,                       // 77: warden.v1.Volume.LabelsEntry
 }
 var file_objects_proto_depIdxs = []int32{
 	20,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
 	15,  // 1: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	30,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	31,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 3: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	22,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	23,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	4,   // 6: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	66,  // 7: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	28,  // 8: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	25,  // 9: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	67,  // 10: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	26,  // 11: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	26,  // 12: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	20,  // 13: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 14: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 15: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 16: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	68,  // 17: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	24,  // 18: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 19: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	27,  // 20: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	30,  // 21: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	20,  // 22: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 23: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	30,  // 24: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	20,  // 25: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	34,  // 26: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	33,  // 27: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	9,   // 28: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 29: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	20,  // 30: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	69,  // 31: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	20,  // 32: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	20,  // 33: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 34: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 35: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	70,  // 36: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	71,  // 37: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	38,  // 38: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	39,  // 39: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 40: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	47,  // 41: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	44,  // 42: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	38,  // 43: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	43,  // 44: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	42,  // 45: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	41,  // 46: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	8,   // 47: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	72,  // 48: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 49: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	73,  // 50: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	45,  // 51: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	46,  // 52: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	10,  // 53: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	48,  // 54: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 55: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	11,  // 56: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	13,  // 57: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	14,  // 58: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	74,  // 59: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	40,  // 60: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	50,  // 61: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	49,  // 62: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	12,  // 63: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	50,  // 64: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	16,  // 65: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	52,  // 66: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	15,  // 67: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	20,  // 68: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	51,  // 69: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	55,  // 70: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	56,  // 71: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	54,  // 72: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	49,  // 73: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	17,  // 74: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	51,  // 75: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	18,  // 76: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	19,  // 77: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	20,  // 78: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	18,  // 79: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	57,  // 80: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	40,  // 81: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	38,  // 82: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	59,  // 83: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	18,  // 84: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	20,  // 85: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	75,  // 86: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	61,  // 87: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	20,  // 88: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	20,  // 89: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	20,  // 90: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	76,  // 91: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	21,  // 92: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	29,  // 93: warden.v1.Object.node:type_name -> warden.v1.Node
-	31,  // 94: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	32,  // 95: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	37,  // 96: warden.v1.Object.token:type_name -> warden.v1.Token
-	53,  // 97: warden.v1.Object.service:type_name -> warden.v1.Service
-	58,  // 98: warden.v1.Object.task:type_name -> warden.v1.Task
-	60,  // 99: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	62,  // 100: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	63,  // 101: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	35,  // 102: warden.v1.Object.network:type_name -> warden.v1.Network
-	36,  // 103: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	60,  // 104: warden.v1.Object.config:type_name -> warden.v1.Secret
-	62,  // 105: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	64,  // 106: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	107, // [107:107] is the sub-list for method output_type
-	107, // [107:107] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	23,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	24,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	22,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	4,   // 7: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	67,  // 8: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	29,  // 9: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	26,  // 10: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	68,  // 11: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	27,  // 12: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	27,  // 13: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	20,  // 14: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 15: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 16: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 17: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	69,  // 18: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	25,  // 19: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 20: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	28,  // 21: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	31,  // 22: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	20,  // 23: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 24: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	31,  // 25: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	20,  // 26: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	35,  // 27: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	34,  // 28: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	9,   // 29: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 30: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	20,  // 31: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	70,  // 32: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	20,  // 33: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	20,  // 34: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 35: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 36: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	71,  // 37: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	72,  // 38: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	39,  // 39: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	40,  // 40: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 41: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	48,  // 42: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	45,  // 43: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	39,  // 44: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	44,  // 45: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	43,  // 46: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	42,  // 47: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	8,   // 48: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	73,  // 49: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 50: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	74,  // 51: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	46,  // 52: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	47,  // 53: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	10,  // 54: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	49,  // 55: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 56: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	11,  // 57: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	13,  // 58: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	14,  // 59: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	75,  // 60: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	41,  // 61: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	51,  // 62: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	50,  // 63: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	12,  // 64: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	51,  // 65: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	16,  // 66: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	53,  // 67: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	15,  // 68: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	20,  // 69: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	52,  // 70: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	56,  // 71: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	57,  // 72: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	55,  // 73: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	50,  // 74: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	17,  // 75: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	52,  // 76: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	18,  // 77: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	19,  // 78: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	20,  // 79: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	18,  // 80: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	58,  // 81: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	41,  // 82: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	39,  // 83: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	60,  // 84: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	18,  // 85: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	20,  // 86: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	76,  // 87: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	62,  // 88: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	20,  // 89: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	20,  // 90: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	20,  // 91: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	77,  // 92: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	21,  // 93: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	30,  // 94: warden.v1.Object.node:type_name -> warden.v1.Node
+	32,  // 95: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	33,  // 96: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	38,  // 97: warden.v1.Object.token:type_name -> warden.v1.Token
+	54,  // 98: warden.v1.Object.service:type_name -> warden.v1.Service
+	59,  // 99: warden.v1.Object.task:type_name -> warden.v1.Task
+	61,  // 100: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	63,  // 101: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	64,  // 102: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	36,  // 103: warden.v1.Object.network:type_name -> warden.v1.Network
+	37,  // 104: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	61,  // 105: warden.v1.Object.config:type_name -> warden.v1.Secret
+	63,  // 106: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	65,  // 107: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	108, // [108:108] is the sub-list for method output_type
+	108, // [108:108] is the sub-list for method input_type
+	108, // [108:108] is the sub-list for extension type_name
+	108, // [108:108] is the sub-list for extension extendee
+	0,   // [0:108] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -6894,7 +6981,7 @@ func file_objects_proto_init() {
 	if File_objects_proto != nil {
 		return
 	}
-	file_objects_proto_msgTypes[45].OneofWrappers = []any{
+	file_objects_proto_msgTypes[46].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -6917,7 +7004,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      20,
-			NumMessages:   57,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
