@@ -699,6 +699,7 @@ type InfoReply struct {
 	Facts           *Facts                 `protobuf:"bytes,20,opt,name=facts,proto3" json:"facts,omitempty"`                                       // where asked for
 	NeedsApproval   bool                   `protobuf:"varint,21,opt,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"` // a manager said that an operator has to approve the renewal of this node's leaf
 	ApplyVersion    uint32                 `protobuf:"varint,22,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`    // the newest that the daemon knows; 0 before version 4
+	Troubles        []*ErrorDetail         `protobuf:"bytes,30,rep,name=troubles,proto3" json:"troubles,omitempty"`                                 // what keeps this node from working, the root cause first
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -887,11 +888,19 @@ func (x *InfoReply) GetApplyVersion() uint32 {
 	return 0
 }
 
+func (x *InfoReply) GetTroubles() []*ErrorDetail {
+	if x != nil {
+		return x.Troubles
+	}
+	return nil
+}
+
 var File_local_proto protoreflect.FileDescriptor
 
 const file_local_proto_rawDesc = "" +
 	"\n" +
-	"\vlocal.proto\x12\twarden.v1\x1a\robjects.proto\x1a\rcontrol.proto\",\n" +
+	"\vlocal.proto\x12\twarden.v1\x1a\robjects.proto\x1a\rcontrol.proto\x1a\n" +
+	"join.proto\",\n" +
 	"\x10ReconnectRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"I\n" +
 	"\x0eReconnectReply\x12\x1d\n" +
@@ -941,7 +950,7 @@ const file_local_proto_rawDesc = "" +
 	"\vUnlockReply\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"#\n" +
 	"\vInfoRequest\x12\x14\n" +
-	"\x05facts\x18\x01 \x01(\bR\x05facts\"\xd4\x05\n" +
+	"\x05facts\x18\x01 \x01(\bR\x05facts\"\x88\x06\n" +
 	"\tInfoReply\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1d\n" +
 	"\n" +
@@ -966,7 +975,8 @@ const file_local_proto_rawDesc = "" +
 	"\funlock_inbox\x18\x13 \x01(\fR\vunlockInbox\x12&\n" +
 	"\x05facts\x18\x14 \x01(\v2\x10.warden.v1.FactsR\x05facts\x12%\n" +
 	"\x0eneeds_approval\x18\x15 \x01(\bR\rneedsApproval\x12#\n" +
-	"\rapply_version\x18\x16 \x01(\rR\fapplyVersion2\xed\x02\n" +
+	"\rapply_version\x18\x16 \x01(\rR\fapplyVersion\x122\n" +
+	"\btroubles\x18\x1e \x03(\v2\x16.warden.v1.ErrorDetailR\btroubles2\xed\x02\n" +
 	"\x05Local\x124\n" +
 	"\x04Init\x12\x16.warden.v1.InitRequest\x1a\x14.warden.v1.InitReply\x12>\n" +
 	"\x04Join\x12\x1b.warden.v1.LocalJoinRequest\x1a\x19.warden.v1.LocalJoinReply\x127\n" +
@@ -1005,6 +1015,7 @@ var file_local_proto_goTypes = []any{
 	(Availability)(0),        // 12: warden.v1.Availability
 	(Role)(0),                // 13: warden.v1.Role
 	(*Facts)(nil),            // 14: warden.v1.Facts
+	(*ErrorDetail)(nil),      // 15: warden.v1.ErrorDetail
 }
 var file_local_proto_depIdxs = []int32{
 	12, // 0: warden.v1.InitRequest.availability:type_name -> warden.v1.Availability
@@ -1012,23 +1023,24 @@ var file_local_proto_depIdxs = []int32{
 	13, // 2: warden.v1.LocalJoinReply.role:type_name -> warden.v1.Role
 	13, // 3: warden.v1.InfoReply.role:type_name -> warden.v1.Role
 	14, // 4: warden.v1.InfoReply.facts:type_name -> warden.v1.Facts
-	2,  // 5: warden.v1.Local.Init:input_type -> warden.v1.InitRequest
-	4,  // 6: warden.v1.Local.Join:input_type -> warden.v1.LocalJoinRequest
-	6,  // 7: warden.v1.Local.Leave:input_type -> warden.v1.LeaveRequest
-	8,  // 8: warden.v1.Local.Unlock:input_type -> warden.v1.UnlockRequest
-	10, // 9: warden.v1.Local.Info:input_type -> warden.v1.InfoRequest
-	0,  // 10: warden.v1.Local.Reconnect:input_type -> warden.v1.ReconnectRequest
-	3,  // 11: warden.v1.Local.Init:output_type -> warden.v1.InitReply
-	5,  // 12: warden.v1.Local.Join:output_type -> warden.v1.LocalJoinReply
-	7,  // 13: warden.v1.Local.Leave:output_type -> warden.v1.LeaveReply
-	9,  // 14: warden.v1.Local.Unlock:output_type -> warden.v1.UnlockReply
-	11, // 15: warden.v1.Local.Info:output_type -> warden.v1.InfoReply
-	1,  // 16: warden.v1.Local.Reconnect:output_type -> warden.v1.ReconnectReply
-	11, // [11:17] is the sub-list for method output_type
-	5,  // [5:11] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	15, // 5: warden.v1.InfoReply.troubles:type_name -> warden.v1.ErrorDetail
+	2,  // 6: warden.v1.Local.Init:input_type -> warden.v1.InitRequest
+	4,  // 7: warden.v1.Local.Join:input_type -> warden.v1.LocalJoinRequest
+	6,  // 8: warden.v1.Local.Leave:input_type -> warden.v1.LeaveRequest
+	8,  // 9: warden.v1.Local.Unlock:input_type -> warden.v1.UnlockRequest
+	10, // 10: warden.v1.Local.Info:input_type -> warden.v1.InfoRequest
+	0,  // 11: warden.v1.Local.Reconnect:input_type -> warden.v1.ReconnectRequest
+	3,  // 12: warden.v1.Local.Init:output_type -> warden.v1.InitReply
+	5,  // 13: warden.v1.Local.Join:output_type -> warden.v1.LocalJoinReply
+	7,  // 14: warden.v1.Local.Leave:output_type -> warden.v1.LeaveReply
+	9,  // 15: warden.v1.Local.Unlock:output_type -> warden.v1.UnlockReply
+	11, // 16: warden.v1.Local.Info:output_type -> warden.v1.InfoReply
+	1,  // 17: warden.v1.Local.Reconnect:output_type -> warden.v1.ReconnectReply
+	12, // [12:18] is the sub-list for method output_type
+	6,  // [6:12] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_local_proto_init() }
@@ -1038,6 +1050,7 @@ func file_local_proto_init() {
 	}
 	file_objects_proto_init()
 	file_control_proto_init()
+	file_join_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
