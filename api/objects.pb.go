@@ -5064,9 +5064,10 @@ type Task struct {
 	OnlyNode        string                 `protobuf:"bytes,18,opt,name=only_node,json=onlyNode,proto3" json:"only_node,omitempty"`                // of a global service: the ID of the node that it is for
 	Attempts        uint32                 `protobuf:"varint,16,opt,name=attempts,proto3" json:"attempts,omitempty"`                               // restarts of this slot since attempts_since_ns; counted where the service has a restart window
 	AttemptsSinceNs int64                  `protobuf:"varint,17,opt,name=attempts_since_ns,json=attemptsSinceNs,proto3" json:"attempts_since_ns,omitempty"`
-	Refreshes       uint32                 `protobuf:"varint,15,opt,name=refreshes,proto3" json:"refreshes,omitempty"` // how often its spec got other versions of secrets and configs that are replaced in place; set by the apply
-	Login           *SecretReference       `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`          // for the registry of its image; set by the apply when it places the task, from apply version 4 on
-	States          []*StateTime           `protobuf:"bytes,21,rep,name=states,proto3" json:"states,omitempty"`        // those that it has had, each once, in their order; set by the apply, from apply version 4 on
+	Refreshes       uint32                 `protobuf:"varint,15,opt,name=refreshes,proto3" json:"refreshes,omitempty"`                                // how often its spec got other versions of secrets and configs that are replaced in place; set by the apply
+	Login           *SecretReference       `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`                                         // for the registry of its image; set by the apply when it places the task, from apply version 4 on
+	States          []*StateTime           `protobuf:"bytes,21,rep,name=states,proto3" json:"states,omitempty"`                                       // those that it has had, each once, in their order; set by the apply, from apply version 4 on
+	MovingSinceNs   int64                  `protobuf:"varint,22,opt,name=moving_since_ns,json=movingSinceNs,proto3" json:"moving_since_ns,omitempty"` // the task replaces one that has had to leave its node since this command time, and that runs until this one is ready. From apply version 5 on
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -5239,6 +5240,13 @@ func (x *Task) GetStates() []*StateTime {
 		return x.States
 	}
 	return nil
+}
+
+func (x *Task) GetMovingSinceNs() int64 {
+	if x != nil {
+		return x.MovingSinceNs
+	}
+	return 0
 }
 
 // StateTime says when a task came to a state.
@@ -6538,7 +6546,7 @@ const file_objects_proto_rawDesc = "" +
 	"\freason_class\x18\x06 \x01(\tR\vreasonClass\x12\x14\n" +
 	"\x05ready\x18\a \x01(\bR\x05ready\x12\x1c\n" +
 	"\trefreshes\x18\b \x01(\rR\trefreshes\x12)\n" +
-	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\"\xbe\x05\n" +
+	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\"\xe6\x05\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -6562,7 +6570,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x11attempts_since_ns\x18\x11 \x01(\x03R\x0fattemptsSinceNs\x12\x1c\n" +
 	"\trefreshes\x18\x0f \x01(\rR\trefreshes\x120\n" +
 	"\x05login\x18\x14 \x01(\v2\x1a.warden.v1.SecretReferenceR\x05login\x12,\n" +
-	"\x06states\x18\x15 \x03(\v2\x14.warden.v1.StateTimeR\x06states\"P\n" +
+	"\x06states\x18\x15 \x03(\v2\x14.warden.v1.StateTimeR\x06states\x12&\n" +
+	"\x0fmoving_since_ns\x18\x16 \x01(\x03R\rmovingSinceNs\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
 	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xca\x02\n" +
