@@ -27,12 +27,16 @@ const (
 	mendTime = 5 * time.Second       // between two looks at what is on the host
 	beatTime = 5 * time.Second       // between two signs of life for the daemon
 	firstTry = 20 * time.Millisecond // … and at first, while the host does not let the process work: the one before may be about to end
-	restPart = 20                    // … and at least so many times what the last one took
+	restPart = 20                    // the keeper rests this many times as long as its last look took
+	restMax  = 4 * time.Second       // the longest rest: repairs and key rotations wait for the next look
 	lifeTime = time.Second           // between two starts of a tunnel's process, which may end each time at once
 )
 
 // restTime is the least time between two looks, however much others change. A test waits longer.
 var restTime = time.Second
+
+// restAfter returns how long the keeper ignores changes on the host after a look of this duration.
+func restAfter(look time.Duration) time.Duration { return max(restTime, min(restPart*look, restMax)) }
 
 // keeper owns the state of the network and has all that is made from it follow.
 type keeper struct {
@@ -145,7 +149,7 @@ func (k *keeper) run() {
 		k.look()
 		rest = 0
 		if k.opened() {
-			rest = max(restTime, restPart*time.Since(began))
+			rest = restAfter(time.Since(began))
 		}
 		if k.status.trouble() == "" {
 			pause = mendTime
@@ -221,7 +225,7 @@ func (k *keeper) claim() error {
 		m.rules, err = rules.New(rules.Config{})
 	}
 	if err == nil {
-		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: k.logger, Died: func() { poke(k.died) }})
+		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: k.logger, Prepare: m.rules.Tunnel, Died: func() { poke(k.died) }})
 	}
 	if err != nil {
 		m.close()

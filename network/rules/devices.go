@@ -30,9 +30,10 @@ func taskMAC(address uint32) net.HardwareAddr {
 // aliasOurs begins the alias of a task's device; the task's ID follows.
 const aliasOurs = "warden task "
 
-// devices makes what does not depend on peers and tasks: forwarding, and the device for passing.
+// devices sets up what does not depend on peers and tasks: the tunnels' devices, forwarding, and
+// the device for passing.
 func (h *Host) devices() error {
-	if err := h.measure(); err != nil {
+	if err := h.followTunnels(); err != nil {
 		return err
 	}
 	if err := h.forward(); err != nil {
@@ -162,8 +163,8 @@ func (h *Host) tunnel(link netlink.Link) error {
 	})
 }
 
-// measure finds the largest packet that fits through all tunnels.
-func (h *Host) measure() error {
+// followTunnels prepares all tunnels, and finds the largest packet that fits through all of them.
+func (h *Host) followTunnels() error {
 	all, err := h.rt.LinkList()
 	if err != nil {
 		return err
@@ -172,6 +173,9 @@ func (h *Host) measure() error {
 	for _, l := range all {
 		if strings.HasPrefix(l.Attrs().Name, tunnels[:3]) {
 			h.mtu = min(h.mtu, l.Attrs().MTU)
+			if err := h.tunnel(l); err != nil {
+				return fmt.Errorf("preparing the tunnel %s: %w", l.Attrs().Name, err)
+			}
 		}
 	}
 	return nil

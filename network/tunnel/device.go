@@ -69,9 +69,12 @@ type device struct {
 	has    map[wgtypes.Key]link
 	stale  map[wgtypes.Key]bool // peers that may have a session with a dead engine, until the next one has called them
 
+	isPrepared bool // Config.Prepare has succeeded since the engine began
+	wasReady   bool // the device has been prepared at least once, so peers may know its key
+
 	shook    map[wgtypes.Key]time.Time // last handshake of each peer, as last read
-	received int64                     // bytes of all peers, as last read
-	quiet    time.Time                 // since when nothing came; of an old device, also since when it is no peer's way
+	received map[wgtypes.Key]int64     // bytes from each peer, as last read
+	quiet    time.Time                 // when the last packet arrived or the last peer left
 }
 
 // link is how a device reaches one peer. The zero value: not at all.
@@ -161,14 +164,18 @@ func (d *device) look() error {
 	if err != nil {
 		return err
 	}
-	received := int64(0)
+	before := d.received
+	d.received = make(map[wgtypes.Key]int64, len(state.Peers))
 	d.shook = make(map[wgtypes.Key]time.Time, len(state.Peers))
 	for _, p := range state.Peers {
-		d.shook[p.PublicKey] = p.LastHandshakeTime
-		received += p.ReceiveBytes
+		d.shook[p.PublicKey], d.received[p.PublicKey] = p.LastHandshakeTime, p.ReceiveBytes
+		// Each peer counts by itself: a sum would also change when a peer drops its old key.
+		if p.ReceiveBytes != before[p.PublicKey] && p.ReceiveBytes > 0 {
+			d.quiet = time.Now()
+		}
 	}
-	if received != d.received || d.quiet.IsZero() {
-		d.received, d.quiet = received, time.Now()
+	if d.quiet.IsZero() {
+		d.quiet = time.Now()
 	}
 	return nil
 }
@@ -200,7 +207,7 @@ func (m maker) make(d *device, mtu int) error {
 		e.close()
 		return fmt.Errorf("setting up the tunnel %s: %w", d.name(), err)
 	}
-	d.engine, d.opened, d.shook = e, time.Now(), nil
+	d.engine, d.opened, d.shook, d.isPrepared = e, time.Now(), nil, false
 	clear(d.has)
 	return nil
 }
@@ -283,6 +290,8 @@ func (m maker) find(slot int) (*device, error) {
 		return d, nil
 	}
 	d.engine, d.key, d.opened = e, state.PrivateKey, time.Now()
+	addresses, err := netlink.AddrList(rt, netlink.FAMILY_V4)
+	d.wasReady = err != nil || len(addresses) > 0 // if in doubt, peers keep a key that they may use
 	for _, p := range state.Peers {
 		l := link{keepalive: p.PersistentKeepaliveInterval > 0}
 		if p.Endpoint != nil {

@@ -12,7 +12,8 @@
 // Each key rotation of the cluster begins a new epoch with new keys. During a rotation, a node has two devices. It moves its traffic for a peer to the
 // new device after both nodes have exchanged packets over it. So no packet is lost, even if a firewall closes the second UDP port.
 //
-// Package rules sets the addresses and routes of the devices.
+// Package rules sets the addresses and routes of the devices. Keys returns a new key only after
+// Config.Prepare has given the key's device its address, so no peer sends to a device that drops.
 //
 // What must always hold: a private key exists only in memory and never leaves the host. As soon as Apply returns, no packet goes to or comes from a
 // node that the state does not name.
@@ -44,6 +45,10 @@ type Config struct {
 	Dir    string // private folder, for the sockets of wireguard-go
 	Logger *slog.Logger
 	Died   func() // called when a process of wireguard-go has ended; it must not block, nor call
+
+	// Prepare makes a device that was just created ready to receive packets. It must not call a
+	// method of Tunnels. After an error, Mend calls it again. It may be nil.
+	Prepare func(device string) error
 }
 
 const (
@@ -114,17 +119,24 @@ func New(cfg Config) (*Tunnels, error) {
 
 func (t *Tunnels) newest() *device { return t.devices[len(t.devices)-1] }
 
-// Keys returns the public keys of this node, the older one first.
+// Keys returns the public keys that other nodes may use, the older one first.
 func (t *Tunnels) Keys() []*api.TunnelKey {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	keys := make([]*api.TunnelKey, 0, len(t.devices))
 	for _, d := range t.devices {
+		if !t.isAnnounced(d) {
+			continue
+		}
 		public := d.key.PublicKey()
 		keys = append(keys, &api.TunnelKey{Epoch: d.epoch, PublicKey: public[:], Port: uint32(ports[d.slot])})
 	}
 	return keys
 }
+
+// isAnnounced reports whether other nodes may learn the key of a device. A node's only key needs no
+// device: the node gets its address with that key, and creates the device when there is traffic.
+func (t *Tunnels) isAnnounced(d *device) bool { return d.wasReady || len(t.devices) == 1 }
 
 // Kind returns what encrypts: "kernel" or "userspace"; "" before Open.
 func (t *Tunnels) Kind() string {
@@ -219,6 +231,7 @@ func (t *Tunnels) repair() error {
 	for _, d := range t.devices {
 		if d.engine != nil {
 			if !d.engine.isDead() && t.maker.isThere(d) {
+				failed = errors.Join(failed, t.prepare(d))
 				continue
 			}
 			d.engine.close()
@@ -233,11 +246,25 @@ func (t *Tunnels) repair() error {
 		t.settled = false
 		err := t.maker.make(d, t.mtu)
 		if err == nil {
-			err = t.set(d, nil, nil)
+			err = errors.Join(t.prepare(d), t.set(d, nil, nil))
 		}
 		failed = errors.Join(failed, err)
 	}
 	return failed
+}
+
+// prepare calls Config.Prepare once for each engine of a device.
+func (t *Tunnels) prepare(d *device) error {
+	if d.isPrepared {
+		return nil
+	}
+	if t.cfg.Prepare != nil {
+		if err := t.cfg.Prepare(d.name()); err != nil {
+			return err
+		}
+	}
+	d.isPrepared, d.wasReady = true, true
+	return nil
 }
 
 // Apply updates the peers that d names from s. It returns other nodes whose device (see Way) changed. After an error, Mend tries again.
@@ -386,7 +413,7 @@ func (t *Tunnels) choose(p *peer) *device {
 	var common *device
 	for _, d := range t.devices {
 		key := keyOf(p, d.epoch)
-		if key == (wgtypes.Key{}) {
+		if key == (wgtypes.Key{}) || !t.isAnnounced(d) {
 			continue
 		}
 		if common == nil || d == p.way || time.Since(d.shook[key]) < fresh {
@@ -531,7 +558,7 @@ func (t *Tunnels) retire() error {
 				return nil
 			}
 		}
-		if time.Since(old.quiet) < quietTime || time.Since(next.made) < quietTime {
+		if !next.wasReady || time.Since(old.quiet) < quietTime || time.Since(next.made) < quietTime {
 			return nil
 		}
 	}

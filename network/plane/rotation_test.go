@@ -1,0 +1,93 @@
+package plane
+
+import (
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"warden/api"
+	"warden/test/wire"
+)
+
+// unattended returns a keeper in the tests' own network namespace. It looks at the host only when
+// the test calls look.
+func unattended(t *testing.T) *keeper {
+	t.Helper()
+	k := &keeper{logger: slog.New(slog.NewTextHandler(t.Output(), nil)), status: newStatus("1"), news: make(chan struct{}),
+		attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
+	if k.look(); k.made == nil {
+		t.Fatalf("the keeper cannot work: %s", k.status.trouble())
+	}
+	t.Cleanup(func() {
+		if k.made == nil {
+			return
+		}
+		if err := k.remove(); err != nil {
+			t.Error(err)
+		}
+		k.made.close()
+	})
+	return k
+}
+
+// give sends the keeper its usual settings, as change alters them.
+func give(t *testing.T, k *keeper, change func(*api.NetworkSettings)) {
+	t.Helper()
+	settings := api.Clone(address)
+	change(settings)
+	if err := k.take(&api.NetworkSet{Index: k.state.Index + 1, Settings: settings}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// With rp_filter on, a device without an address drops every packet. Peers move their traffic to a
+// new device as soon as they know its key.
+func TestAnAnnouncedKeyHasAnAddress(t *testing.T) {
+	for name, isReplaced := range map[string]bool{"in one process": false, "in the next process": true} {
+		t.Run(name, func(t *testing.T) {
+			wire.NeedRoot(t)
+			t.Chdir(t.TempDir())
+			k := unattended(t)
+			give(t, k, func(*api.NetworkSettings) {})
+			if err := k.open(); err != nil {
+				t.Fatal(err)
+			}
+			if isReplaced {
+				k.made.close()
+				k.made = nil
+				k.release()
+				k = unattended(t)
+			}
+			give(t, k, func(s *api.NetworkSettings) { s.Epoch = 1 })
+			if keys := k.status.network.GetKeys(); len(keys) != 2 {
+				t.Fatalf("the node announces the keys %v, want two", keys)
+			}
+			link, err := netlink.LinkByName("wdf1")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, err := netlink.AddrList(link, netlink.FAMILY_V4); len(got) != 1 || got[0].IP.String() != address.GetAddress() {
+				t.Errorf("addresses of the new device = %v, %v; want %s", got, err, address.GetAddress())
+			}
+			if got, err := os.ReadFile("/proc/sys/net/ipv4/conf/wdf1/rp_filter"); strings.TrimSpace(string(got)) != "2" {
+				t.Errorf("rp_filter of the new device = %q, %v; want 2", got, err)
+			}
+		})
+	}
+}
+
+func TestRestAfter(t *testing.T) {
+	for look, want := range map[time.Duration]time.Duration{
+		time.Millisecond:       restTime,
+		100 * time.Millisecond: 2 * time.Second,
+		6 * time.Second:        restMax, // an overloaded host
+	} {
+		if got := restAfter(look); got != want {
+			t.Errorf("restAfter(%s) = %s, want %s", look, got, want)
+		}
+	}
+}
