@@ -15,8 +15,9 @@ const ApplyVersion = 5
 
 // The versions from which on the rules for tasks and updates hold.
 const (
-	HandoverVersion = 5 // a task that has to leave its node can run until its successor is ready
-	FallbackVersion = 5 // an update can go back to a version that has not yet run for long
+	HandoverVersion    = 5 // a task that has to leave its node can run until its successor is ready
+	FallbackVersion    = 5 // an update can go back to a version that has not yet run for long
+	SilentPortsVersion = 5 // the status of a task names the published ports on which nothing listens
 )
 
 // The versions from which on the state has a feature. What an operator asks for is refused before, and a node that knows a lower version does not

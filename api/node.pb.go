@@ -1716,6 +1716,7 @@ type NetworkPeer struct {
 	Ips           []string               `protobuf:"bytes,5,rep,name=ips,proto3" json:"ips,omitempty"`         // addresses on the real network, as managers know them; tunnels lead to the first
 	Keys          []*TunnelKey           `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
 	SaidIps       []string               `protobuf:"bytes,7,rep,name=said_ips,json=saidIps,proto3" json:"said_ips,omitempty"` // more of them, as the node itself reports: nobody is refused anything because of these
+	Zone          string                 `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`                      // empty: the manager is too old to tell
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1797,6 +1798,13 @@ func (x *NetworkPeer) GetSaidIps() []string {
 		return x.SaidIps
 	}
 	return nil
+}
+
+func (x *NetworkPeer) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
 }
 
 // ServiceEndpoint is a service as one table has it.
@@ -1882,7 +1890,9 @@ type TaskEndpoint struct {
 	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	ServiceId     string                 `protobuf:"bytes,2,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	Ready         bool                   `protobuf:"varint,4,opt,name=ready,proto3" json:"ready,omitempty"` // new connections may go to it
+	Ready         bool                   `protobuf:"varint,4,opt,name=ready,proto3" json:"ready,omitempty"`     // new connections may go to it
+	Silent        []*HostPort            `protobuf:"bytes,5,rep,name=silent,proto3" json:"silent,omitempty"`    // of a ready task: the targets of published ports on which nothing listens
+	Checked       bool                   `protobuf:"varint,6,opt,name=checked,proto3" json:"checked,omitempty"` // with silent: the task has a health check, so it gets connections at these ports, too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1941,6 +1951,20 @@ func (x *TaskEndpoint) GetAddress() string {
 func (x *TaskEndpoint) GetReady() bool {
 	if x != nil {
 		return x.Ready
+	}
+	return false
+}
+
+func (x *TaskEndpoint) GetSilent() []*HostPort {
+	if x != nil {
+		return x.Silent
+	}
+	return nil
+}
+
+func (x *TaskEndpoint) GetChecked() bool {
+	if x != nil {
+		return x.Checked
 	}
 	return false
 }
@@ -2488,7 +2512,7 @@ const file_node_proto_rawDesc = "" +
 	"\x0fremove_services\x18\t \x03(\tR\x0eremoveServices\x124\n" +
 	"\tput_tasks\x18\n" +
 	" \x03(\v2\x17.warden.v1.TaskEndpointR\bputTasks\x12!\n" +
-	"\fremove_tasks\x18\v \x03(\tR\vremoveTasks\"\xc7\x01\n" +
+	"\fremove_tasks\x18\v \x03(\tR\vremoveTasks\"\xdb\x01\n" +
 	"\vNetworkPeer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x18\n" +
@@ -2496,7 +2520,8 @@ const file_node_proto_rawDesc = "" +
 	"\x06blocks\x18\x04 \x03(\tR\x06blocks\x12\x10\n" +
 	"\x03ips\x18\x05 \x03(\tR\x03ips\x12(\n" +
 	"\x04keys\x18\x06 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\x12\x19\n" +
-	"\bsaid_ips\x18\a \x03(\tR\asaidIps\"\xaa\x01\n" +
+	"\bsaid_ips\x18\a \x03(\tR\asaidIps\x12\x12\n" +
+	"\x04zone\x18\b \x01(\tR\x04zone\"\xaa\x01\n" +
 	"\x0fServiceEndpoint\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x12\n" +
@@ -2504,13 +2529,15 @@ const file_node_proto_rawDesc = "" +
 	"\aaliases\x18\x03 \x03(\tR\aaliases\x12\x1d\n" +
 	"\n" +
 	"virtual_ip\x18\x04 \x01(\tR\tvirtualIp\x12+\n" +
-	"\x05ports\x18\x05 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\"v\n" +
+	"\x05ports\x18\x05 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\"\xbd\x01\n" +
 	"\fTaskEndpoint\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x02 \x01(\tR\tserviceId\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05ready\x18\x04 \x01(\bR\x05ready\"\xfe\x01\n" +
+	"\x05ready\x18\x04 \x01(\bR\x05ready\x12+\n" +
+	"\x06silent\x18\x05 \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12\x18\n" +
+	"\achecked\x18\x06 \x01(\bR\achecked\"\xfe\x01\n" +
 	"\n" +
 	"NetworkAck\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x123\n" +
@@ -2655,40 +2682,41 @@ var file_node_proto_depIdxs = []int32{
 	29, // 20: warden.v1.NetworkScope.put_tasks:type_name -> warden.v1.TaskEndpoint
 	47, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
 	48, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
-	37, // 23: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
-	38, // 24: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
-	33, // 25: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
-	33, // 26: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
-	36, // 27: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
-	3,  // 28: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
-	6,  // 29: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
-	8,  // 30: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
-	13, // 31: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
-	16, // 32: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
-	24, // 33: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
-	31, // 34: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
-	34, // 35: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
-	18, // 36: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
-	20, // 37: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
-	11, // 38: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	22, // 39: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	4,  // 40: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 41: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 42: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	14, // 43: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	17, // 44: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	30, // 45: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	32, // 46: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	35, // 47: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	19, // 48: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	21, // 49: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	12, // 50: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	23, // 51: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	40, // [40:52] is the sub-list for method output_type
-	28, // [28:40] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	45, // 23: warden.v1.TaskEndpoint.silent:type_name -> warden.v1.HostPort
+	37, // 24: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
+	38, // 25: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
+	33, // 26: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
+	33, // 27: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
+	36, // 28: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
+	3,  // 29: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
+	6,  // 30: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
+	8,  // 31: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
+	13, // 32: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
+	16, // 33: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
+	24, // 34: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
+	31, // 35: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
+	34, // 36: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
+	18, // 37: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
+	20, // 38: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	11, // 39: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	22, // 40: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	4,  // 41: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 42: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	9,  // 43: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	14, // 44: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	17, // 45: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	30, // 46: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	32, // 47: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	35, // 48: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	19, // 49: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	21, // 50: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	12, // 51: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	23, // 52: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	41, // [41:53] is the sub-list for method output_type
+	29, // [29:41] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_node_proto_init() }

@@ -4948,6 +4948,7 @@ type TaskStatus struct {
 	Ready         bool                   `protobuf:"varint,7,opt,name=ready,proto3" json:"ready,omitempty"`                               // it runs and takes connections; only for tasks with their own network
 	Refreshes     uint32                 `protobuf:"varint,8,opt,name=refreshes,proto3" json:"refreshes,omitempty"`                       // so many of Task.refreshes its node has carried out
 	Health        Health                 `protobuf:"varint,9,opt,name=health,proto3,enum=warden.v1.Health" json:"health,omitempty"`       // unspecified: it has no health check
+	Silent        []*HostPort            `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`                             // the targets of published ports on which nothing listens. From apply version 5 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5043,6 +5044,13 @@ func (x *TaskStatus) GetHealth() Health {
 		return x.Health
 	}
 	return Health_HEALTH_UNSPECIFIED
+}
+
+func (x *TaskStatus) GetSilent() []*HostPort {
+	if x != nil {
+		return x.Silent
+	}
+	return nil
 }
 
 type Task struct {
@@ -6535,7 +6543,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xa0\x02\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xcd\x02\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -6546,7 +6554,9 @@ const file_objects_proto_rawDesc = "" +
 	"\freason_class\x18\x06 \x01(\tR\vreasonClass\x12\x14\n" +
 	"\x05ready\x18\a \x01(\bR\x05ready\x12\x1c\n" +
 	"\trefreshes\x18\b \x01(\rR\trefreshes\x12)\n" +
-	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\"\xe6\x05\n" +
+	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\x12+\n" +
+	"\x06silent\x18\n" +
+	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\"\xe6\x05\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -6949,40 +6959,41 @@ var file_objects_proto_depIdxs = []int32{
 	52,  // 76: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
 	18,  // 77: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
 	19,  // 78: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	20,  // 79: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	18,  // 80: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	58,  // 81: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	41,  // 82: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	39,  // 83: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	60,  // 84: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	18,  // 85: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	20,  // 86: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	76,  // 87: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	62,  // 88: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	20,  // 89: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	20,  // 90: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	20,  // 91: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	77,  // 92: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	21,  // 93: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	30,  // 94: warden.v1.Object.node:type_name -> warden.v1.Node
-	32,  // 95: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	33,  // 96: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	38,  // 97: warden.v1.Object.token:type_name -> warden.v1.Token
-	54,  // 98: warden.v1.Object.service:type_name -> warden.v1.Service
-	59,  // 99: warden.v1.Object.task:type_name -> warden.v1.Task
-	61,  // 100: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	63,  // 101: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	64,  // 102: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	36,  // 103: warden.v1.Object.network:type_name -> warden.v1.Network
-	37,  // 104: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	61,  // 105: warden.v1.Object.config:type_name -> warden.v1.Secret
-	63,  // 106: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	65,  // 107: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	108, // [108:108] is the sub-list for method output_type
-	108, // [108:108] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	35,  // 79: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	20,  // 80: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	18,  // 81: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	58,  // 82: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	41,  // 83: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	39,  // 84: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	60,  // 85: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	18,  // 86: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	20,  // 87: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	76,  // 88: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	62,  // 89: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	20,  // 90: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	20,  // 91: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	20,  // 92: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	77,  // 93: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	21,  // 94: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	30,  // 95: warden.v1.Object.node:type_name -> warden.v1.Node
+	32,  // 96: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	33,  // 97: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	38,  // 98: warden.v1.Object.token:type_name -> warden.v1.Token
+	54,  // 99: warden.v1.Object.service:type_name -> warden.v1.Service
+	59,  // 100: warden.v1.Object.task:type_name -> warden.v1.Task
+	61,  // 101: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	63,  // 102: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	64,  // 103: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	36,  // 104: warden.v1.Object.network:type_name -> warden.v1.Network
+	37,  // 105: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	61,  // 106: warden.v1.Object.config:type_name -> warden.v1.Secret
+	63,  // 107: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	65,  // 108: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	109, // [109:109] is the sub-list for method output_type
+	109, // [109:109] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }

@@ -145,7 +145,8 @@ type TaskReady struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	Ready         bool                   `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
-	Silent        []*HostPort            `protobuf:"bytes,3,rep,name=silent,proto3" json:"silent,omitempty"` // the published ports on which nothing listens, of a task that is not ready after some seconds
+	Silent        []*HostPort            `protobuf:"bytes,3,rep,name=silent,proto3" json:"silent,omitempty"`    // the published ports on which nothing listens, of a task that is ready or has run for some seconds
+	Awaited       bool                   `protobuf:"varint,4,opt,name=awaited,proto3" json:"awaited,omitempty"` // the task is not ready because the other tasks of its service listen on one of these ports
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -199,6 +200,13 @@ func (x *TaskReady) GetSilent() []*HostPort {
 		return x.Silent
 	}
 	return nil
+}
+
+func (x *TaskReady) GetAwaited() bool {
+	if x != nil {
+		return x.Awaited
+	}
+	return false
 }
 
 type AttachRequest struct {
@@ -386,11 +394,12 @@ const file_plane_proto_rawDesc = "" +
 	"\x04beat\x18\x05 \x01(\bR\x04beat\x1a7\n" +
 	"\tHaveEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"g\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x81\x01\n" +
 	"\tTaskReady\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12+\n" +
-	"\x06silent\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\x06silent\"J\n" +
+	"\x06silent\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12\x18\n" +
+	"\aawaited\x18\x04 \x01(\bR\aawaited\"J\n" +
 	"\rAttachRequest\x12#\n" +
 	"\x04task\x18\x01 \x01(\v2\x0f.warden.v1.TaskR\x04task\x12\x14\n" +
 	"\x05netns\x18\x02 \x01(\tR\x05netns\"\r\n" +
