@@ -170,7 +170,17 @@ func (d *Daemon) load() error {
 		return d.dir.wipe(d.cfg.Executor) // what an init, a leave or an eviction left half done
 	}
 	if err != nil {
-		return err
+		return d.dir.advise(err)
+	}
+	if kf.Role == ca.RoleManager {
+		if err := d.dir.checkLog(); err != nil { // A locked manager says so before anyone fetches its key.
+			return err
+		}
+	}
+	if d.dir.has(unfinishedFile) { // A crash has left the mark, which would excuse a later loss of the key file.
+		if err := d.dir.unmark(); err != nil {
+			return err
+		}
 	}
 	if kf.Locked {
 		inbox, err := courier.NewInbox()
@@ -203,6 +213,9 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 	if err != nil {
 		return err
 	}
+	if id.Role != ca.RoleManager && len(i.managers.Managers) == 0 {
+		return d.dir.unusableList(id.Role, errors.New("the file is missing or names no manager"))
+	}
 	d.set(func() { d.identity = i })
 	if id.Role == ca.RoleManager {
 		d.askLock(i)
@@ -210,7 +223,7 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 			d.set(func() { d.identity = nil })
 			return err
 		}
-	} else if err := d.dir.removeState(); err != nil { // of a demotion that a crash cut short
+	} else if err := d.dir.removeManagerFiles(); err != nil {
 		d.set(func() { d.identity = nil })
 		return err
 	}
@@ -238,12 +251,9 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 
 // startManager opens the state and the port, and watches that the manager lives.
 func (d *Daemon) startManager() error {
-	if err := durable.MkdirPrivate(d.dir.file(raftDir)); err != nil {
-		return err
-	}
 	i := d.identity
 	_, d.sealer = i.sealed()
-	m, err := manager.Start(d.managerConfig(i))
+	m, err := d.openManager(i)
 	if err != nil {
 		return err
 	}
@@ -256,6 +266,10 @@ func (d *Daemon) startManager() error {
 			d.fail(warden.Wrap("running the manager", err))
 		}
 	}()
+	if err := i.unmarkNewManager(d.sealer); err != nil {
+		d.stopManager()
+		return err
+	}
 	return nil
 }
 

@@ -241,9 +241,7 @@ func TestEvictionOfAnEarlierIdentity(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := newPKI(t, warden.NewID()).node(t, warden.NewID(), ca.RoleWorker)
-	if err := writeIdentity(at.cfg.StateDir, id, nil); err != nil {
-		t.Fatal(err)
-	}
+	at.becomeWorker(id)
 	d := newDaemon(t.Context(), at.cfg)
 	if err := d.load(); err != nil {
 		t.Fatal(err)

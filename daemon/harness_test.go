@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"crypto"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"warden"
@@ -65,7 +67,8 @@ func newPlace(t testing.TB) *place {
 func (p *place) run() error {
 	p.t.Helper()
 	// A client of its own for each run: an earlier one may still hold a connection to the daemon before.
-	cc := must[*grpc.ClientConn](p.t)(grpc.NewClient("unix:"+p.cfg.Socket, grpc.WithTransportCredentials(insecure.NewCredentials())))
+	cc := must[*grpc.ClientConn](p.t)(grpc.NewClient("unix:"+p.cfg.Socket, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1, MaxDelay: 10 * time.Millisecond}, MinConnectTimeout: time.Minute})))
 	p.t.Cleanup(func() { cc.Close() })
 	p.local, p.ctl = api.NewLocalClient(cc), api.NewControlClient(cc)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -151,6 +154,15 @@ func (p *pki) node(t testing.TB, nodeID, role string) autolock.Identity {
 		id.Keyring = must[*autolock.Keyring](t)(autolock.NewKeyring())
 	}
 	return id
+}
+
+// becomeWorker writes the files that a join leaves. The worker's manager does not answer.
+func (p *place) becomeWorker(id autolock.Identity) {
+	p.t.Helper()
+	list := &api.ManagerList{Managers: []*api.ManagerInfo{{NodeId: warden.NewID(), Address: testcluster.Address(2377)}}}
+	if err := errors.Join(writeManagers(p.cfg.StateDir, list), writeIdentity(p.cfg.StateDir, id, nil)); err != nil {
+		p.t.Fatal(err)
+	}
 }
 
 // join makes this place a member of to's cluster, with a token of its own.

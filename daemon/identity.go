@@ -36,11 +36,13 @@ const (
 	addressFile  = "identity/address.json"  // how a manager came by its own address
 	offlineFile  = "identity/offline.json"  // how long tasks go on without a manager, and since when none was heard
 	raftDir      = "raft"
+	logFile      = "raft/log.db"
 	tasksDir     = "tasks"
 	lockFile     = "lock"
 	roomFile     = "room" // while a join is under way: keeps room for what it will write
 
-	unfinishedFile = "unfinished" // while it is there, what has no key file is wiped at the next start
+	unfinishedFile = "unfinished"           // while it is there, what has no key file is wiped at the next start
+	newManagerFile = "identity/new-manager" // from a join or a promotion until the manager has a log
 )
 
 // identity is who this node is: its key and chain in memory, and their files. Safe for concurrent use.
@@ -65,7 +67,7 @@ type identity struct {
 
 // openIdentity takes over what a key file held, and what it is sealed to.
 func openIdentity(dir string, id autolock.Identity, to *autolock.Recipient) (*identity, error) {
-	i := &identity{dir: dir, managers: &api.ManagerList{}, kept: readKept(dir)}
+	i := &identity{dir: dir, kept: readKept(dir)}
 	var key crypto.Signer
 	err := id.Key.Use(func(der []byte) (err error) {
 		key, err = ca.ParseKey(der)
@@ -77,13 +79,8 @@ func openIdentity(dir string, id autolock.Identity, to *autolock.Recipient) (*id
 	if err := i.take(id, to, key); err != nil {
 		return nil, err
 	}
-	b, err := os.ReadFile(filepath.Join(dir, managersFile))
-	if err == nil {
-		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, i.managers)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, warden.Hint(warden.Recode(warden.CodeCorrupt, "reading "+filepath.Join(dir, managersFile), err),
-			"delete the file and start the daemon again. A manager finds the other managers in its state; a worker has to join again")
+	if i.managers, err = readManagers(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, stateDir{path: dir}.unusableList(id.Role, err)
 	}
 	if st, err := os.Stat(filepath.Join(dir, managersFile)); err == nil {
 		i.contact = st.ModTime()
@@ -289,6 +286,11 @@ func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err e
 			return false, false, warden.Wrap(op, err)
 		}
 	}
+	if promoted {
+		if err := markNewManager(i.dir); err != nil {
+			return false, false, warden.Wrap(op, err)
+		}
+	}
 	if err := writeIdentity(i.dir, next, to); err != nil {
 		return false, false, warden.Wrap(op, err)
 	}
@@ -336,6 +338,19 @@ func (i *identity) setManagers(l *api.ManagerList) error {
 	}
 	i.managers = l
 	return writeManagers(i.dir, l)
+}
+
+// readManagers returns the stored list of managers. With an error, the list is empty.
+func readManagers(dir string) (*api.ManagerList, error) {
+	l := &api.ManagerList{}
+	b, err := os.ReadFile(filepath.Join(dir, managersFile))
+	if err != nil {
+		return l, err
+	}
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, l); err != nil {
+		return &api.ManagerList{}, errors.New("the file is cut short or damaged")
+	}
+	return l, nil
 }
 
 func writeManagers(dir string, l *api.ManagerList) error {

@@ -118,9 +118,7 @@ func TestWorkerKeepsNoReplicatedState(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(at.path(raftDir), "log.db"), []byte("sealed"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := writeIdentity(at.cfg.StateDir, newPKI(t, warden.NewID()).node(t, warden.NewID(), ca.RoleWorker), nil); err != nil {
-		t.Fatal(err)
-	}
+	at.becomeWorker(newPKI(t, warden.NewID()).node(t, warden.NewID(), ca.RoleWorker))
 	at.start()
 	if at.info().State != StateRunning || exists(at.path(raftDir)) {
 		t.Error("the state is still there")

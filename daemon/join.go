@@ -143,6 +143,11 @@ func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer) (err error) {
 	if err := d.addresses.keep(d.cfg.StateDir); err != nil {
 		return err
 	}
+	if id.Role == ca.RoleManager {
+		if err := markNewManager(d.cfg.StateDir); err != nil {
+			return err
+		}
+	}
 	if err := writeIdentity(d.cfg.StateDir, id, recipient); err != nil {
 		return err
 	}

@@ -39,8 +39,9 @@ func Recover(ctx context.Context, r Recovery) (Recovered, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return none, warden.Hint(warden.Errorf(warden.CodeUninitialized, op, "%s belongs to no cluster", r.StateDir), "name the manager's state directory with --state-dir")
 	}
+	dir := stateDir{r.StateDir, r.Logger}
 	if err != nil {
-		return none, err
+		return none, dir.advise(err)
 	}
 	if kf.Role != ca.RoleManager {
 		return none, warden.Hint(warden.Errorf(warden.CodeNotManager, op, "this node is a worker and has no copy of the state"), "run this on a manager")
@@ -51,6 +52,9 @@ func Recover(ctx context.Context, r Recovery) (Recovered, error) {
 	}
 	defer unlock()
 	if kf, err = autolock.ReadKeyFile(path); err != nil { // the daemon may have written it until now
+		return none, err
+	}
+	if err := dir.checkLog(); err != nil {
 		return none, err
 	}
 	id, err := r.open(ctx, kf)
@@ -74,7 +78,7 @@ func Recover(ctx context.Context, r Recovery) (Recovered, error) {
 	if errors.Is(err, errDryRun) {
 		err = nil
 	}
-	return done, warden.Wrap(op, err)
+	return done, warden.Wrap(op, dir.advise(err))
 }
 
 // open returns what the key file holds.

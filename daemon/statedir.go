@@ -34,6 +34,11 @@ func (s stateDir) removeState() error {
 	return durable.RemoveAll(s.file(raftDir))
 }
 
+// removeManagerFiles removes what a demotion or a promotion has left behind if a crash cut it short.
+func (s stateDir) removeManagerFiles() error {
+	return errors.Join(s.removeState(), durable.RemoveAll(s.file(newManagerFile)))
+}
+
 // wipe removes everything that belongs to a cluster: the key file first and for good, without which the rest is nobody's. The other
 // way round a crash could leave a node that knows its key and no manager, and never hears that it was evicted.
 func (s stateDir) wipe(runs executor.Executor) error {
@@ -69,31 +74,6 @@ func (s stateDir) mark() error {
 
 func (s stateDir) unmark() error {
 	return durable.RemoveAll(s.file(unfinishedFile))
-}
-
-// orphaned refuses a state or tasks whose key file is missing, where nothing says that they were to go: the file may be on a
-// disk that is not mounted, and wiping loses what it belongs to. Errors: CodeCorrupt.
-func (s stateDir) orphaned() error {
-	if _, err := os.Lstat(s.file(unfinishedFile)); err == nil {
-		return nil
-	}
-	found := ""
-	if _, err := os.Lstat(s.file(filepath.Join(raftDir, "log.db"))); err == nil {
-		found = s.file(raftDir)
-	}
-	tasks := s.file(tasksDir)
-	held, err := holdsTasks(tasks)
-	if err != nil {
-		return warden.Recode(warden.CodeInternal, "looking for tasks", err)
-	}
-	if held {
-		found = tasks
-	}
-	if found == "" {
-		return nil
-	}
-	return warden.Hint(warden.Errorf(warden.CodeCorrupt, "reading "+s.file(keyFile), "the file is missing, but %s is not empty", found),
-		"restore the file. To delete everything and start as a new node instead, create the file "+s.file(unfinishedFile)+" and start the daemon again")
 }
 
 // holdsTasks reports whether there is a task in dir, or in a folder below it that an executor has for itself.

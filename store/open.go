@@ -160,8 +160,12 @@ func openStores(cfg Config) (*Stores, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkCoverage(cfg.Dir, log, snapshots); err != nil {
+		log.Close()
+		return nil, err
+	}
 	return &Stores{
-		Logs: rewindable{log}, Stable: log, Snapshots: snapshots, Close: log.Close, Require: log.Require,
+		Logs: rewindable{log}, Stable: log, Snapshots: notedSnapshots{snapshots, log, logger}, Close: log.Close, Require: log.Require,
 		Reseal: func(ctx context.Context) error {
 			if err := log.Reseal(ctx); err != nil {
 				return err

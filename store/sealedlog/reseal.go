@@ -363,6 +363,9 @@ func (sn *Snapshots) stale(r Rotating) (stale, left []string, err error) {
 	}
 	for _, id := range ids {
 		switch under, err := sn.underPrimary(r, id); {
+		case id != ids[0] && warden.CodeOf(err) == warden.CodeCorrupt:
+			// Nothing needs an older snapshot, so its damage must not hold up a rotation.
+			stale = append(stale, id)
 		case err != nil:
 			return nil, nil, err
 		case !under:

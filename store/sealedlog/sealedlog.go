@@ -12,6 +12,9 @@
 //   - A write that was acknowledged is on disk. A crash leaves the state before a write or after it.
 //   - The bytes of a file are checked before they are mapped, and a fault in the mapping is an error, not a crash.
 //
+// The callers notice a log or a snapshot that is missing as a whole: see daemon/damage.go and
+// store/coverage.go.
+//
 // What cannot be seen here: a file or directory that was rolled back as a whole, the loss of the last transaction together with its
 // meta page or, after a crash, of the last frames of the journal (both look like writes that power loss cut short), and an entry
 // that raft had replaced, put back at its index.
@@ -96,8 +99,8 @@ func (o owner) check(path string, header []byte) (int, error) {
 
 // hintCorrupt is what to do about a damaged file. Nothing is repaired by dropping data: a manager that forgot a vote or an
 // acknowledged entry could break the agreement of the others.
-const hintCorrupt = "nothing was changed; if the other managers are healthy, remove this one (`wardenctl node rm`), empty its state directory and join it again; " +
-	"otherwise restore this node's raft directory from a backup"
+const hintCorrupt = "if there are other managers, remove this one with `wardenctl node rm --force` and join it again as a new node. " +
+	"If this is the only manager, restore its state directory from a backup"
 
 func corrupt(path, why string, args ...any) error {
 	return warden.Hint(warden.Errorf(warden.CodeCorrupt, "opening "+path, why, args...), hintCorrupt)

@@ -447,12 +447,7 @@ func checkManager(base string, notes []string) error {
 	}
 	stage, id, err := readIdentity(base)
 	if errors.Is(err, fs.ErrNotExist) && (slices.Contains(notes, "left") || len(notes) == 0 || isLeaving(notes)) {
-		_, marked := os.Lstat(filepath.Join(state(base), "unfinished"))
-		_, logged := os.Lstat(filepath.Join(state(base), "raft", "log.db"))
-		if marked != nil && logged == nil {
-			return errors.New("a state without its key file, and nothing says that it may go")
-		}
-		return nil
+		return leftoversMayGo(base)
 	}
 	if err != nil {
 		return err
@@ -474,6 +469,9 @@ func checkManager(base string, notes []string) error {
 			}
 		}
 	}
+	if _, err := os.Lstat(filepath.Join(raftDir(base), "log.db")); err != nil {
+		return err
+	}
 	zones, err := zonesOnDisk(base, id)
 	if err != nil {
 		return err
@@ -482,6 +480,19 @@ func checkManager(base string, notes []string) error {
 		if !slices.Contains(zones, z) {
 			return fmt.Errorf("zone %s was acknowledged, found are %q", z, zones)
 		}
+	}
+	return nil
+}
+
+// leftoversMayGo wants a state directory without a key file to have nothing that the next start
+// takes for the loss of that file.
+func leftoversMayGo(base string) error {
+	if _, err := os.Lstat(filepath.Join(state(base), "unfinished")); err == nil {
+		return nil
+	}
+	replica, _ := os.ReadDir(raftDir(base))
+	if _, err := os.Lstat(filepath.Join(state(base), "identity", "node.crt")); err == nil || len(replica) > 0 {
+		return errors.New("a state or a certificate without its key file, and nothing says that it may go")
 	}
 	return nil
 }

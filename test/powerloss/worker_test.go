@@ -231,7 +231,7 @@ func checkNode(base string, notes []string) error {
 		if acked != 0 && acked < 4 {
 			return fmt.Errorf("%s is acknowledged, and the key file is gone", nodeStages[acked-1])
 		}
-		return nil
+		return leftoversMayGo(base)
 	}
 	if err != nil {
 		return err
@@ -267,7 +267,10 @@ func checkNode(base string, notes []string) error {
 		return fmt.Errorf("the list of managers: %w", err)
 	}
 	if id.Role == ca.RoleManager {
-		if _, err := os.Lstat(filepath.Join(raftDir(base), "log.db")); err != nil && acked < 3 {
+		if _, err := os.Lstat(filepath.Join(raftDir(base), "log.db")); err != nil {
+			if _, err := os.Lstat(filepath.Join(state(base), "identity", "new-manager")); err != nil || acked >= 3 {
+				return errors.New("a manager has no log, which its next start takes for damage")
+			}
 			return nil // it starts anew
 		}
 		_, err = zonesOnDisk(base, id)

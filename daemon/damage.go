@@ -1,0 +1,121 @@
+package daemon
+
+import (
+	"cmp"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+)
+
+// A file that is damaged says so when it is read. This file notices the files that are missing,
+// and says what an operator can do in both cases. Three rules tell a loss from a crash:
+//
+//   - A key file may be missing only while unfinishedFile exists, or before anything has followed
+//     it to the disk.
+//   - A manager's log may be missing only while newManagerFile exists.
+//   - A worker's list of managers is written before its key file, so it may never be missing.
+
+// has reports whether the state directory has a file or folder. A file that cannot be looked up
+// counts as present: the code that reads the file reports the error.
+func (s stateDir) has(name string) bool {
+	_, err := os.Lstat(s.file(name))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// orphaned returns CodeCorrupt if the key file is missing although the node had one. The file may
+// be on a disk that is not mounted, and a wipe would lose the state and the tasks.
+func (s stateDir) orphaned() error {
+	if s.has(unfinishedFile) {
+		return nil
+	}
+	held, err := holdsTasks(s.file(tasksDir))
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, "looking for tasks", err)
+	}
+	replica, _ := os.ReadDir(s.file(raftDir))
+	var found string
+	switch {
+	case held:
+		found = s.file(tasksDir) + " has tasks"
+	case len(replica) > 0:
+		found = s.file(raftDir) + " has the state of a cluster"
+	case s.has(certFile):
+		found = s.file(certFile) + " has the certificate of a node"
+	default:
+		return nil
+	}
+	return s.advise(warden.Errorf(warden.CodeCorrupt, "reading "+s.file(keyFile), "the file is missing, but %s", found))
+}
+
+// checkLog returns CodeCorrupt if the log of a manager is missing. A manager with an empty log in
+// its place would have forgotten its votes and the changes that it has acknowledged.
+func (s stateDir) checkLog() error {
+	if s.has(logFile) || s.has(newManagerFile) {
+		return nil
+	}
+	return s.advise(warden.Errorf(warden.CodeCorrupt, "opening "+s.file(logFile), "the file is missing, and with it changes that this manager has acknowledged"))
+}
+
+// unusableList returns the error for a list of managers that is missing or damaged.
+func (s stateDir) unusableList(role string, why error) error {
+	hint := "copy the file from another node of this cluster, and start the daemon again"
+	if role == ca.RoleManager {
+		hint = "delete the file and start the daemon again: a manager finds the other managers in its state"
+	}
+	return warden.Hint(warden.Recode(warden.CodeCorrupt, "reading "+s.file(managersFile), why), hint)
+}
+
+// advise gives an error about a damaged key file, log or snapshot the hint that fits this node.
+// Other errors stay as they are.
+func (s stateDir) advise(err error) error {
+	if code := warden.CodeOf(err); code != warden.CodeCorrupt && code != warden.CodeForeign {
+		return err
+	}
+	id, role := s.certified()
+	list, _ := readManagers(s.path)
+	managers := list.GetManagers()
+	others := slices.ContainsFunc(managers, func(m *api.ManagerInfo) bool { return m.NodeId != id })
+
+	const putBack = "if files were moved or their disk is not mounted, put them back. "
+	remove := "run `wardenctl node rm --force " + cmp.Or(id, "NODE") + "` on "
+	reset := "delete the folder " + s.file(identityDir) + ", create the empty file " + s.file(unfinishedFile) +
+		" and start the daemon: it stops this node's tasks and keeps their volumes. Then "
+	replace := remove + "another manager, or `warden recover` if the others have no majority. On this host, " + reset + "join the cluster again"
+	restore := "replace the two folders " + s.file(identityDir) + " and " + s.file(raftDir) + " with those of the latest backup"
+	switch {
+	case role == ca.RoleWorker || role == "" && !s.has(raftDir):
+		return warden.Hint(err, putBack+"Otherwise "+remove+"a manager. On this host, "+reset+"join the cluster again")
+	case id == "" || len(managers) == 0:
+		return warden.Hint(err, putBack+"Otherwise, if this is the only manager, "+restore+". If there are other managers, "+replace)
+	case others:
+		return warden.Hint(err, putBack+"Otherwise replace this manager, and do not restore a backup: "+replace)
+	}
+	return warden.Hint(err, putBack+"Otherwise, since this is the only manager, "+restore+
+		". Without a backup, the cluster is lost: "+reset+"create a new cluster")
+}
+
+// certified returns the ID and the role in the node's certificate file, or empty strings. Nothing
+// authenticates them, so they serve only for hints.
+func (s stateDir) certified() (id, role string) {
+	text, _ := os.ReadFile(s.file(certFile))
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return "", ""
+	}
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return "", ""
+	}
+	leaf, err := ca.Read(cert)
+	if err != nil {
+		return "", ""
+	}
+	return leaf.NodeID, leaf.Role
+}
