@@ -112,7 +112,7 @@ const (
 	SecretsDir      = "/run/secrets"
 	DefaultSocket   = "/run/warden/warden.sock"
 	DefaultStateDir = "/var/lib/warden"
-	TunnelPort      = 51820  // UDP, where nodes take each other's traffic; the next port is used, too, while keys change
+	TunnelPort      = 51820  // UDP, the default data path port: the tunnels between nodes use this port and the next one
 	PassPort        = 7790   // UDP, inside the tunnels: nodes pass callers from outside the cluster on to each other
 	ChosenPortMin   = 30_000 // of the published ports that the cluster chooses
 	ChosenPortMax   = 32_767

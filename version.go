@@ -31,5 +31,6 @@ const (
 	OfflineVersion    = 4 // zones whose tasks end on a node that is cut off for too long
 	ApprovalsVersion  = 4 // approvals of nodes that were away for long
 	RootsVersion      = 4 // root rotation, and root keys outside the state
+	DataPathVersion   = 5 // the UDP ports of the tunnels are a setting of the cluster
 	OutsidersVersion  = 5 // for programs outside the cluster: stored revocation lists, the CAs above the root, DNS names in leaves, directory-name constraints
 )

@@ -1194,6 +1194,7 @@ type UpdateClusterRequest struct {
 	UnlockRecipient   []byte                 `protobuf:"bytes,3,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`                                         // X25519 public key of a fresh unlock key, where autolock is turned on
 	AddressPoolsAdd   []string               `protobuf:"bytes,4,rep,name=address_pools_add,json=addressPoolsAdd,proto3" json:"address_pools_add,omitempty"`                                       // more prefixes for addresses of tasks and virtual IPs
 	PlacementStrategy PlacementStrategy      `protobuf:"varint,5,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"` // unspecified: as before
+	DataPathPort      uint32                 `protobuf:"varint,6,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`                                               // the first of the two UDP ports of the tunnels; 0: as before
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1261,6 +1262,13 @@ func (x *UpdateClusterRequest) GetPlacementStrategy() PlacementStrategy {
 		return x.PlacementStrategy
 	}
 	return PlacementStrategy_PLACEMENT_STRATEGY_UNSPECIFIED
+}
+
+func (x *UpdateClusterRequest) GetDataPathPort() uint32 {
+	if x != nil {
+		return x.DataPathPort
+	}
+	return 0
 }
 
 type RotateUnlockKeyRequest struct {
@@ -3510,6 +3518,7 @@ type StatusReply struct {
 	ServicesHostNetwork  uint32                 `protobuf:"varint,23,opt,name=services_host_network,json=servicesHostNetwork,proto3" json:"services_host_network,omitempty"`    // whose tasks use the host network, asked for or by default
 	ServicesNetworkUnset uint32                 `protobuf:"varint,24,opt,name=services_network_unset,json=servicesNetworkUnset,proto3" json:"services_network_unset,omitempty"` // whose tasks are on the engine's default bridge: images from before apply version 3
 	AddressPools         []string               `protobuf:"bytes,25,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                            // prefixes for the addresses of tasks and virtual IPs
+	DataPathPort         uint32                 `protobuf:"varint,40,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`                         // the first of the two UDP ports of the tunnels; 0: the default
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -3717,6 +3726,13 @@ func (x *StatusReply) GetAddressPools() []string {
 		return x.AddressPools
 	}
 	return nil
+}
+
+func (x *StatusReply) GetDataPathPort() uint32 {
+	if x != nil {
+		return x.DataPathPort
+	}
+	return 0
 }
 
 // Facts is what a daemon counts and knows: the one source of the metrics and of `wardenctl status --json`. Counters and
@@ -5345,13 +5361,14 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\x88\x02\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xae\x02\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
 	"\x10unlock_recipient\x18\x03 \x01(\fR\x0funlockRecipient\x12*\n" +
 	"\x11address_pools_add\x18\x04 \x03(\tR\x0faddressPoolsAdd\x12K\n" +
-	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategyB\v\n" +
+	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12$\n" +
+	"\x0edata_path_port\x18\x06 \x01(\rR\fdataPathPortB\v\n" +
 	"\t_autolock\"C\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
 	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\"\x12\n" +
@@ -5537,7 +5554,7 @@ const file_control_proto_rawDesc = "" +
 	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\x04R\x04slot\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xfc\x06\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xa2\a\n" +
 	"\vStatusReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -5565,7 +5582,8 @@ const file_control_proto_rawDesc = "" +
 	"\bnetworks\x18\x16 \x01(\rR\bnetworks\x122\n" +
 	"\x15services_host_network\x18\x17 \x01(\rR\x13servicesHostNetwork\x124\n" +
 	"\x16services_network_unset\x18\x18 \x01(\rR\x14servicesNetworkUnset\x12#\n" +
-	"\raddress_pools\x18\x19 \x03(\tR\faddressPools\"\xfa\x01\n" +
+	"\raddress_pools\x18\x19 \x03(\tR\faddressPools\x12$\n" +
+	"\x0edata_path_port\x18( \x01(\rR\fdataPathPort\"\xfa\x01\n" +
 	"\x05Facts\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12(\n" +

@@ -126,6 +126,7 @@ type InitRequest struct {
 	UnlockRecipient   []byte                 `protobuf:"bytes,5,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`          // with autolock: the X25519 public key of the unlock key, which the caller made and keeps
 	AddressPools      []string               `protobuf:"bytes,6,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                   // prefixes for the addresses of tasks and virtual IPs; none: the first usual one that overlaps no route of this host
 	AddressMaskLength uint32                 `protobuf:"varint,7,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"` // prefix length of the blocks that the pools are cut into; 0: the default
+	DataPathPort      uint32                 `protobuf:"varint,12,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`               // the first of the two UDP ports of the tunnels; 0: the default
 	RootKms           string                 `protobuf:"bytes,8,opt,name=root_kms,json=rootKms,proto3" json:"root_kms,omitempty"`                                  // the URI of the root key in an HSM
 	// A root whose key the caller keeps, its first issuing CA (both DER) and that CA's key (PKCS #8). The root names the ID of the cluster.
 	RootCert      []byte `protobuf:"bytes,9,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
@@ -211,6 +212,13 @@ func (x *InitRequest) GetAddressPools() []string {
 func (x *InitRequest) GetAddressMaskLength() uint32 {
 	if x != nil {
 		return x.AddressMaskLength
+	}
+	return 0
+}
+
+func (x *InitRequest) GetDataPathPort() uint32 {
+	if x != nil {
+		return x.DataPathPort
 	}
 	return 0
 }
@@ -906,7 +914,7 @@ const file_local_proto_rawDesc = "" +
 	"\x0eReconnectReply\x12\x1d\n" +
 	"\n" +
 	"manager_id\x18\x01 \x01(\tR\tmanagerId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xbb\x03\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xe1\x03\n" +
 	"\vInitRequest\x12\x1c\n" +
 	"\tadvertise\x18\x01 \x01(\tR\tadvertise\x12\x1a\n" +
 	"\bautolock\x18\x02 \x01(\bR\bautolock\x12\x1e\n" +
@@ -914,7 +922,8 @@ const file_local_proto_rawDesc = "" +
 	"\favailability\x18\x04 \x01(\x0e2\x17.warden.v1.AvailabilityR\favailability\x12)\n" +
 	"\x10unlock_recipient\x18\x05 \x01(\fR\x0funlockRecipient\x12#\n" +
 	"\raddress_pools\x18\x06 \x03(\tR\faddressPools\x12.\n" +
-	"\x13address_mask_length\x18\a \x01(\rR\x11addressMaskLength\x12\x19\n" +
+	"\x13address_mask_length\x18\a \x01(\rR\x11addressMaskLength\x12$\n" +
+	"\x0edata_path_port\x18\f \x01(\rR\fdataPathPort\x12\x19\n" +
 	"\broot_kms\x18\b \x01(\tR\arootKms\x12\x1b\n" +
 	"\troot_cert\x18\t \x01(\fR\brootCert\x12!\n" +
 	"\fissuing_cert\x18\n" +

@@ -17,6 +17,10 @@ const (
 	FindingLarge   = "mtu"            // only small packets get through
 )
 
+// FindingDiverted is the class of a finding about a foreign policy rule that takes the cluster's
+// traffic. The node answers no peer, so managers leave out what the peers find about the node.
+const FindingDiverted = "policy-rule"
+
 // Word returns the protocol as users write it; "" for one that does not exist.
 func (p Protocol) Word() string {
 	switch p {

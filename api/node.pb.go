@@ -1491,11 +1491,12 @@ type NetworkSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Zone          string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
 	Number        uint32                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`                      // its own
-	Blocks        []string               `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`                        // prefixes of its tasks
-	Pools         []string               `protobuf:"bytes,5,rep,name=pools,proto3" json:"pools,omitempty"`                          // all prefixes with addresses of tasks and virtual IPs
-	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`                         // the node has to have a tunnel key of this epoch
-	HostPorts     []*HostPort            `protobuf:"bytes,7,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"` // ports of the node that its tasks may call
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`                                   // its own
+	Blocks        []string               `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`                                     // prefixes of its tasks
+	Pools         []string               `protobuf:"bytes,5,rep,name=pools,proto3" json:"pools,omitempty"`                                       // all prefixes with addresses of tasks and virtual IPs
+	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`                                      // the node has to have a tunnel key of this epoch
+	HostPorts     []*HostPort            `protobuf:"bytes,7,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`              // ports of the node that its tasks may call
+	DataPathPort  uint32                 `protobuf:"varint,20,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"` // the first of the two UDP ports for new tunnel keys; 0: the default
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1577,6 +1578,13 @@ func (x *NetworkSettings) GetHostPorts() []*HostPort {
 		return x.HostPorts
 	}
 	return nil
+}
+
+func (x *NetworkSettings) GetDataPathPort() uint32 {
+	if x != nil {
+		return x.DataPathPort
+	}
+	return 0
 }
 
 // NetworkScope is a part of one table that the node has a copy of. The table "peers/ZONE" has the nodes that nodes of the zone may exchange
@@ -2490,7 +2498,7 @@ const file_node_proto_rawDesc = "" +
 	"NetworkSet\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x126\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1a.warden.v1.NetworkSettingsR\bsettings\x12/\n" +
-	"\x06scopes\x18\x03 \x03(\v2\x17.warden.v1.NetworkScopeR\x06scopes\"\xcf\x01\n" +
+	"\x06scopes\x18\x03 \x03(\v2\x17.warden.v1.NetworkScopeR\x06scopes\"\xf5\x01\n" +
 	"\x0fNetworkSettings\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x18\n" +
@@ -2499,7 +2507,8 @@ const file_node_proto_rawDesc = "" +
 	"\x05pools\x18\x05 \x03(\tR\x05pools\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x122\n" +
 	"\n" +
-	"host_ports\x18\a \x03(\v2\x13.warden.v1.HostPortR\thostPorts\"\xab\x03\n" +
+	"host_ports\x18\a \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x12$\n" +
+	"\x0edata_path_port\x18\x14 \x01(\rR\fdataPathPort\"\xab\x03\n" +
 	"\fNetworkScope\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +

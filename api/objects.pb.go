@@ -1221,6 +1221,7 @@ type Cluster struct {
 	AddressPools        []string               `protobuf:"bytes,31,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                                                  // prefixes that blocks of addresses are cut from; never empty from apply version 3 on
 	AddressMaskLength   uint32                 `protobuf:"varint,32,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"`                                // prefix length of such a block
 	TunnelEpoch         uint64                 `protobuf:"varint,33,opt,name=tunnel_epoch,json=tunnelEpoch,proto3" json:"tunnel_epoch,omitempty"`                                                    // when it rises, all nodes make new keys for the traffic between them
+	DataPathPort        uint32                 `protobuf:"varint,70,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`                                               // the first of the two UDP ports of the tunnels; 0: the default. From apply version 5 on
 	PlacementStrategy   PlacementStrategy      `protobuf:"varint,34,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"` // of services that choose none; from apply version 4 on
 	OldIssuers          []*IssuedCertificate   `protobuf:"bytes,35,rep,name=old_issuers,json=oldIssuers,proto3" json:"old_issuers,omitempty"`                                                        // issuing CAs before the present one that have not expired; those that were replaced from apply version 4 on
 	// The rest is from apply version 4 on.
@@ -1438,6 +1439,13 @@ func (x *Cluster) GetAddressMaskLength() uint32 {
 func (x *Cluster) GetTunnelEpoch() uint64 {
 	if x != nil {
 		return x.TunnelEpoch
+	}
+	return 0
+}
+
+func (x *Cluster) GetDataPathPort() uint32 {
+	if x != nil {
+		return x.DataPathPort
 	}
 	return 0
 }
@@ -6120,7 +6128,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xda\f\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\x80\r\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -6146,7 +6154,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x14recovered_generation\x18\x1e \x01(\x04R\x13recoveredGeneration\x12#\n" +
 	"\raddress_pools\x18\x1f \x03(\tR\faddressPools\x12.\n" +
 	"\x13address_mask_length\x18  \x01(\rR\x11addressMaskLength\x12!\n" +
-	"\ftunnel_epoch\x18! \x01(\x04R\vtunnelEpoch\x12K\n" +
+	"\ftunnel_epoch\x18! \x01(\x04R\vtunnelEpoch\x12$\n" +
+	"\x0edata_path_port\x18F \x01(\rR\fdataPathPort\x12K\n" +
 	"\x12placement_strategy\x18\" \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12=\n" +
 	"\vold_issuers\x18# \x03(\v2\x1c.warden.v1.IssuedCertificateR\n" +
 	"oldIssuers\x123\n" +

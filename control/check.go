@@ -132,11 +132,12 @@ func judge(d *diagnosis, answers []checked) (found []*api.NodeFinding) {
 				Finding: &api.NetworkFinding{Class: f.Class, Text: named(d.v, f.Text), Hint: named(d.v, f.Hint), PeerId: f.PeerId}})
 		}
 	}
-	lost, silent := map[string]bool{}, map[string]bool{}
+	lost, silent, diverted := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	ways := map[way]*api.NetworkFinding{}
 	for _, a := range answers {
 		lost[a.nodeID] = lost[a.nodeID] || a.lost != nil
 		for _, f := range a.found {
+			diverted[a.nodeID] = diverted[a.nodeID] || f.GetClass() == api.FindingDiverted
 			if f.GetPeerId() == "" || !slices.Contains(joined, f.Class) {
 				find(a.nodeID, f)
 				continue
@@ -154,7 +155,7 @@ func judge(d *diagnosis, answers []checked) (found []*api.NodeFinding) {
 		if d.isDown(w.to) && !lost[w.to] {
 			find(w.to, absent(d, checked{nodeID: w.to}, silent[w.to]))
 		}
-		if back := ways[way{w.to, w.from}]; lost[w.to] || d.isDown(w.to) || back.GetClass() == api.FindingOneWay && ways[w].Class == api.FindingSilent {
+		if back := ways[way{w.to, w.from}]; lost[w.to] || diverted[w.to] || d.isDown(w.to) || back.GetClass() == api.FindingOneWay && ways[w].Class == api.FindingSilent {
 			delete(ways, w) // its host has another trouble, or the other end knows more
 		}
 	}

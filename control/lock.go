@@ -43,6 +43,12 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 				c.PlacementStrategy, changed = to, true
 			}
 		}
+		if r.DataPathPort != 0 && api.DataPathOf(r.DataPathPort) != api.DataPathOf(c.DataPathPort) {
+			if err := moveDataPath(op, c, s.cfg.Store.View().Nodes(), r.DataPathPort); err != nil {
+				return false, err
+			}
+			changed = true
+		}
 		for _, pool := range r.AddressPoolsAdd {
 			if err := needsNetworks(op, c.ApplyVersion); err != nil {
 				return false, err

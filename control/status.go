@@ -24,6 +24,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r := &api.StatusReply{
 		ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID, LeaderId: st.Leader(), AppliedIndex: st.AppliedIndex(), CommitIndex: st.CommitIndex(),
 		Autolock: c.GetAutolock(), Services: uint32(len(v.Services())), Secrets: uint32(len(v.Secrets())), Networks: uint32(len(v.Networks())), AddressPools: c.GetAddressPools(),
+		DataPathPort: c.GetDataPathPort(),
 	}
 	if v.ApplyVersion() >= warden.NetworksVersion {
 		for _, sv := range v.Services() {
@@ -83,6 +84,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	}
 	r.Unwell = append(r.Unwell, pausedUpdates(v)...)
 	r.Notes = append(r.Notes, sharedRoots(v)...)
+	r.Notes = append(r.Notes, tunnelNotes(c, v.Nodes())...)
 	report{r}.authority(v, now)
 	if r.Managers > 0 && r.Managers%2 == 0 {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d managers tolerate no more failures than %d: use an odd number", r.Managers, r.Managers-1))

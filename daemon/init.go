@@ -40,6 +40,9 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if ttl < warden.LeafTTLMin || ttl > warden.LeafTTLMax {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "a certificate lifetime of %s is not between %s and %s", ttl, warden.LeafTTLMin, warden.LeafTTLMax)
 	}
+	if err := api.DataPathOf(r.DataPathPort).Check(); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	address, err := d.addresses.first(ctx, r.Advertise)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
@@ -70,6 +73,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 		return nil, err
 	}
 	cluster.AddressPools, cluster.AddressMaskLength = poolsFor(r.AddressPools), r.AddressMaskLength
+	cluster.DataPathPort = r.DataPathPort
 	node := &api.Node{
 		Id: reply.NodeId, Hostname: d.cfg.hostname(), Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER, Zone: warden.DefaultZone,
 		Availability: r.Availability, Address: address, LeafRole: api.Role_ROLE_MANAGER, LeafZone: warden.DefaultZone, LeafGeneration: 1,

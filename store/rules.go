@@ -126,6 +126,9 @@ func (x *tx) ruleCluster(old, next *api.Cluster) error {
 	if next.GetApplyVersion() >= 4 && !next.GetPlacementStrategy().Known() {
 		return invalid("the placement strategy is unknown")
 	}
+	if err := x.ruleDataPath(old, next); err != nil {
+		return err
+	}
 	if old == nil {
 		if x.cluster() != nil {
 			return warden.Errorf(warden.CodeExists, "", "the cluster record exists already")

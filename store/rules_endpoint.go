@@ -174,7 +174,7 @@ func (x *tx) portFree(next *api.Service, p *api.PortConfig) error {
 		}
 	}
 	if p.GetProtocol() == api.Protocol_PROTOCOL_UDP {
-		if at := p.GetPublished(); at == warden.TunnelPort || at == warden.TunnelPort+1 {
+		if at := p.GetPublished(); x.dataPath().Has(at) {
 			return warden.Errorf(warden.CodeInUse, "", "port %d/udp is taken: the nodes use it for the traffic between them", at)
 		}
 		return nil

@@ -268,6 +268,7 @@ func (h *health) writeCounts(line func(string, string, ...any), st *api.StatusRe
 	line("Secrets", "%d", st.GetSecrets())
 	line("Networks", "%d", st.GetNetworks())
 	line("Address pools", "%s", strings.Join(st.GetAddressPools(), ", "))
+	line("Data path", "UDP ports %s", api.DataPathOf(st.GetDataPathPort()))
 	line("Tasks", "%d of %d running", st.GetTasksRunning(), st.GetTasksWanted())
 }
 
@@ -351,6 +352,7 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"Secrets", st.GetSecrets()},
 		{"Networks", st.GetNetworks()},
 		{"AddressPools", dockerview.List(st.GetAddressPools())},
+		{"DataPathPort", api.DataPathOf(st.GetDataPathPort()).Ports()[0]},
 		{"ServicesOnHostNetwork", st.GetServicesHostNetwork()},
 		{"ServicesWithoutNetworkField", st.GetServicesNetworkUnset()},
 		{"Problems", dockerview.List(problemLines(st.GetProblems()))},

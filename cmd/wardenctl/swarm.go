@@ -23,6 +23,7 @@ func swarmUpdateCommand(c *cli) *cobra.Command {
 		lock   bool
 		pools  []string
 		place  api.PlacementStrategy
+		port   uint32
 	)
 	cmd := &cobra.Command{
 		Use:   "update",
@@ -36,13 +37,16 @@ be read without it. ` + rotationReach + `
 
 --addr-pool-add gives the cluster more addresses for tasks and virtual IPs. Existing addresses stay.
 
+--data-path-port moves the traffic between nodes to this UDP port and the next one. Open both ports in all firewalls first. Open connections
+continue: each node creates a new tunnel key on a new port, and keeps its old port until its peers have reached the new one.
+
 --placement-strategy says which node gets a task where several fit, for services that choose no strategy themselves: "spread" takes the one with the
 fewest tasks of the service, "binpack" the one with the most tasks, so that others stay empty, and "random" any. Tasks that run stay where they are.`,
 		Example: "  wardenctl swarm update --cert-expiry 30d\n  wardenctl swarm update --autolock=true",
 		Args:    takes(0, 0),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
-				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place}
+				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place, DataPathPort: port}
 				if len(pools) > 0 {
 					if err := d.needs(ctx, warden.NetworksVersion, "--addr-pool-add"); err != nil {
 						return err
@@ -53,11 +57,16 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 						return err
 					}
 				}
+				if port != 0 {
+					if err := d.needs(ctx, warden.DataPathVersion, "--data-path-port"); err != nil {
+						return err
+					}
+				}
 				if cmd.Flags().Changed("autolock") {
 					return updateAutolock(c, ctx, d, request, lock)
 				}
-				if expiry == 0 && len(pools) == 0 && place == 0 {
-					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --addr-pool-add or --placement-strategy")
+				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 {
+					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --addr-pool-add, --data-path-port or --placement-strategy")
 				}
 				reply, err := d.control.UpdateCluster(ctx, request)
 				if err != nil {
@@ -71,6 +80,7 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 	}
 	flagOf(cmd.Flags(), &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d", parseDuration)
 	cmd.Flags().BoolVar(&lock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
+	dataPathFlag(cmd.Flags(), &port, "")
 	flagOf(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", parseStrategy)
 	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil, "`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")
 	return cmd

@@ -33,7 +33,9 @@ only with --availability active. The command that is printed for workers contain
 The key of the root CA is in the replicated state, unless --root-out writes it to a file or --root-kms keeps it in an HSM. "swarm ca" changes that later.
 
 Tasks and virtual IPs get their addresses from --default-addr-pool. The pool must not contain addresses that nodes or tasks have to reach outside the
-cluster. By default, the command chooses a pool that overlaps no route of this host. "swarm update --addr-pool-add" adds more later.`,
+cluster. By default, the command chooses a pool that overlaps no route of this host. "swarm update --addr-pool-add" adds more later.
+
+The traffic between nodes uses two UDP ports: --data-path-port and the next one. Choose another port if a host runs a WireGuard VPN on 51820.`,
 		Example: "  wardenctl swarm init --autolock --advertise-addr 192.0.2.1:2377\n  wardenctl swarm init --cert-expiry 30d --advertise-addr eth0",
 		Args:    takes(0, 0),
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
@@ -45,6 +47,9 @@ cluster. By default, the command chooses a pool that overlaps no route of this h
 		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
 			defer root.wipe()
 			request.LeafTtlNs = int64(expiry)
+			if err := d.knowsDataPath(ctx, request.DataPathPort); err != nil {
+				return err
+			}
 			if !request.Autolock {
 				reply, err := root.init(ctx, d, &request)
 				if err != nil {
@@ -75,6 +80,7 @@ cluster. By default, the command chooses a pool that overlaps no route of this h
 	flagOf(flags, &request.Availability, "availability", "active|pause|drain", "whether this node runs tasks (default drain)", parseAvailability)
 	flags.StringArrayVar(&request.AddressPools, "default-addr-pool", nil, "`PREFIX` for the addresses of tasks and virtual IPs, such as 10.192.0.0/12 (repeatable; default: detected)")
 	flags.Uint32Var(&request.AddressMaskLength, "default-addr-pool-mask-length", 0, "prefix `LENGTH` of the blocks that nodes and networks get from the pool (default 26)")
+	dataPathFlag(flags, &request.DataPathPort, " (default 51820)")
 	root.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("root-out", "root-kms")
 	return cmd

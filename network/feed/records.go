@@ -58,7 +58,8 @@ func realIPs(n *api.Node) (ips []string) {
 
 // settingsOf returns what concerns the node itself. pools are all that its zone has to know. Pure.
 func settingsOf(c *api.Cluster, z *api.Zone, n *api.Node, blocks []*api.AddressBlock, pools []string) *api.NetworkSettings {
-	s := &api.NetworkSettings{Zone: n.GetZone(), Number: n.GetNetwork().GetNumber(), Address: n.GetNetwork().GetAddress(), Pools: pools, Epoch: c.GetTunnelEpoch(), HostPorts: z.GetHostPorts()}
+	s := &api.NetworkSettings{Zone: n.GetZone(), Number: n.GetNetwork().GetNumber(), Address: n.GetNetwork().GetAddress(), Pools: pools, Epoch: c.GetTunnelEpoch(), HostPorts: z.GetHostPorts(),
+		DataPathPort: c.GetDataPathPort()}
 	for _, b := range blocks {
 		s.Blocks = append(s.Blocks, b.GetPrefix())
 	}

@@ -1,0 +1,60 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// moveDataPath gives the cluster's record another data path port, and a new epoch of the tunnels:
+// nodes take the port with their next keys. Errors: CodeUnsupported while a node would ignore the
+// setting. The store checks the port.
+func moveDataPath(op string, c *api.Cluster, nodes []*api.Node, port uint32) error {
+	if c.ApplyVersion < warden.DataPathVersion {
+		return upgradeFirst(op, "older managers would ignore the data path port")
+	}
+	var old []string
+	for _, n := range nodes {
+		if d := n.GetDescription(); d.GetNetwork() != nil && d.GetApplyVersion() < warden.DataPathVersion {
+			old = append(old, n.Hostname)
+		}
+	}
+	if len(old) > 0 {
+		slices.Sort(old)
+		return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "these nodes run a version that would ignore the data path port: %s", some(old)),
+			"upgrade or remove the nodes first")
+	}
+	c.DataPathPort = port
+	c.TunnelEpoch++
+	return nil
+}
+
+// tunnelNotes names the nodes that should run tasks but cannot connect them, and the nodes that
+// listen on a port outside the cluster's data path. Pure.
+func tunnelNotes(c *api.Cluster, nodes []*api.Node) (notes []string) {
+	path := api.DataPathOf(c.GetDataPathPort())
+	unable := map[string][]string{} // host names by reason
+	var elsewhere []string
+	for _, n := range nodes {
+		r := n.GetDescription().GetNetwork()
+		if why := r.GetTrouble(); why != "" && len(r.GetKeys()) == 0 && n.Availability == api.Availability_AVAILABILITY_ACTIVE {
+			unable[why] = append(unable[why], n.Hostname)
+		}
+		if slices.ContainsFunc(r.GetKeys(), func(k *api.TunnelKey) bool { return !path.Has(k.GetPort()) }) {
+			elsewhere = append(elsewhere, n.Hostname)
+		}
+	}
+	for why, names := range unable {
+		slices.Sort(names)
+		notes = append(notes, fmt.Sprintf("tasks with networks or published ports cannot run on %s: %s", some(names), why))
+	}
+	slices.Sort(notes)
+	notes = atMost(notes)
+	if len(elsewhere) > 0 {
+		slices.Sort(elsewhere)
+		notes = append(notes, fmt.Sprintf("not all nodes have moved to UDP ports %s; keep the old ports open for %s. If this lasts for minutes, run `wardenctl network check`", path, some(elsewhere)))
+	}
+	return notes
+}
