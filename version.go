@@ -33,4 +33,5 @@ const (
 	RootsVersion      = 4 // root rotation, and root keys outside the state
 	DataPathVersion   = 5 // the UDP ports of the tunnels are a setting of the cluster
 	OutsidersVersion  = 5 // for programs outside the cluster: stored revocation lists, the CAs above the root, DNS names in leaves, directory-name constraints
+	ResetTimeVersion  = 5 // operators take the cluster's time back
 )

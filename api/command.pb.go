@@ -165,6 +165,7 @@ type Operation struct {
 	//	*Operation_CountNodes
 	//	*Operation_Rebalance
 	//	*Operation_WithdrawJoin
+	//	*Operation_ResetTime
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -297,6 +298,15 @@ func (x *Operation) GetWithdrawJoin() *WithdrawJoin {
 	return nil
 }
 
+func (x *Operation) GetResetTime() *ResetTime {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_ResetTime); ok {
+			return x.ResetTime
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -341,6 +351,10 @@ type Operation_WithdrawJoin struct {
 	WithdrawJoin *WithdrawJoin `protobuf:"bytes,20,opt,name=withdraw_join,json=withdrawJoin,proto3,oneof"` // from apply version 2 on
 }
 
+type Operation_ResetTime struct {
+	ResetTime *ResetTime `protobuf:"bytes,21,opt,name=reset_time,json=resetTime,proto3,oneof"` // from apply version 5 on
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -360,6 +374,8 @@ func (*Operation_CountNodes) isOperation_Of() {}
 func (*Operation_Rebalance) isOperation_Of() {}
 
 func (*Operation_WithdrawJoin) isOperation_Of() {}
+
+func (*Operation_ResetTime) isOperation_Of() {}
 
 // Put writes one object. expect is the version that the object must have now; 0: it must not exist.
 type Put struct {
@@ -938,6 +954,44 @@ func (x *WithdrawJoin) GetNodeId() string {
 	return ""
 }
 
+// ResetTime takes the time of the state back to the time of the command, together with all stored
+// times that are later. It revokes all join tokens and approvals. Only a local user can be its actor.
+type ResetTime struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetTime) Reset() {
+	*x = ResetTime{}
+	mi := &file_command_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetTime) ProtoMessage() {}
+
+func (x *ResetTime) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
+func (*ResetTime) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{13}
+}
+
 // Result is the result of applying a command. Those of the last requests are kept, so that a repeated request ID gets the same result.
 type Result struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -952,7 +1006,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +1018,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +1031,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{13}
+	return file_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -1033,7 +1087,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1099,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1112,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{14}
+	return file_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -1127,7 +1181,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1193,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1206,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{15}
+	return file_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -1185,7 +1239,7 @@ const file_command_proto_rawDesc = "" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x124\n" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
-	"operations\"\xb7\x04\n" +
+	"operations\"\xee\x04\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -1198,7 +1252,9 @@ const file_command_proto_rawDesc = "" +
 	"\vcount_nodes\x18\b \x01(\v2\x15.warden.v1.CountNodesH\x00R\n" +
 	"countNodes\x124\n" +
 	"\trebalance\x18\t \x01(\v2\x14.warden.v1.RebalanceH\x00R\trebalance\x12>\n" +
-	"\rwithdraw_join\x18\x14 \x01(\v2\x17.warden.v1.WithdrawJoinH\x00R\fwithdrawJoinB\x04\n" +
+	"\rwithdraw_join\x18\x14 \x01(\v2\x17.warden.v1.WithdrawJoinH\x00R\fwithdrawJoin\x125\n" +
+	"\n" +
+	"reset_time\x18\x15 \x01(\v2\x14.warden.v1.ResetTimeH\x00R\tresetTimeB\x04\n" +
 	"\x02of\"H\n" +
 	"\x03Put\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12\x16\n" +
@@ -1240,7 +1296,8 @@ const file_command_proto_rawDesc = "" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\x04R\x05nodes\"'\n" +
 	"\fWithdrawJoin\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"v\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\v\n" +
+	"\tResetTime\"v\n" +
 	"\x06Result\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
@@ -1275,7 +1332,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),           // 0: warden.v1.Actor
 	(*Command)(nil),         // 1: warden.v1.Command
@@ -1290,14 +1347,15 @@ var file_command_proto_goTypes = []any{
 	(*Rebalance)(nil),       // 10: warden.v1.Rebalance
 	(*CountNodes)(nil),      // 11: warden.v1.CountNodes
 	(*WithdrawJoin)(nil),    // 12: warden.v1.WithdrawJoin
-	(*Result)(nil),          // 13: warden.v1.Result
-	(*SnapshotHeader)(nil),  // 14: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),    // 15: warden.v1.StoredResult
-	(*Object)(nil),          // 16: warden.v1.Object
-	(Kind)(0),               // 17: warden.v1.Kind
-	(*TaskStatus)(nil),      // 18: warden.v1.TaskStatus
-	(*NodeDescription)(nil), // 19: warden.v1.NodeDescription
-	(UpdateState)(0),        // 20: warden.v1.UpdateState
+	(*ResetTime)(nil),       // 13: warden.v1.ResetTime
+	(*Result)(nil),          // 14: warden.v1.Result
+	(*SnapshotHeader)(nil),  // 15: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),    // 16: warden.v1.StoredResult
+	(*Object)(nil),          // 17: warden.v1.Object
+	(Kind)(0),               // 18: warden.v1.Kind
+	(*TaskStatus)(nil),      // 19: warden.v1.TaskStatus
+	(*NodeDescription)(nil), // 20: warden.v1.NodeDescription
+	(UpdateState)(0),        // 21: warden.v1.UpdateState
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -1312,17 +1370,18 @@ var file_command_proto_depIdxs = []int32{
 	11, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
 	10, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
 	12, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	16, // 12: warden.v1.Put.object:type_name -> warden.v1.Object
-	17, // 13: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	18, // 14: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	19, // 15: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	20, // 16: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	13, // 17: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	13, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	17, // 13: warden.v1.Put.object:type_name -> warden.v1.Object
+	18, // 14: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	19, // 15: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	20, // 16: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	21, // 17: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	14, // 18: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -1342,6 +1401,7 @@ func file_command_proto_init() {
 		(*Operation_CountNodes)(nil),
 		(*Operation_Rebalance)(nil),
 		(*Operation_WithdrawJoin)(nil),
+		(*Operation_ResetTime)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1349,7 +1409,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1577,6 +1577,118 @@ func (*RotateTunnelKeysRequest) Descriptor() ([]byte, []int) {
 	return file_control_proto_rawDescGZIP(), []int{20}
 }
 
+type ResetTimeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Force         bool                   `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"` // also if the root CA is not valid yet by the managers' clocks
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetTimeRequest) Reset() {
+	*x = ResetTimeRequest{}
+	mi := &file_control_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetTimeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetTimeRequest) ProtoMessage() {}
+
+func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetTimeRequest.ProtoReflect.Descriptor instead.
+func (*ResetTimeRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ResetTimeRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+type ResetTimeReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FromNs        int64                  `protobuf:"varint,1,opt,name=from_ns,json=fromNs,proto3" json:"from_ns,omitempty"` // the cluster's time before; 0: it was not ahead, and nothing was changed
+	ToNs          int64                  `protobuf:"varint,2,opt,name=to_ns,json=toNs,proto3" json:"to_ns,omitempty"`       // the leader's clock
+	Done          []string               `protobuf:"bytes,3,rep,name=done,proto3" json:"done,omitempty"`
+	Todo          []string               `protobuf:"bytes,4,rep,name=todo,proto3" json:"todo,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetTimeReply) Reset() {
+	*x = ResetTimeReply{}
+	mi := &file_control_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetTimeReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetTimeReply) ProtoMessage() {}
+
+func (x *ResetTimeReply) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetTimeReply.ProtoReflect.Descriptor instead.
+func (*ResetTimeReply) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ResetTimeReply) GetFromNs() int64 {
+	if x != nil {
+		return x.FromNs
+	}
+	return 0
+}
+
+func (x *ResetTimeReply) GetToNs() int64 {
+	if x != nil {
+		return x.ToNs
+	}
+	return 0
+}
+
+func (x *ResetTimeReply) GetDone() []string {
+	if x != nil {
+		return x.Done
+	}
+	return nil
+}
+
+func (x *ResetTimeReply) GetTodo() []string {
+	if x != nil {
+		return x.Todo
+	}
+	return nil
+}
+
 type CreateTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Role          Role                   `protobuf:"varint,1,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
@@ -1592,7 +1704,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_control_proto_msgTypes[21]
+	mi := &file_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1716,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[21]
+	mi := &file_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1729,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{21}
+	return file_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateTokenRequest) GetRole() Role {
@@ -1682,7 +1794,7 @@ type CreateTokenReply struct {
 
 func (x *CreateTokenReply) Reset() {
 	*x = CreateTokenReply{}
-	mi := &file_control_proto_msgTypes[22]
+	mi := &file_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1806,7 @@ func (x *CreateTokenReply) String() string {
 func (*CreateTokenReply) ProtoMessage() {}
 
 func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[22]
+	mi := &file_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1819,7 @@ func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateTokenReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{22}
+	return file_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreateTokenReply) GetId() string {
@@ -1761,7 +1873,7 @@ type UpdateNodeRequest struct {
 
 func (x *UpdateNodeRequest) Reset() {
 	*x = UpdateNodeRequest{}
-	mi := &file_control_proto_msgTypes[23]
+	mi := &file_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +1885,7 @@ func (x *UpdateNodeRequest) String() string {
 func (*UpdateNodeRequest) ProtoMessage() {}
 
 func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[23]
+	mi := &file_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +1898,7 @@ func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodeRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{23}
+	return file_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdateNodeRequest) GetReference() string {
@@ -1856,7 +1968,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_control_proto_msgTypes[24]
+	mi := &file_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1868,7 +1980,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[24]
+	mi := &file_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1881,7 +1993,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{24}
+	return file_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RemoveNodeRequest) GetReference() string {
@@ -1924,7 +2036,7 @@ type RemoveNodeReply struct {
 
 func (x *RemoveNodeReply) Reset() {
 	*x = RemoveNodeReply{}
-	mi := &file_control_proto_msgTypes[25]
+	mi := &file_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1936,7 +2048,7 @@ func (x *RemoveNodeReply) String() string {
 func (*RemoveNodeReply) ProtoMessage() {}
 
 func (x *RemoveNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[25]
+	mi := &file_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1949,7 +2061,7 @@ func (x *RemoveNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeReply.ProtoReflect.Descriptor instead.
 func (*RemoveNodeReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{25}
+	return file_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RemoveNodeReply) GetId() string {
@@ -2042,7 +2154,7 @@ type CreateZoneRequest struct {
 
 func (x *CreateZoneRequest) Reset() {
 	*x = CreateZoneRequest{}
-	mi := &file_control_proto_msgTypes[26]
+	mi := &file_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2166,7 @@ func (x *CreateZoneRequest) String() string {
 func (*CreateZoneRequest) ProtoMessage() {}
 
 func (x *CreateZoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[26]
+	mi := &file_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2179,7 @@ func (x *CreateZoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateZoneRequest.ProtoReflect.Descriptor instead.
 func (*CreateZoneRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{26}
+	return file_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CreateZoneRequest) GetName() string {
@@ -2125,7 +2237,7 @@ type UpdateZoneRequest struct {
 
 func (x *UpdateZoneRequest) Reset() {
 	*x = UpdateZoneRequest{}
-	mi := &file_control_proto_msgTypes[27]
+	mi := &file_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2137,7 +2249,7 @@ func (x *UpdateZoneRequest) String() string {
 func (*UpdateZoneRequest) ProtoMessage() {}
 
 func (x *UpdateZoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[27]
+	mi := &file_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2150,7 +2262,7 @@ func (x *UpdateZoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateZoneRequest.ProtoReflect.Descriptor instead.
 func (*UpdateZoneRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{27}
+	return file_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UpdateZoneRequest) GetReference() string {
@@ -2250,7 +2362,7 @@ type CreateNetworkRequest struct {
 
 func (x *CreateNetworkRequest) Reset() {
 	*x = CreateNetworkRequest{}
-	mi := &file_control_proto_msgTypes[28]
+	mi := &file_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2262,7 +2374,7 @@ func (x *CreateNetworkRequest) String() string {
 func (*CreateNetworkRequest) ProtoMessage() {}
 
 func (x *CreateNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[28]
+	mi := &file_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2275,7 +2387,7 @@ func (x *CreateNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateNetworkRequest.ProtoReflect.Descriptor instead.
 func (*CreateNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{28}
+	return file_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CreateNetworkRequest) GetName() string {
@@ -2322,7 +2434,7 @@ type DiagnoseNetworkRequest struct {
 
 func (x *DiagnoseNetworkRequest) Reset() {
 	*x = DiagnoseNetworkRequest{}
-	mi := &file_control_proto_msgTypes[29]
+	mi := &file_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2334,7 +2446,7 @@ func (x *DiagnoseNetworkRequest) String() string {
 func (*DiagnoseNetworkRequest) ProtoMessage() {}
 
 func (x *DiagnoseNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[29]
+	mi := &file_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2347,7 +2459,7 @@ func (x *DiagnoseNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseNetworkRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{29}
+	return file_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DiagnoseNetworkRequest) GetServices() []string {
@@ -2368,7 +2480,7 @@ type DiagnoseNetworkReply struct {
 
 func (x *DiagnoseNetworkReply) Reset() {
 	*x = DiagnoseNetworkReply{}
-	mi := &file_control_proto_msgTypes[30]
+	mi := &file_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2492,7 @@ func (x *DiagnoseNetworkReply) String() string {
 func (*DiagnoseNetworkReply) ProtoMessage() {}
 
 func (x *DiagnoseNetworkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[30]
+	mi := &file_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2505,7 @@ func (x *DiagnoseNetworkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseNetworkReply.ProtoReflect.Descriptor instead.
 func (*DiagnoseNetworkReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{30}
+	return file_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DiagnoseNetworkReply) GetFindings() []*NodeFinding {
@@ -2429,7 +2541,7 @@ type NodeFinding struct {
 
 func (x *NodeFinding) Reset() {
 	*x = NodeFinding{}
-	mi := &file_control_proto_msgTypes[31]
+	mi := &file_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2441,7 +2553,7 @@ func (x *NodeFinding) String() string {
 func (*NodeFinding) ProtoMessage() {}
 
 func (x *NodeFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[31]
+	mi := &file_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2454,7 +2566,7 @@ func (x *NodeFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFinding.ProtoReflect.Descriptor instead.
 func (*NodeFinding) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{31}
+	return file_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NodeFinding) GetNodeId() string {
@@ -2487,7 +2599,7 @@ type CreateServiceRequest struct {
 
 func (x *CreateServiceRequest) Reset() {
 	*x = CreateServiceRequest{}
-	mi := &file_control_proto_msgTypes[32]
+	mi := &file_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2611,7 @@ func (x *CreateServiceRequest) String() string {
 func (*CreateServiceRequest) ProtoMessage() {}
 
 func (x *CreateServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[32]
+	mi := &file_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2624,7 @@ func (x *CreateServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServiceRequest.ProtoReflect.Descriptor instead.
 func (*CreateServiceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{32}
+	return file_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CreateServiceRequest) GetSpec() *ServiceSpec {
@@ -2533,7 +2645,7 @@ type UpdateServiceRequest struct {
 
 func (x *UpdateServiceRequest) Reset() {
 	*x = UpdateServiceRequest{}
-	mi := &file_control_proto_msgTypes[33]
+	mi := &file_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2545,7 +2657,7 @@ func (x *UpdateServiceRequest) String() string {
 func (*UpdateServiceRequest) ProtoMessage() {}
 
 func (x *UpdateServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[33]
+	mi := &file_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2558,7 +2670,7 @@ func (x *UpdateServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateServiceRequest.ProtoReflect.Descriptor instead.
 func (*UpdateServiceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{33}
+	return file_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UpdateServiceRequest) GetReference() string {
@@ -2592,7 +2704,7 @@ type ScaleServiceRequest struct {
 
 func (x *ScaleServiceRequest) Reset() {
 	*x = ScaleServiceRequest{}
-	mi := &file_control_proto_msgTypes[34]
+	mi := &file_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2604,7 +2716,7 @@ func (x *ScaleServiceRequest) String() string {
 func (*ScaleServiceRequest) ProtoMessage() {}
 
 func (x *ScaleServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[34]
+	mi := &file_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2617,7 +2729,7 @@ func (x *ScaleServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleServiceRequest.ProtoReflect.Descriptor instead.
 func (*ScaleServiceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{34}
+	return file_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ScaleServiceRequest) GetReference() string {
@@ -2644,7 +2756,7 @@ type NodeImagesRequest struct {
 
 func (x *NodeImagesRequest) Reset() {
 	*x = NodeImagesRequest{}
-	mi := &file_control_proto_msgTypes[35]
+	mi := &file_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2768,7 @@ func (x *NodeImagesRequest) String() string {
 func (*NodeImagesRequest) ProtoMessage() {}
 
 func (x *NodeImagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[35]
+	mi := &file_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2781,7 @@ func (x *NodeImagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeImagesRequest.ProtoReflect.Descriptor instead.
 func (*NodeImagesRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{35}
+	return file_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NodeImagesRequest) GetReference() string {
@@ -2696,7 +2808,7 @@ type ResolveImageRequest struct {
 
 func (x *ResolveImageRequest) Reset() {
 	*x = ResolveImageRequest{}
-	mi := &file_control_proto_msgTypes[36]
+	mi := &file_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2708,7 +2820,7 @@ func (x *ResolveImageRequest) String() string {
 func (*ResolveImageRequest) ProtoMessage() {}
 
 func (x *ResolveImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[36]
+	mi := &file_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2721,7 +2833,7 @@ func (x *ResolveImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveImageRequest.ProtoReflect.Descriptor instead.
 func (*ResolveImageRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{36}
+	return file_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ResolveImageRequest) GetImage() string {
@@ -2749,7 +2861,7 @@ type ResolveImageReply struct {
 
 func (x *ResolveImageReply) Reset() {
 	*x = ResolveImageReply{}
-	mi := &file_control_proto_msgTypes[37]
+	mi := &file_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2873,7 @@ func (x *ResolveImageReply) String() string {
 func (*ResolveImageReply) ProtoMessage() {}
 
 func (x *ResolveImageReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[37]
+	mi := &file_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2886,7 @@ func (x *ResolveImageReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveImageReply.ProtoReflect.Descriptor instead.
 func (*ResolveImageReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{37}
+	return file_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ResolveImageReply) GetImage() string {
@@ -2808,7 +2920,7 @@ type ExplainPlacementRequest struct {
 
 func (x *ExplainPlacementRequest) Reset() {
 	*x = ExplainPlacementRequest{}
-	mi := &file_control_proto_msgTypes[38]
+	mi := &file_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +2932,7 @@ func (x *ExplainPlacementRequest) String() string {
 func (*ExplainPlacementRequest) ProtoMessage() {}
 
 func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[38]
+	mi := &file_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +2945,7 @@ func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{38}
+	return file_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ExplainPlacementRequest) GetReference() string {
@@ -2860,7 +2972,7 @@ type ExplainPlacementReply struct {
 
 func (x *ExplainPlacementReply) Reset() {
 	*x = ExplainPlacementReply{}
-	mi := &file_control_proto_msgTypes[39]
+	mi := &file_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2872,7 +2984,7 @@ func (x *ExplainPlacementReply) String() string {
 func (*ExplainPlacementReply) ProtoMessage() {}
 
 func (x *ExplainPlacementReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[39]
+	mi := &file_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2885,7 +2997,7 @@ func (x *ExplainPlacementReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementReply.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{39}
+	return file_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ExplainPlacementReply) GetNodes() []*NodeVerdict {
@@ -2918,7 +3030,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_control_proto_msgTypes[40]
+	mi := &file_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2930,7 +3042,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[40]
+	mi := &file_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2943,7 +3055,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{40}
+	return file_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NodeVerdict) GetNodeId() string {
@@ -3007,7 +3119,7 @@ type CreateSecretRequest struct {
 
 func (x *CreateSecretRequest) Reset() {
 	*x = CreateSecretRequest{}
-	mi := &file_control_proto_msgTypes[41]
+	mi := &file_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3019,7 +3131,7 @@ func (x *CreateSecretRequest) String() string {
 func (*CreateSecretRequest) ProtoMessage() {}
 
 func (x *CreateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[41]
+	mi := &file_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3032,7 +3144,7 @@ func (x *CreateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecretRequest.ProtoReflect.Descriptor instead.
 func (*CreateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{41}
+	return file_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CreateSecretRequest) GetName() string {
@@ -3075,7 +3187,7 @@ type LogInRequest struct {
 
 func (x *LogInRequest) Reset() {
 	*x = LogInRequest{}
-	mi := &file_control_proto_msgTypes[42]
+	mi := &file_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3087,7 +3199,7 @@ func (x *LogInRequest) String() string {
 func (*LogInRequest) ProtoMessage() {}
 
 func (x *LogInRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[42]
+	mi := &file_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3100,7 +3212,7 @@ func (x *LogInRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInRequest.ProtoReflect.Descriptor instead.
 func (*LogInRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{42}
+	return file_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LogInRequest) GetRegistry() string {
@@ -3141,7 +3253,7 @@ type RotateSecretRequest struct {
 
 func (x *RotateSecretRequest) Reset() {
 	*x = RotateSecretRequest{}
-	mi := &file_control_proto_msgTypes[43]
+	mi := &file_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3153,7 +3265,7 @@ func (x *RotateSecretRequest) String() string {
 func (*RotateSecretRequest) ProtoMessage() {}
 
 func (x *RotateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[43]
+	mi := &file_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3166,7 +3278,7 @@ func (x *RotateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateSecretRequest.ProtoReflect.Descriptor instead.
 func (*RotateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{43}
+	return file_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RotateSecretRequest) GetReference() string {
@@ -3196,7 +3308,7 @@ type RotateSecretReply struct {
 
 func (x *RotateSecretReply) Reset() {
 	*x = RotateSecretReply{}
-	mi := &file_control_proto_msgTypes[44]
+	mi := &file_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3320,7 @@ func (x *RotateSecretReply) String() string {
 func (*RotateSecretReply) ProtoMessage() {}
 
 func (x *RotateSecretReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[44]
+	mi := &file_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3221,7 +3333,7 @@ func (x *RotateSecretReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateSecretReply.ProtoReflect.Descriptor instead.
 func (*RotateSecretReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{44}
+	return file_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RotateSecretReply) GetId() string {
@@ -3270,7 +3382,7 @@ type CreateVolumeRequest struct {
 
 func (x *CreateVolumeRequest) Reset() {
 	*x = CreateVolumeRequest{}
-	mi := &file_control_proto_msgTypes[45]
+	mi := &file_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +3394,7 @@ func (x *CreateVolumeRequest) String() string {
 func (*CreateVolumeRequest) ProtoMessage() {}
 
 func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[45]
+	mi := &file_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3295,7 +3407,7 @@ func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVolumeRequest.ProtoReflect.Descriptor instead.
 func (*CreateVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{45}
+	return file_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CreateVolumeRequest) GetName() string {
@@ -3330,7 +3442,7 @@ type RemoveVolumeRequest struct {
 
 func (x *RemoveVolumeRequest) Reset() {
 	*x = RemoveVolumeRequest{}
-	mi := &file_control_proto_msgTypes[46]
+	mi := &file_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3342,7 +3454,7 @@ func (x *RemoveVolumeRequest) String() string {
 func (*RemoveVolumeRequest) ProtoMessage() {}
 
 func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[46]
+	mi := &file_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3355,7 +3467,7 @@ func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{46}
+	return file_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RemoveVolumeRequest) GetReference() string {
@@ -3387,7 +3499,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3399,7 +3511,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3412,7 +3524,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{47}
+	return file_control_proto_rawDescGZIP(), []int{49}
 }
 
 type TaskProblem struct {
@@ -3428,7 +3540,7 @@ type TaskProblem struct {
 
 func (x *TaskProblem) Reset() {
 	*x = TaskProblem{}
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3440,7 +3552,7 @@ func (x *TaskProblem) String() string {
 func (*TaskProblem) ProtoMessage() {}
 
 func (x *TaskProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3453,7 +3565,7 @@ func (x *TaskProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskProblem.ProtoReflect.Descriptor instead.
 func (*TaskProblem) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{48}
+	return file_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TaskProblem) GetTaskId() string {
@@ -3525,7 +3637,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3537,7 +3649,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3550,7 +3662,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{49}
+	return file_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StatusReply) GetClusterId() string {
@@ -3751,7 +3863,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3763,7 +3875,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3776,7 +3888,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{50}
+	return file_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Facts) GetTimeNs() int64 {
@@ -3834,7 +3946,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3846,7 +3958,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3859,7 +3971,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{51}
+	return file_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Histogram) GetBounds() []float64 {
@@ -3900,7 +4012,7 @@ type TaskCount struct {
 
 func (x *TaskCount) Reset() {
 	*x = TaskCount{}
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3912,7 +4024,7 @@ func (x *TaskCount) String() string {
 func (*TaskCount) ProtoMessage() {}
 
 func (x *TaskCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3925,7 +4037,7 @@ func (x *TaskCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCount.ProtoReflect.Descriptor instead.
 func (*TaskCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{52}
+	return file_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TaskCount) GetState() string {
@@ -3953,7 +4065,7 @@ type RefusalCount struct {
 
 func (x *RefusalCount) Reset() {
 	*x = RefusalCount{}
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3965,7 +4077,7 @@ func (x *RefusalCount) String() string {
 func (*RefusalCount) ProtoMessage() {}
 
 func (x *RefusalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3978,7 +4090,7 @@ func (x *RefusalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalCount.ProtoReflect.Descriptor instead.
 func (*RefusalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{53}
+	return file_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RefusalCount) GetDoor() string {
@@ -4013,7 +4125,7 @@ type RenewalCount struct {
 
 func (x *RenewalCount) Reset() {
 	*x = RenewalCount{}
-	mi := &file_control_proto_msgTypes[54]
+	mi := &file_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4025,7 +4137,7 @@ func (x *RenewalCount) String() string {
 func (*RenewalCount) ProtoMessage() {}
 
 func (x *RenewalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[54]
+	mi := &file_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4038,7 +4150,7 @@ func (x *RenewalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewalCount.ProtoReflect.Descriptor instead.
 func (*RenewalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{54}
+	return file_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RenewalCount) GetReason() string {
@@ -4072,7 +4184,7 @@ type ReasonCount struct {
 
 func (x *ReasonCount) Reset() {
 	*x = ReasonCount{}
-	mi := &file_control_proto_msgTypes[55]
+	mi := &file_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4084,7 +4196,7 @@ func (x *ReasonCount) String() string {
 func (*ReasonCount) ProtoMessage() {}
 
 func (x *ReasonCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[55]
+	mi := &file_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4097,7 +4209,7 @@ func (x *ReasonCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReasonCount.ProtoReflect.Descriptor instead.
 func (*ReasonCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{55}
+	return file_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReasonCount) GetReason() string {
@@ -4136,7 +4248,7 @@ type NodeFacts struct {
 
 func (x *NodeFacts) Reset() {
 	*x = NodeFacts{}
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4148,7 +4260,7 @@ func (x *NodeFacts) String() string {
 func (*NodeFacts) ProtoMessage() {}
 
 func (x *NodeFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4161,7 +4273,7 @@ func (x *NodeFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFacts.ProtoReflect.Descriptor instead.
 func (*NodeFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{56}
+	return file_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *NodeFacts) GetState() string {
@@ -4281,7 +4393,7 @@ type ManagerFacts struct {
 
 func (x *ManagerFacts) Reset() {
 	*x = ManagerFacts{}
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4293,7 +4405,7 @@ func (x *ManagerFacts) String() string {
 func (*ManagerFacts) ProtoMessage() {}
 
 func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4306,7 +4418,7 @@ func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerFacts.ProtoReflect.Descriptor instead.
 func (*ManagerFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{57}
+	return file_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ManagerFacts) GetReady() bool {
@@ -4451,7 +4563,7 @@ type RaftFacts struct {
 
 func (x *RaftFacts) Reset() {
 	*x = RaftFacts{}
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4463,7 +4575,7 @@ func (x *RaftFacts) String() string {
 func (*RaftFacts) ProtoMessage() {}
 
 func (x *RaftFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4476,7 +4588,7 @@ func (x *RaftFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftFacts.ProtoReflect.Descriptor instead.
 func (*RaftFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{58}
+	return file_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RaftFacts) GetTerm() uint64 {
@@ -4615,7 +4727,7 @@ type ClusterFacts struct {
 
 func (x *ClusterFacts) Reset() {
 	*x = ClusterFacts{}
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4627,7 +4739,7 @@ func (x *ClusterFacts) String() string {
 func (*ClusterFacts) ProtoMessage() {}
 
 func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4640,7 +4752,7 @@ func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFacts.ProtoReflect.Descriptor instead.
 func (*ClusterFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{59}
+	return file_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ClusterFacts) GetRootNotAfterNs() int64 {
@@ -4813,7 +4925,7 @@ type LeaderFacts struct {
 
 func (x *LeaderFacts) Reset() {
 	*x = LeaderFacts{}
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4825,7 +4937,7 @@ func (x *LeaderFacts) String() string {
 func (*LeaderFacts) ProtoMessage() {}
 
 func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4838,7 +4950,7 @@ func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderFacts.ProtoReflect.Descriptor instead.
 func (*LeaderFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{60}
+	return file_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LeaderFacts) GetManagers() []*ManagerLock {
@@ -4902,7 +5014,7 @@ type ManagerLock struct {
 
 func (x *ManagerLock) Reset() {
 	*x = ManagerLock{}
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4914,7 +5026,7 @@ func (x *ManagerLock) String() string {
 func (*ManagerLock) ProtoMessage() {}
 
 func (x *ManagerLock) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4927,7 +5039,7 @@ func (x *ManagerLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerLock.ProtoReflect.Descriptor instead.
 func (*ManagerLock) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{61}
+	return file_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ManagerLock) GetNodeId() string {
@@ -4970,7 +5082,7 @@ type ControlLogsRequest struct {
 
 func (x *ControlLogsRequest) Reset() {
 	*x = ControlLogsRequest{}
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4982,7 +5094,7 @@ func (x *ControlLogsRequest) String() string {
 func (*ControlLogsRequest) ProtoMessage() {}
 
 func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4995,7 +5107,7 @@ func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlLogsRequest.ProtoReflect.Descriptor instead.
 func (*ControlLogsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{62}
+	return file_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ControlLogsRequest) GetReferences() []string {
@@ -5036,7 +5148,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5048,7 +5160,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5061,7 +5173,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{63}
+	return file_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *EventsRequest) GetKinds() []Kind {
@@ -5094,7 +5206,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5106,7 +5218,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5119,7 +5231,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{64}
+	return file_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -5180,7 +5292,7 @@ type RevocationListRequest struct {
 
 func (x *RevocationListRequest) Reset() {
 	*x = RevocationListRequest{}
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5192,7 +5304,7 @@ func (x *RevocationListRequest) String() string {
 func (*RevocationListRequest) ProtoMessage() {}
 
 func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5205,7 +5317,7 @@ func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListRequest.ProtoReflect.Descriptor instead.
 func (*RevocationListRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{65}
+	return file_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RevocationListRequest) GetRoot() bool {
@@ -5224,7 +5336,7 @@ type RevocationListPart struct {
 
 func (x *RevocationListPart) Reset() {
 	*x = RevocationListPart{}
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5236,7 +5348,7 @@ func (x *RevocationListPart) String() string {
 func (*RevocationListPart) ProtoMessage() {}
 
 func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5249,7 +5361,7 @@ func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListPart.ProtoReflect.Descriptor instead.
 func (*RevocationListPart) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{66}
+	return file_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RevocationListPart) GetData() []byte {
@@ -5391,7 +5503,14 @@ const file_control_proto_rawDesc = "" +
 	"\broot_crl\x18\t \x01(\fR\arootCrl\x12\x1b\n" +
 	"\tcross_crl\x18\n" +
 	" \x01(\fR\bcrossCrl\"\x19\n" +
-	"\x17RotateTunnelKeysRequest\"\xc7\x01\n" +
+	"\x17RotateTunnelKeysRequest\"(\n" +
+	"\x10ResetTimeRequest\x12\x14\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"f\n" +
+	"\x0eResetTimeReply\x12\x17\n" +
+	"\afrom_ns\x18\x01 \x01(\x03R\x06fromNs\x12\x13\n" +
+	"\x05to_ns\x18\x02 \x01(\x03R\x04toNs\x12\x12\n" +
+	"\x04done\x18\x03 \x03(\tR\x04done\x12\x12\n" +
+	"\x04todo\x18\x04 \x03(\tR\x04todo\"\xc7\x01\n" +
 	"\x12CreateTokenRequest\x12#\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x12\x16\n" +
 	"\x06rotate\x18\x02 \x01(\bR\x06rotate\x12\x15\n" +
@@ -5741,7 +5860,7 @@ const file_control_proto_rawDesc = "" +
 	"\x15ZONE_STEP_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fZONE_STEP_DRAIN\x10\x01\x12\x12\n" +
 	"\x0eZONE_STEP_WIPE\x10\x02\x12\x15\n" +
-	"\x11ZONE_STEP_REISSUE\x10\x032\xb0\x17\n" +
+	"\x11ZONE_STEP_REISSUE\x10\x032\xf5\x17\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -5751,7 +5870,8 @@ const file_control_proto_rawDesc = "" +
 	"\rRotateIssuing\x12\x1f.warden.v1.RotateIssuingRequest\x1a\x16.warden.v1.ChangeReply\x12J\n" +
 	"\x0eRequestIssuing\x12 .warden.v1.RequestIssuingRequest\x1a\x16.warden.v1.ChangeReply\x12>\n" +
 	"\bRotateCA\x12\x1a.warden.v1.RotateCARequest\x1a\x16.warden.v1.ChangeReply\x12N\n" +
-	"\x10RotateTunnelKeys\x12\".warden.v1.RotateTunnelKeysRequest\x1a\x16.warden.v1.ChangeReply\x12I\n" +
+	"\x10RotateTunnelKeys\x12\".warden.v1.RotateTunnelKeysRequest\x1a\x16.warden.v1.ChangeReply\x12C\n" +
+	"\tResetTime\x12\x1b.warden.v1.ResetTimeRequest\x1a\x19.warden.v1.ResetTimeReply\x12I\n" +
 	"\vCreateToken\x12\x1d.warden.v1.CreateTokenRequest\x1a\x1b.warden.v1.CreateTokenReply\x12B\n" +
 	"\vRevokeToken\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
 	"\n" +
@@ -5805,7 +5925,7 @@ func file_control_proto_rawDescGZIP() []byte {
 }
 
 var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                   // 0: warden.v1.Liveness
 	(ZoneStep)(0),                   // 1: warden.v1.ZoneStep
@@ -5830,136 +5950,138 @@ var file_control_proto_goTypes = []any{
 	(*RequestIssuingRequest)(nil),   // 20: warden.v1.RequestIssuingRequest
 	(*RotateCARequest)(nil),         // 21: warden.v1.RotateCARequest
 	(*RotateTunnelKeysRequest)(nil), // 22: warden.v1.RotateTunnelKeysRequest
-	(*CreateTokenRequest)(nil),      // 23: warden.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),        // 24: warden.v1.CreateTokenReply
-	(*UpdateNodeRequest)(nil),       // 25: warden.v1.UpdateNodeRequest
-	(*RemoveNodeRequest)(nil),       // 26: warden.v1.RemoveNodeRequest
-	(*RemoveNodeReply)(nil),         // 27: warden.v1.RemoveNodeReply
-	(*CreateZoneRequest)(nil),       // 28: warden.v1.CreateZoneRequest
-	(*UpdateZoneRequest)(nil),       // 29: warden.v1.UpdateZoneRequest
-	(*CreateNetworkRequest)(nil),    // 30: warden.v1.CreateNetworkRequest
-	(*DiagnoseNetworkRequest)(nil),  // 31: warden.v1.DiagnoseNetworkRequest
-	(*DiagnoseNetworkReply)(nil),    // 32: warden.v1.DiagnoseNetworkReply
-	(*NodeFinding)(nil),             // 33: warden.v1.NodeFinding
-	(*CreateServiceRequest)(nil),    // 34: warden.v1.CreateServiceRequest
-	(*UpdateServiceRequest)(nil),    // 35: warden.v1.UpdateServiceRequest
-	(*ScaleServiceRequest)(nil),     // 36: warden.v1.ScaleServiceRequest
-	(*NodeImagesRequest)(nil),       // 37: warden.v1.NodeImagesRequest
-	(*ResolveImageRequest)(nil),     // 38: warden.v1.ResolveImageRequest
-	(*ResolveImageReply)(nil),       // 39: warden.v1.ResolveImageReply
-	(*ExplainPlacementRequest)(nil), // 40: warden.v1.ExplainPlacementRequest
-	(*ExplainPlacementReply)(nil),   // 41: warden.v1.ExplainPlacementReply
-	(*NodeVerdict)(nil),             // 42: warden.v1.NodeVerdict
-	(*CreateSecretRequest)(nil),     // 43: warden.v1.CreateSecretRequest
-	(*LogInRequest)(nil),            // 44: warden.v1.LogInRequest
-	(*RotateSecretRequest)(nil),     // 45: warden.v1.RotateSecretRequest
-	(*RotateSecretReply)(nil),       // 46: warden.v1.RotateSecretReply
-	(*CreateVolumeRequest)(nil),     // 47: warden.v1.CreateVolumeRequest
-	(*RemoveVolumeRequest)(nil),     // 48: warden.v1.RemoveVolumeRequest
-	(*StatusRequest)(nil),           // 49: warden.v1.StatusRequest
-	(*TaskProblem)(nil),             // 50: warden.v1.TaskProblem
-	(*StatusReply)(nil),             // 51: warden.v1.StatusReply
-	(*Facts)(nil),                   // 52: warden.v1.Facts
-	(*Histogram)(nil),               // 53: warden.v1.Histogram
-	(*TaskCount)(nil),               // 54: warden.v1.TaskCount
-	(*RefusalCount)(nil),            // 55: warden.v1.RefusalCount
-	(*RenewalCount)(nil),            // 56: warden.v1.RenewalCount
-	(*ReasonCount)(nil),             // 57: warden.v1.ReasonCount
-	(*NodeFacts)(nil),               // 58: warden.v1.NodeFacts
-	(*ManagerFacts)(nil),            // 59: warden.v1.ManagerFacts
-	(*RaftFacts)(nil),               // 60: warden.v1.RaftFacts
-	(*ClusterFacts)(nil),            // 61: warden.v1.ClusterFacts
-	(*LeaderFacts)(nil),             // 62: warden.v1.LeaderFacts
-	(*ManagerLock)(nil),             // 63: warden.v1.ManagerLock
-	(*ControlLogsRequest)(nil),      // 64: warden.v1.ControlLogsRequest
-	(*EventsRequest)(nil),           // 65: warden.v1.EventsRequest
-	(*Event)(nil),                   // 66: warden.v1.Event
-	(*RevocationListRequest)(nil),   // 67: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),      // 68: warden.v1.RevocationListPart
-	nil,                             // 69: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                             // 70: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                             // 71: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                             // 72: warden.v1.CreateVolumeRequest.LabelsEntry
-	(Kind)(0),                       // 73: warden.v1.Kind
-	(*Object)(nil),                  // 74: warden.v1.Object
-	(PlacementStrategy)(0),          // 75: warden.v1.PlacementStrategy
-	(RootPlace)(0),                  // 76: warden.v1.RootPlace
-	(OnDeadline)(0),                 // 77: warden.v1.OnDeadline
-	(*RootChain)(nil),               // 78: warden.v1.RootChain
-	(Role)(0),                       // 79: warden.v1.Role
-	(Availability)(0),               // 80: warden.v1.Availability
-	(*Exposure)(nil),                // 81: warden.v1.Exposure
-	(*HostPort)(nil),                // 82: warden.v1.HostPort
-	(*TaskPolicy)(nil),              // 83: warden.v1.TaskPolicy
-	(Confinement)(0),                // 84: warden.v1.Confinement
-	(*NetworkFinding)(nil),          // 85: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),             // 86: warden.v1.ServiceSpec
-	(*ImagesReply)(nil),             // 87: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 88: warden.v1.LogChunk
+	(*ResetTimeRequest)(nil),        // 23: warden.v1.ResetTimeRequest
+	(*ResetTimeReply)(nil),          // 24: warden.v1.ResetTimeReply
+	(*CreateTokenRequest)(nil),      // 25: warden.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),        // 26: warden.v1.CreateTokenReply
+	(*UpdateNodeRequest)(nil),       // 27: warden.v1.UpdateNodeRequest
+	(*RemoveNodeRequest)(nil),       // 28: warden.v1.RemoveNodeRequest
+	(*RemoveNodeReply)(nil),         // 29: warden.v1.RemoveNodeReply
+	(*CreateZoneRequest)(nil),       // 30: warden.v1.CreateZoneRequest
+	(*UpdateZoneRequest)(nil),       // 31: warden.v1.UpdateZoneRequest
+	(*CreateNetworkRequest)(nil),    // 32: warden.v1.CreateNetworkRequest
+	(*DiagnoseNetworkRequest)(nil),  // 33: warden.v1.DiagnoseNetworkRequest
+	(*DiagnoseNetworkReply)(nil),    // 34: warden.v1.DiagnoseNetworkReply
+	(*NodeFinding)(nil),             // 35: warden.v1.NodeFinding
+	(*CreateServiceRequest)(nil),    // 36: warden.v1.CreateServiceRequest
+	(*UpdateServiceRequest)(nil),    // 37: warden.v1.UpdateServiceRequest
+	(*ScaleServiceRequest)(nil),     // 38: warden.v1.ScaleServiceRequest
+	(*NodeImagesRequest)(nil),       // 39: warden.v1.NodeImagesRequest
+	(*ResolveImageRequest)(nil),     // 40: warden.v1.ResolveImageRequest
+	(*ResolveImageReply)(nil),       // 41: warden.v1.ResolveImageReply
+	(*ExplainPlacementRequest)(nil), // 42: warden.v1.ExplainPlacementRequest
+	(*ExplainPlacementReply)(nil),   // 43: warden.v1.ExplainPlacementReply
+	(*NodeVerdict)(nil),             // 44: warden.v1.NodeVerdict
+	(*CreateSecretRequest)(nil),     // 45: warden.v1.CreateSecretRequest
+	(*LogInRequest)(nil),            // 46: warden.v1.LogInRequest
+	(*RotateSecretRequest)(nil),     // 47: warden.v1.RotateSecretRequest
+	(*RotateSecretReply)(nil),       // 48: warden.v1.RotateSecretReply
+	(*CreateVolumeRequest)(nil),     // 49: warden.v1.CreateVolumeRequest
+	(*RemoveVolumeRequest)(nil),     // 50: warden.v1.RemoveVolumeRequest
+	(*StatusRequest)(nil),           // 51: warden.v1.StatusRequest
+	(*TaskProblem)(nil),             // 52: warden.v1.TaskProblem
+	(*StatusReply)(nil),             // 53: warden.v1.StatusReply
+	(*Facts)(nil),                   // 54: warden.v1.Facts
+	(*Histogram)(nil),               // 55: warden.v1.Histogram
+	(*TaskCount)(nil),               // 56: warden.v1.TaskCount
+	(*RefusalCount)(nil),            // 57: warden.v1.RefusalCount
+	(*RenewalCount)(nil),            // 58: warden.v1.RenewalCount
+	(*ReasonCount)(nil),             // 59: warden.v1.ReasonCount
+	(*NodeFacts)(nil),               // 60: warden.v1.NodeFacts
+	(*ManagerFacts)(nil),            // 61: warden.v1.ManagerFacts
+	(*RaftFacts)(nil),               // 62: warden.v1.RaftFacts
+	(*ClusterFacts)(nil),            // 63: warden.v1.ClusterFacts
+	(*LeaderFacts)(nil),             // 64: warden.v1.LeaderFacts
+	(*ManagerLock)(nil),             // 65: warden.v1.ManagerLock
+	(*ControlLogsRequest)(nil),      // 66: warden.v1.ControlLogsRequest
+	(*EventsRequest)(nil),           // 67: warden.v1.EventsRequest
+	(*Event)(nil),                   // 68: warden.v1.Event
+	(*RevocationListRequest)(nil),   // 69: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),      // 70: warden.v1.RevocationListPart
+	nil,                             // 71: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                             // 72: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                             // 73: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                             // 74: warden.v1.CreateVolumeRequest.LabelsEntry
+	(Kind)(0),                       // 75: warden.v1.Kind
+	(*Object)(nil),                  // 76: warden.v1.Object
+	(PlacementStrategy)(0),          // 77: warden.v1.PlacementStrategy
+	(RootPlace)(0),                  // 78: warden.v1.RootPlace
+	(OnDeadline)(0),                 // 79: warden.v1.OnDeadline
+	(*RootChain)(nil),               // 80: warden.v1.RootChain
+	(Role)(0),                       // 81: warden.v1.Role
+	(Availability)(0),               // 82: warden.v1.Availability
+	(*Exposure)(nil),                // 83: warden.v1.Exposure
+	(*HostPort)(nil),                // 84: warden.v1.HostPort
+	(*TaskPolicy)(nil),              // 85: warden.v1.TaskPolicy
+	(Confinement)(0),                // 86: warden.v1.Confinement
+	(*NetworkFinding)(nil),          // 87: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),             // 88: warden.v1.ServiceSpec
+	(*ImagesReply)(nil),             // 89: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 90: warden.v1.LogChunk
 }
 var file_control_proto_depIdxs = []int32{
-	73,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
-	74,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	75,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	76,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
 	13,  // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
 	6,   // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
 	4,   // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
 	5,   // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	73,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	75,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
 	8,   // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
 	10,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	74,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
+	76,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
 	13,  // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
 	11,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
 	12,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
 	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
 	1,   // 14: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	75,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	76,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	77,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	78,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	79,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	80,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	69,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	79,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	79,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	81,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	82,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	83,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	82,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	82,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	84,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	70,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	33,  // 31: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	33,  // 32: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	85,  // 33: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	86,  // 34: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	86,  // 35: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	86,  // 36: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	42,  // 37: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	71,  // 38: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	72,  // 39: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	50,  // 40: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	77,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	78,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	79,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	80,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	81,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	82,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	71,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	81,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	81,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	83,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	84,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	85,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	84,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	84,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	86,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	72,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	35,  // 31: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	35,  // 32: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	87,  // 33: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	88,  // 34: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	88,  // 35: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	88,  // 36: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	44,  // 37: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	73,  // 38: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	74,  // 39: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	52,  // 40: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
 	13,  // 41: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	52,  // 42: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	58,  // 43: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	59,  // 44: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	61,  // 45: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	62,  // 46: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	54,  // 47: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	56,  // 48: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	55,  // 49: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	56,  // 50: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	53,  // 51: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	53,  // 52: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	60,  // 53: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	53,  // 54: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	53,  // 55: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	53,  // 56: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	54,  // 57: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	57,  // 58: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	63,  // 59: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	73,  // 60: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	73,  // 61: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	54,  // 42: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	60,  // 43: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	61,  // 44: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	63,  // 45: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	64,  // 46: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	56,  // 47: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	58,  // 48: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	57,  // 49: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	58,  // 50: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	55,  // 51: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	55,  // 52: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	62,  // 53: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	55,  // 54: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	55,  // 55: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	55,  // 56: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	56,  // 57: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	59,  // 58: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	65,  // 59: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	75,  // 60: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	75,  // 61: warden.v1.Event.kind:type_name -> warden.v1.Kind
 	2,   // 62: warden.v1.Control.List:input_type -> warden.v1.ListRequest
 	7,   // 63: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
 	16,  // 64: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
@@ -5969,83 +6091,85 @@ var file_control_proto_depIdxs = []int32{
 	20,  // 68: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
 	21,  // 69: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
 	22,  // 70: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	23,  // 71: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	15,  // 72: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	25,  // 73: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	15,  // 74: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	26,  // 75: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	28,  // 76: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	29,  // 77: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	15,  // 78: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	30,  // 79: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	15,  // 80: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	31,  // 81: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	34,  // 82: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	35,  // 83: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	36,  // 84: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	15,  // 85: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	15,  // 86: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	15,  // 87: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	38,  // 88: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	40,  // 89: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	37,  // 90: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	43,  // 91: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	45,  // 92: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	15,  // 93: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	44,  // 94: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	43,  // 95: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	45,  // 96: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	15,  // 97: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	47,  // 98: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	48,  // 99: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	49,  // 100: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	67,  // 101: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	64,  // 102: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	65,  // 103: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	3,   // 104: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	9,   // 105: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	14,  // 106: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	14,  // 107: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	14,  // 108: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	14,  // 109: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 110: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 111: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	14,  // 112: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	24,  // 113: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	14,  // 114: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	14,  // 115: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	14,  // 116: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	27,  // 117: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	14,  // 118: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	14,  // 119: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	14,  // 120: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	14,  // 121: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	14,  // 122: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	32,  // 123: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	14,  // 124: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	14,  // 125: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	14,  // 126: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	14,  // 127: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	14,  // 128: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	14,  // 129: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	39,  // 130: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	41,  // 131: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	87,  // 132: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	14,  // 133: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	46,  // 134: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	14,  // 135: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	14,  // 136: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	14,  // 137: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	46,  // 138: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	14,  // 139: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	14,  // 140: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	14,  // 141: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	51,  // 142: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	68,  // 143: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	88,  // 144: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	66,  // 145: warden.v1.Control.Events:output_type -> warden.v1.Event
-	104, // [104:146] is the sub-list for method output_type
-	62,  // [62:104] is the sub-list for method input_type
+	23,  // 71: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	25,  // 72: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	15,  // 73: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	27,  // 74: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	15,  // 75: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	28,  // 76: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	30,  // 77: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	31,  // 78: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	15,  // 79: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	32,  // 80: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	15,  // 81: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	33,  // 82: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	36,  // 83: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	37,  // 84: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	38,  // 85: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	15,  // 86: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	15,  // 87: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	15,  // 88: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	40,  // 89: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	42,  // 90: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	39,  // 91: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	45,  // 92: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	47,  // 93: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	15,  // 94: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	46,  // 95: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	45,  // 96: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	47,  // 97: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	15,  // 98: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	49,  // 99: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	50,  // 100: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	51,  // 101: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	69,  // 102: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	66,  // 103: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	67,  // 104: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	3,   // 105: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	9,   // 106: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	14,  // 107: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	14,  // 108: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	14,  // 109: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	14,  // 110: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 111: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 112: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	14,  // 113: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	24,  // 114: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	26,  // 115: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	14,  // 116: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	14,  // 117: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	14,  // 118: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	29,  // 119: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	14,  // 120: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	14,  // 121: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	14,  // 122: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	14,  // 123: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	14,  // 124: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	34,  // 125: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	14,  // 126: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	14,  // 127: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	14,  // 128: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	14,  // 129: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	14,  // 130: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	14,  // 131: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	41,  // 132: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	43,  // 133: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	89,  // 134: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	14,  // 135: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	48,  // 136: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	14,  // 137: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	14,  // 138: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	14,  // 139: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	48,  // 140: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	14,  // 141: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	14,  // 142: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	14,  // 143: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	53,  // 144: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	70,  // 145: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	90,  // 146: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	68,  // 147: warden.v1.Control.Events:output_type -> warden.v1.Event
+	105, // [105:148] is the sub-list for method output_type
+	62,  // [62:105] is the sub-list for method input_type
 	62,  // [62:62] is the sub-list for extension type_name
 	62,  // [62:62] is the sub-list for extension extendee
 	0,   // [0:62] is the sub-list for field type_name
@@ -6060,14 +6184,14 @@ func file_control_proto_init() {
 	file_node_proto_init()
 	file_control_proto_msgTypes[8].OneofWrappers = []any{}
 	file_control_proto_msgTypes[14].OneofWrappers = []any{}
-	file_control_proto_msgTypes[27].OneofWrappers = []any{}
+	file_control_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   71,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

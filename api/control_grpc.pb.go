@@ -28,6 +28,7 @@ const (
 	Control_RequestIssuing_FullMethodName   = "/warden.v1.Control/RequestIssuing"
 	Control_RotateCA_FullMethodName         = "/warden.v1.Control/RotateCA"
 	Control_RotateTunnelKeys_FullMethodName = "/warden.v1.Control/RotateTunnelKeys"
+	Control_ResetTime_FullMethodName        = "/warden.v1.Control/ResetTime"
 	Control_CreateToken_FullMethodName      = "/warden.v1.Control/CreateToken"
 	Control_RevokeToken_FullMethodName      = "/warden.v1.Control/RevokeToken"
 	Control_UpdateNode_FullMethodName       = "/warden.v1.Control/UpdateNode"
@@ -90,6 +91,9 @@ type ControlClient interface {
 	RotateCA(ctx context.Context, in *RotateCARequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// RotateTunnelKeys has every node make new keys for the traffic between nodes. No connection ends.
 	RotateTunnelKeys(ctx context.Context, in *RotateTunnelKeysRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// ResetTime takes the cluster's time back to the managers' clocks after these were ahead. It revokes
+	// all join tokens and approvals, and every node gets a new leaf.
+	ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeReply, error)
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenReply, error)
 	RevokeToken(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	UpdateNode(ctx context.Context, in *UpdateNodeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
@@ -244,6 +248,16 @@ func (c *controlClient) RotateTunnelKeys(ctx context.Context, in *RotateTunnelKe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeReply)
 	err := c.cc.Invoke(ctx, Control_RotateTunnelKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResetTimeReply)
+	err := c.cc.Invoke(ctx, Control_ResetTime_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -634,6 +648,9 @@ type ControlServer interface {
 	RotateCA(context.Context, *RotateCARequest) (*ChangeReply, error)
 	// RotateTunnelKeys has every node make new keys for the traffic between nodes. No connection ends.
 	RotateTunnelKeys(context.Context, *RotateTunnelKeysRequest) (*ChangeReply, error)
+	// ResetTime takes the cluster's time back to the managers' clocks after these were ahead. It revokes
+	// all join tokens and approvals, and every node gets a new leaf.
+	ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeReply, error)
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenReply, error)
 	RevokeToken(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	UpdateNode(context.Context, *UpdateNodeRequest) (*ChangeReply, error)
@@ -721,6 +738,9 @@ func (UnimplementedControlServer) RotateCA(context.Context, *RotateCARequest) (*
 }
 func (UnimplementedControlServer) RotateTunnelKeys(context.Context, *RotateTunnelKeysRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RotateTunnelKeys not implemented")
+}
+func (UnimplementedControlServer) ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResetTime not implemented")
 }
 func (UnimplementedControlServer) CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateToken not implemented")
@@ -993,6 +1013,24 @@ func _Control_RotateTunnelKeys_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).RotateTunnelKeys(ctx, req.(*RotateTunnelKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ResetTime_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResetTimeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ResetTime(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ResetTime_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ResetTime(ctx, req.(*ResetTimeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1608,6 +1646,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RotateTunnelKeys",
 			Handler:    _Control_RotateTunnelKeys_Handler,
+		},
+		{
+			MethodName: "ResetTime",
+			Handler:    _Control_ResetTime_Handler,
 		},
 		{
 			MethodName: "CreateToken",

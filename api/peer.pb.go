@@ -500,6 +500,7 @@ type ReportRequest struct {
 	Origins       map[string]string      `protobuf:"bytes,10,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP addresses that connections of other managers come from, by node ID
 	Waiting       map[string]string      `protobuf:"bytes,11,rep,name=waiting,proto3" json:"waiting,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP addresses that nodes connect from whose renewal waits for approval, by node ID
 	WriteFailure  string                 `protobuf:"bytes,20,opt,name=write_failure,json=writeFailure,proto3" json:"write_failure,omitempty"`                                             // why this manager cannot write its log; empty while it can
+	Outlived      []string               `protobuf:"bytes,12,rep,name=outlived,proto3" json:"outlived,omitempty"`                                                                         // IDs of sessions whose node still answered after the leader had closed them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -616,6 +617,13 @@ func (x *ReportRequest) GetWriteFailure() string {
 		return x.WriteFailure
 	}
 	return ""
+}
+
+func (x *ReportRequest) GetOutlived() []string {
+	if x != nil {
+		return x.Outlived
+	}
+	return nil
 }
 
 // Alarm says that something about a node needs a person.
@@ -786,7 +794,7 @@ const file_peer_proto_rawDesc = "" +
 	"renewError\"X\n" +
 	"\x0eNodeTaskReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
-	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\x87\x05\n" +
+	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xa3\x05\n" +
 	"\rReportRequest\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12/\n" +
 	"\x06claims\x18\x02 \x03(\v2\x17.warden.v1.SessionClaimR\x06claims\x12/\n" +
@@ -801,7 +809,8 @@ const file_peer_proto_rawDesc = "" +
 	"\aorigins\x18\n" +
 	" \x03(\v2%.warden.v1.ReportRequest.OriginsEntryR\aorigins\x12?\n" +
 	"\awaiting\x18\v \x03(\v2%.warden.v1.ReportRequest.WaitingEntryR\awaiting\x12#\n" +
-	"\rwrite_failure\x18\x14 \x01(\tR\fwriteFailure\x1a:\n" +
+	"\rwrite_failure\x18\x14 \x01(\tR\fwriteFailure\x12\x1a\n" +
+	"\boutlived\x18\f \x03(\tR\boutlived\x1a:\n" +
 	"\fOriginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
