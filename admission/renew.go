@@ -37,6 +37,9 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		if n == nil || !bytes.Equal(n.KeyHash, keyHash[:]) {
 			return nil, warden.Errorf(warden.CodeWrongKey, op, "the session's key is not the recorded one")
 		}
+		if err := v.CheckTime(time.Now()); err != nil { // before the node pays for an attempt that cannot succeed
+			return nil, warden.Wrap(op, err)
+		}
 		if len(n.NextKeyHash) > 0 && first {
 			if ok, _ := r.unfinished.Spend(nodeID, "", time.Now()); !ok {
 				return nil, warden.Errorf(warden.CodeLimited, op, "it was started %d times and never finished", unfinishedBurst)

@@ -60,6 +60,10 @@ func (c caller) RotateTunnelKeys(ctx context.Context, r *api.RotateTunnelKeysReq
 	return answer(ctx, c, api.Control_RotateTunnelKeys_FullMethodName, r, (*call).rotateTunnelKeys)
 }
 
+func (c caller) ResetTime(ctx context.Context, r *api.ResetTimeRequest) (*api.ResetTimeReply, error) {
+	return answer(ctx, c, api.Control_ResetTime_FullMethodName, r, (*call).resetTime)
+}
+
 func (c caller) CreateToken(ctx context.Context, r *api.CreateTokenRequest) (*api.CreateTokenReply, error) {
 	return answer(ctx, c, api.Control_CreateToken_FullMethodName, r, (*call).createToken)
 }

@@ -55,6 +55,7 @@ type Config struct {
 	Resolve           func(ctx context.Context, image string, c sensitive.Login) (pinned string, platforms []string, err error) // asks the image's registry; nil: none can be asked
 	LogIn             func(ctx context.Context, registry string, c sensitive.Login) error                                       // asks the registry; nil: none can be asked
 	Explain           func(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict         // which nodes would take a task; nil: unknown
+	CommonVersion     func() uint32                                                                                             // the newest apply version that all managers know; nil: unknown
 	Logger            *slog.Logger
 }
 

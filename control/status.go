@@ -86,6 +86,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r.Notes = append(r.Notes, sharedRoots(v)...)
 	r.Notes = append(r.Notes, tunnelNotes(c, v.Nodes())...)
 	report{r}.authority(v, now)
+	report{r}.earlyCA(v, now)
 	if r.Managers > 0 && r.Managers%2 == 0 {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d managers tolerate no more failures than %d: use an odd number", r.Managers, r.Managers-1))
 	}

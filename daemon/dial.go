@@ -44,7 +44,9 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 			m.AwaitReady(ready) // it refuses every node before
 			cancel()
 		}
-		conn, err := door.Dial(ctx, info.Address, warden.DoorNode, i.certificate(), peers.Expect(i.trust(l), info, stale))
+		want := peers.Expect(i.trust(l), info, stale)
+		want.AnyTime = m != nil // after a reset of the time, managers renew at managers whose leaves are not valid yet
+		conn, err := door.Dial(ctx, info.Address, warden.DoorNode, i.certificate(), want)
 		if err == nil {
 			if !stale { // A loose match does not count as contact with the cluster. The session counts: it brings a new list of managers.
 				i.heard()

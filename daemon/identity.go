@@ -400,7 +400,7 @@ func (i *identity) keepManagers(l *api.ManagerList) error {
 func (i *identity) known() (l *api.ManagerList, stale bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.managers, time.Since(i.contact) > warden.PinStale
+	return i.managers, time.Since(i.contact).Abs() > warden.PinStale
 }
 
 // heard notes that a manager whose key is pinned is connected.

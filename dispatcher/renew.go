@@ -35,6 +35,8 @@ func RenewAt(node *api.Node, cluster *api.Cluster, p Peer, now time.Time) (at ti
 	switch {
 	case p.RootLeft:
 		return now, warden.Reason{Class: "issuer", Text: "the root CA was replaced"}
+	case now.Before(p.NotBefore) && node.GetMeta().GetUpdatedNs() < p.NotBefore.UnixNano(): // by the clock alone, this manager might be behind
+		return now, warden.Reason{Class: "expired", Text: "the leaf was issued while the clock was ahead"}
 	case p.RenewOnly || now.After(p.NotAfter):
 		return now, warden.Reason{Class: "expired", Text: "the leaf has expired"}
 	case len(next) > 0 && !bytes.Equal(next, p.KeyHash[:]):
@@ -93,8 +95,13 @@ func jitter(p Peer) float64 {
 func (s *session) renew(ctx context.Context) error {
 	backoff := renewBackoffMin
 	var notBefore time.Time // of the next attempt, after one that failed
+	var stateTime int64
 	for ctx.Err() == nil {
 		now, v := time.Now(), s.d.cfg.Store.View()
+		if v.Time() < stateTime { // the time was reset, which removes the cause of the failures
+			backoff, notBefore = renewBackoffMin, time.Time{}
+		}
+		stateTime = v.Time()
 		node, cluster := v.Node(s.peer.NodeID), v.Cluster()
 		if node == nil || cluster == nil || NeedsApproval(node, s.peer, now) { // whoever judges connections closes the first two
 			if !s.awaitKick(ctx, warden.LeaseHold) {

@@ -73,6 +73,9 @@ type Config struct {
 	// Pinned reports whether the record of the subject holds the key of its leaf. Only then a leaf may be past its end, or come
 	// from an issuing CA or root that counts no more: the record vouches for the key, not the certificate.
 	Pinned func(id ca.Identity) bool
+	// Early reports whether a leaf that is not valid yet may pass the door as an expired one does: only
+	// with a pinned key, and for a short time. nil: never.
+	Early func(door string, id ca.Identity) bool
 	// Allow decides whether an address may try at a door at all, before the handshake goes on. nil: always.
 	Allow func(door string, remote netip.Addr) error
 	// Refused is told of each refusal, for logs and alarms. Before a hello the door is empty; a client that said nothing and went
@@ -88,7 +91,7 @@ type Conn struct {
 	*tls.Conn
 	Door     string
 	ID       ca.Identity // zero at the join door
-	Expired  bool        // at the handshake the leaf was past its end, or its root had left
+	Expired  bool        // at the handshake the leaf was past its end or not valid yet, or its root had left
 	RootLeft bool
 	Remote   netip.Addr
 
@@ -355,13 +358,18 @@ func (s *Server) present(door, rootName string) (*tls.Certificate, error) {
 func (s *Server) verify(c *Conn, p policy, cs tls.ConnectionState) error {
 	now, shown := time.Now(), s.cfg.Trust().Read(cs.PeerCertificates)
 	id, err := shown.Verify(now, p.expired)
+	if warden.CodeOf(err) == warden.CodeClock && s.cfg.Early != nil { // said of authentic leaves only
+		if early, later := shown.Verify(shown.Chain[0].NotAfter, 0); later == nil && s.cfg.Early(c.Door, early) {
+			id, err = early, nil
+		}
+	}
 	if err != nil {
 		return err
 	}
 	if shown.Left && p.expired == 0 {
 		return ca.ErrRootLeft
 	}
-	c.ID, c.chain, c.root, c.RootLeft, c.Expired = id, cs.PeerCertificates, shown.Root, shown.Left, shown.Left || now.After(id.NotAfter)
+	c.ID, c.chain, c.root, c.RootLeft, c.Expired = id, cs.PeerCertificates, shown.Root, shown.Left, shown.Left || now.After(id.NotAfter) || now.Before(id.NotBefore)
 	c.turn.end() // Judge may wait
 	if err := s.judge(c); warden.CodeOf(err) != warden.CodeWrongKey {
 		return err

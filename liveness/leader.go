@@ -188,6 +188,9 @@ func (l *Leader) skewed(id, raft string) string {
 		if err := l.cfg.Clocks.Check(l.cfg.Store); err != nil {
 			return "changes are refused: " + err.Error()
 		}
+		if err := l.cfg.Store.View().CheckTime(l.cfg.Clocks.Time()); err != nil {
+			return "changes are refused: " + err.Error() + "; " + warden.HintOf(err)
+		}
 		return ""
 	}
 	skew, manager := l.ahead(id)

@@ -190,7 +190,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.images = &peers.Images{Peers: m.peers, Own: m.dispatcher.Images, Claim: claim}
 	m.control = control.New(control.Config{
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
-		Resolve: image.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain,
+		Resolve: image.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
 	m.cancel = cancel
@@ -219,6 +219,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		Handovers:   m.cfg.Handovers,
 		Trust:       m.peers.Trust,
 		Pinned:      keeper.pinned,
+		Early:       func(name string, id ca.Identity) bool { return mayBeEarly(m.store.View(), name, id) },
 		Judge:       keeper.judge,
 		Allow:       keeper.allow,
 		Refused:     keeper.refused,

@@ -63,7 +63,9 @@ func answering(ctx context.Context, cfg Config, v *store.View, managers []*api.N
 	var asking sync.WaitGroup
 	for i, n := range managers {
 		asking.Go(func() { // ends within warden.HandshakeTimeout
-			conn, err := door.Dial(ctx, n.Address, warden.DoorRaft, cfg.Certificate(), peers.Expect(cfg.self().Trust(v.Cluster()), peers.Info(n), true))
+			want := peers.Expect(cfg.self().Trust(v.Cluster()), peers.Info(n), true)
+			want.AnyTime = true
+			conn, err := door.Dial(ctx, n.Address, warden.DoorRaft, cfg.Certificate(), want)
 			if answers[i] = err == nil; err == nil {
 				conn.Close()
 			}
@@ -80,7 +82,10 @@ func answering(ctx context.Context, cfg Config, v *store.View, managers []*api.N
 
 // rotateDue lets the keys be rotated that an earlier leader, or a recovery, left to be rotated.
 func (m *Manager) rotateDue(ctx context.Context) {
-	for _, err := m.clocks.CommandTime(ctx, m.store); err != nil; _, err = m.clocks.CommandTime(ctx, m.store) { // a leader that can change nothing yet
+	for {
+		if now, err := m.clocks.CommandTime(ctx, m.store); err == nil && m.store.View().CheckTime(now) == nil { // else this leader can change nothing yet
+			break
+		}
 		if !warden.Sleep(ctx, warden.ReportPeriod) {
 			return
 		}

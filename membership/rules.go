@@ -24,6 +24,11 @@ func commonRules(managers []*api.Node, reported func(id string) (liveness.Report
 	return known
 }
 
+// CommonVersion returns the newest apply version that every manager knows. On the leader.
+func (m *Members) CommonVersion() uint32 {
+	return commonRules(m.cfg.Store.View().Managers(), m.cfg.Reports.Reported, time.Now())
+}
+
 // raiseRules puts newer rules of the replicated state in force once every manager knows them. On the leader.
 func (m *Members) raiseRules(ctx context.Context) error {
 	v := m.cfg.Store.View()

@@ -45,7 +45,7 @@ type standing struct {
 func (f failures) count(now int64, waits map[string]*api.TaskSpec, tasks []*api.Task) map[string]standing {
 	concerned := false
 	for id, x := range f {
-		if now-x.at >= int64(FailureWindow) {
+		if time.Duration(now-x.at).Abs() >= FailureWindow { // a reset of the time leaves failures in the future
 			delete(f, id)
 		}
 		concerned = concerned || waits[x.service] != nil

@@ -37,25 +37,21 @@ func (p *Peers) find(id string) (*api.ManagerInfo, error) {
 }
 
 // DialRaft resolves a raft address, which is a node ID. A peer's key may have changed while this replica was down: it is
-// pinned for a leaf past its end, and otherwise ID and role decide, as on the door itself.
+// pinned for a leaf that is not valid now, and otherwise ID and role decide, as on the door itself.
 func (p *Peers) DialRaft(ctx context.Context, id string) (net.Conn, error) {
-	return p.dial(ctx, id, false)
-}
-
-// DialClock is DialRaft for a question for the time: where this manager's clock is out, other managers' leaves may not be valid by it.
-func (p *Peers) DialClock(ctx context.Context, id string) (net.Conn, error) {
-	return p.dial(ctx, id, true)
-}
-
-func (p *Peers) dial(ctx context.Context, id string, anyTime bool) (net.Conn, error) {
 	i, err := p.find(id)
 	if err != nil {
 		return nil, err
 	}
 	want := Expect(p.Trust(), i, true)
-	want.AnyTime = anyTime
+	want.AnyTime = true
 	want.Logged = func(key [32]byte) bool { return p.store.Leader() == "" && p.store.LoggedNode(id).HasKey(key) }
 	return p.reach(ctx, i, warden.DoorRaft, want)
+}
+
+// DialClock is DialRaft for a question for the time.
+func (p *Peers) DialClock(ctx context.Context, id string) (net.Conn, error) {
+	return p.DialRaft(ctx, id)
 }
 
 // places returns where a manager may be, the likeliest first: where its record says, where this node knew it, where it says itself that it

@@ -66,7 +66,9 @@ func (p *Peers) Client(id string) (api.PeerClient, error) {
 			if err != nil {
 				return nil, err
 			}
-			return p.reach(ctx, i, warden.DoorPeer, Expect(p.Trust(), i, false))
+			want := Expect(p.Trust(), i, false)
+			want.AnyTime = true
+			return p.reach(ctx, i, warden.DoorPeer, want)
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},

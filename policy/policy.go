@@ -93,6 +93,7 @@ var table = map[string][]string{
 	control + "RotateCA":         {KindUID},
 	control + "RotateIssuing":    {KindUID},
 	control + "RotateTunnelKeys": {KindUID},
+	control + "ResetTime":        {KindUID}, // never for operators over the network: their certificates depend on the time
 	control + "Status":           {KindUID},
 	control + "Logs":             {KindUID},
 	control + "Events":           {KindUID},

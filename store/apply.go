@@ -157,6 +157,11 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			err = x.withdrawJoin(of.WithdrawJoin.GetNodeId())
+		case *api.Operation_ResetTime:
+			if x.version() < warden.ResetTimeVersion {
+				return errUnknownOperation
+			}
+			err = x.resetTime()
 		default:
 			return errUnknownOperation
 		}

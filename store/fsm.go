@@ -31,12 +31,13 @@ func newMachine(require func(version uint32) error, logger *slog.Logger) *machin
 
 // Apply implements raft.FSM. It returns an *api.Result.
 func (m *machine) Apply(l *raft.Log) any {
+	before := m.state.time
 	result, keys := m.state.Apply(l.Index, l.Data)
 	m.view.Store(m.state.View())
 	if slices.ContainsFunc(keys, func(k Key) bool { return k.Kind == api.Kind_KIND_CLUSTER }) {
 		m.mark()
 	}
-	m.hub.publish(l.Index, keys, false)
+	m.hub.publish(l.Index, keys, m.state.time < before) // after a reset of the time, every timer is wrong
 	return result
 }
 

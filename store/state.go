@@ -15,7 +15,7 @@ import (
 type State struct {
 	db     *memdb.MemDB
 	index  uint64 // of the last command applied
-	time   int64  // last command time, Unix nanoseconds; never falls
+	time   int64  // last command time, Unix nanoseconds; only tx.resetTime lowers it
 	stored int    // rows of the table of request results
 	counts map[api.Kind]int
 	specs  specs
@@ -74,7 +74,7 @@ func (s *State) Apply(index uint64, data []byte) (*api.Result, []Key) {
 		result = failed(index, err)
 	} else {
 		maps.DeleteFunc(x.written, func(k Key, _ Record) bool { return x.quiet[k] })
-		result.Versions, keys, s.cursors = x.versions, sortedKeys(x.written), x.cursors
+		result.Versions, keys, s.cursors, s.time = x.versions, sortedKeys(x.written), x.cursors, x.now
 		for kind, n := range x.added {
 			s.counts[kind] += n
 		}

@@ -82,7 +82,6 @@ type Store struct {
 
 	ledTerm  atomic.Uint64         // in which this manager, leading, has applied all that was committed before
 	proved   atomic.Pointer[proof] // by a recent command
-	lastTime atomic.Int64          // newest command time proposed here
 	inFlight atomic.Int64          // proposals that wait for their commit
 	asked    atomic.Int64          // what raft was asked and has not answered, also where nobody waits for it any more
 	nudge    chan struct{}         // holds one token while followers wait to learn of a commit
@@ -121,7 +120,7 @@ func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 	if err := checkCommand(cmd); err != nil {
 		return nil, err
 	}
-	t, err := s.stamp(ctx)
+	t, err := s.stamp(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -152,28 +151,6 @@ func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 		return nil, warden.Errorf(warden.CodeInternal, op, "the apply gave no result")
 	}
 	return result, resultError(result)
-}
-
-// stamp returns the time of the next command: now, but never before one that was proposed or applied here.
-func (s *Store) stamp(ctx context.Context) (int64, error) {
-	at, err := s.now(), error(nil)
-	if s.cfg.CommandTime != nil {
-		if at, err = s.cfg.CommandTime(ctx); err != nil {
-			return 0, warden.Wrap("proposing a command", err)
-		}
-	}
-	now := at.UnixNano()
-	for {
-		proposed := s.lastTime.Load()
-		last := max(proposed, s.View().Time())
-		if last-now > int64(warden.SkewMax) {
-			return 0, warden.Hint(warden.Errorf(warden.CodeClock, "proposing a command", "this manager's clock says %s, but the last command was made at %s",
-				warden.FormatTime(time.Unix(0, now)), warden.FormatTime(time.Unix(0, last))), "correct this manager's clock. If it is right, the clock of an earlier leader was ahead: changes are refused until this clock reaches that time")
-		}
-		if t := max(now, last); s.lastTime.CompareAndSwap(proposed, t) {
-			return t, nil
-		}
-	}
 }
 
 func (s *Store) now() time.Time {

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"warden/api"
+)
+
+func resetTimeCommand(c *cli) *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "reset-time",
+		Short: "Take the cluster's time back after its clocks were ahead",
+		Long: `Take the cluster's time back after its clocks were ahead.
+
+The time of a cluster never goes back by itself. If the clock of the only manager, or of most managers, was
+ahead and has been corrected, every change fails with [clock]. Check that the clocks of the managers are
+right, then run this command on one of them.
+
+The command sets the cluster's time to the leader's clock, and revokes all join tokens and approvals. It
+rotates the issuing CA, so every node gets a new certificate. Removed nodes stay removed. If the cluster's
+time is not ahead, nothing changes.`,
+		Example: "  wardenctl swarm reset-time",
+		Args:    takes(0, 0),
+		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
+			reply, err := d.control.ResetTime(ctx, &api.ResetTimeRequest{Force: force})
+			switch {
+			case err != nil:
+				return err
+			case reply.GetFromNs() != 0:
+				fmt.Fprintf(c.stdout, "The cluster's time went back from %s to %s.\n", moment(reply.GetFromNs()), moment(reply.GetToNs()))
+			default:
+				fmt.Fprintf(c.stdout, "The cluster's time is not ahead of the leader's clock, which says %s. There is nothing to reset.\n", moment(reply.GetToNs()))
+			}
+			writeLines(c.stdout, "\nDone:", reply.GetDone())
+			writeLines(c.stdout, "\nTo do:", reply.GetTodo())
+			return nil
+		}),
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "also if the root CA was made while the clock was ahead, and must be replaced")
+	return cmd
+}

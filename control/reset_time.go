@@ -1,0 +1,134 @@
+package control
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+)
+
+const resettingTime = "resetting the cluster's time"
+
+// resetTime takes the cluster's time back to the leader's clock. The same command brings a new issuing
+// CA, so every node renews its leaf, and no leaf counts that was issued or forgotten while the clock
+// was ahead.
+func (s *call) resetTime(ctx context.Context, r *api.ResetTimeRequest) (*api.ResetTimeReply, error) {
+	var reply *api.ResetTimeReply
+	_, err := s.commit(ctx, func(v *store.View) (change, error) {
+		now, c := time.Now(), api.Clone(v.Cluster())
+		ch := change{kind: api.Kind_KIND_CLUSTER, id: c.GetId(), action: "reset time"}
+		reply = &api.ResetTimeReply{ToNs: now.UnixNano()}
+		if v.CheckTime(now) == nil {
+			if s.request.effect(v) != nil {
+				reply.Done = []string{"an earlier attempt of this command has reset the time; `wardenctl status` shows what is left to do"}
+			}
+			ch.already = c.GetMeta()
+			return ch, nil
+		}
+		if err := s.mayResetTime(c, r.GetForce(), now); err != nil {
+			return ch, err
+		}
+		// The leader cannot raise the version by itself while it refuses all other changes.
+		c.ApplyVersion = max(c.ApplyVersion, warden.ResetTimeVersion)
+		reply.FromNs, reply.Done = v.Time(), []string{revokedByReset(v)}
+		done, todo := s.replaceCA(ctx, v, c, now)
+		reply.Done, reply.Todo = append(reply.Done, done...), todo
+		ch.ops = []*api.Operation{store.Put(c, c.Meta.Version), {Of: &api.Operation_ResetTime{ResetTime: &api.ResetTime{}}}}
+		return ch, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if reply.FromNs != 0 {
+		s.cfg.Logger.Warn("reset the cluster's time, and revoked all join tokens and approvals", "subject", s.actor.Kind+":"+s.actor.Name, "via", s.actor.Via,
+			"from", warden.FormatTime(time.Unix(0, reply.FromNs)), "to", warden.FormatTime(time.Unix(0, reply.ToNs)), "request_id", string(s.request))
+	}
+	return reply, nil
+}
+
+// mayResetTime refuses while a manager would not apply the command, and a clock that is probably behind.
+func (s *call) mayResetTime(c *api.Cluster, force bool, now time.Time) error {
+	if c.GetApplyVersion() < warden.ResetTimeVersion && (s.cfg.CommonVersion == nil || s.cfg.CommonVersion() < warden.ResetTimeVersion) {
+		return warden.Hint(warden.Errorf(warden.CodeUnsupported, resettingTime, "a manager is down, or runs an earlier version that cannot do this"),
+			"upgrade and start all managers, then repeat the command")
+	}
+	if begin := notBefore(c.GetRootCert()); now.Before(begin) && !force {
+		return warden.Hint(warden.Errorf(warden.CodeClock, resettingTime, "the leader's clock says %s, but the root CA is only valid from %s", warden.FormatTime(now), warden.FormatTime(begin)),
+			"if the clock is behind, correct it. If the root CA was made while the clock was ahead, add --force: the root CA must then be replaced")
+	}
+	return nil
+}
+
+// revokedByReset says how many join tokens and approvals a reset of the time revokes. Pure.
+func revokedByReset(v *store.View) string {
+	tokens, approvals := 0, 0
+	for _, t := range v.Tokens() {
+		if t.GetRevokedNs() == 0 {
+			tokens++
+		}
+	}
+	for _, n := range v.Nodes() {
+		if n.GetApprovedNs() != 0 {
+			approvals++
+		}
+	}
+	return fmt.Sprintf("revoked all join tokens (%d) and all approvals of nodes (%d)", tokens, approvals)
+}
+
+// replaceCA puts a new issuing CA into c, and a new root if the present one is not valid yet. What the
+// cluster cannot replace by itself is left to the operator, who needs the reset to do it.
+func (s *call) replaceCA(ctx context.Context, v *store.View, c *api.Cluster, now time.Time) (done, todo []string) {
+	const outsiders = "give programs outside the cluster new revocation lists (`wardenctl swarm ca crl`): theirs may be dated in the future"
+	if !now.Before(notBefore(c.GetRootCert())) {
+		err := s.cfg.Cluster.NextIssuing(ctx, c)
+		if err == nil {
+			return []string{"rotated the issuing CA; every node renews its certificate by itself"}, []string{outsiders}
+		}
+		s.cfg.Logger.Warn("could not replace the issuing CA while resetting the time", "error", err)
+		return nil, []string{"replace the issuing CA, so that every node gets a new certificate. The root key is " + c.RootKeyPlace() + ": " + c.HowToRotateIssuing(), outsiders}
+	}
+	const replaceRoot = "replace the root CA, which is not valid yet: no node gets a certificate until then. "
+	if old := rootBound(v); len(old) > 0 {
+		return nil, []string{replaceRoot + "First upgrade or remove these nodes, which cannot change their root: " + some(old)}
+	}
+	if c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE {
+		return nil, []string{replaceRoot + "See `wardenctl swarm ca --help`"}
+	}
+	next := api.Clone(c)
+	if err := s.cfg.Cluster.NextCA(ctx, next, &api.RotateCARequest{}, s.actor); err != nil {
+		return nil, []string{replaceRoot + "The attempt failed: " + err.Error()}
+	}
+	proto.Reset(c)
+	proto.Merge(c, next)
+	return []string{"began to replace the root CA, which was not valid yet; every node renews its certificate by itself"},
+		[]string{"give programs outside the cluster the new root CA (`wardenctl swarm ca`)"}
+}
+
+// earlyCA names a CA that was made while the clock was ahead, and that a reset of the time has left.
+func (r report) earlyCA(v *store.View, now time.Time) {
+	c := v.Cluster()
+	for _, ca := range []struct {
+		name, how string
+		begin     time.Time
+	}{{"root", "see `wardenctl swarm ca --help` for how to replace it", notBefore(c.GetRootCert())}, {"issuing", c.HowToRotateIssuing(), notBefore(c.GetIssuingCert())}} {
+		if now.Before(ca.begin) && time.Unix(0, v.Time()).Before(ca.begin) {
+			r.Unwell = append(r.Unwell, fmt.Sprintf("the %s CA is only valid from %s, and no node gets a certificate before: %s", ca.name, warden.FormatTime(ca.begin), ca.how))
+			return
+		}
+	}
+}
+
+// notBefore returns when a certificate becomes valid, or the zero time if it does not parse.
+func notBefore(der []byte) time.Time {
+	c, err := x509.ParseCertificate(der)
+	if err != nil {
+		return time.Time{}
+	}
+	return c.NotBefore
+}

@@ -1,0 +1,165 @@
+package store
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"warden"
+	"warden/api"
+)
+
+// stamp returns the time of the next command. That is the present, but never less than the time of
+// the state, unless the command resets the time.
+func (s *Store) stamp(ctx context.Context, cmd *api.Command) (int64, error) {
+	now, err := s.now(), error(nil)
+	if s.cfg.CommandTime != nil {
+		if now, err = s.cfg.CommandTime(ctx); err != nil {
+			return 0, warden.Wrap("proposing a command", err)
+		}
+	}
+	if slices.ContainsFunc(cmd.GetOperations(), func(o *api.Operation) bool { return o.GetResetTime() != nil }) {
+		return now.UnixNano(), nil
+	}
+	v := s.View()
+	return max(now.UnixNano(), v.Time()), warden.Wrap("proposing a command", v.CheckTime(now))
+}
+
+// CheckTime returns CodeClock if the time of the state is more than warden.SkewMax ahead of now. A
+// leader with such a clock refuses every command but the one that resets the time.
+func (v *View) CheckTime(now time.Time) error {
+	last := time.Unix(0, v.Time())
+	if last.Sub(now) <= warden.SkewMax {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeClock, "", "this manager's clock says %s, but the last change was made at %s", warden.FormatTime(now), warden.FormatTime(last)),
+		"if this clock is wrong, correct it. If the clock is right now and was ahead before, run `wardenctl swarm reset-time` on a manager")
+}
+
+// resetTime takes the time of the state back to that of the command, and revokes all join tokens and
+// approvals: those that had run out would otherwise count again.
+//
+// The stored times that lie in the future move to the nanoseconds after the command's time. They keep
+// their order, because the orchestrator tells by them which task of a slot is the newest. The records
+// keep their index, which says when a manager was evicted. Cost: two passes over all records.
+func (x *tx) resetTime() error {
+	const op = "resetting the cluster's time"
+	to := x.cmd.GetTimeNs()
+	switch {
+	case x.cmd.GetActor().GetKind() != "uid":
+		return warden.Errorf(warden.CodeDenied, op, "only a user at the local socket of a manager may do this")
+	case to <= 0 || to >= x.now:
+		return warden.Errorf(warden.CodeConflict, op, "the cluster's time is not ahead of the leader's clock")
+	}
+	var future []int64
+	var changing []Record
+	for _, kind := range kinds {
+		for _, r := range list[Record](x.txn, kind, byID+"_prefix", "") {
+			before := len(future)
+			for _, at := range pastTimes(r) {
+				if *at > to {
+					future = append(future, *at)
+				}
+			}
+			if len(future) > before || admits(r) {
+				changing = append(changing, r)
+			}
+		}
+	}
+	slices.Sort(future)
+	future = slices.Compact(future)
+	back := func(at int64) int64 {
+		if i, found := slices.BinarySearch(future, at); found {
+			return to + 1 + int64(i)
+		}
+		return at
+	}
+	for _, old := range changing {
+		kind, _ := Unwrap(Wrap(old))
+		next := takenBack(old, to, back)
+		if _, written := x.written[Key{kind, old.GetId()}]; !written {
+			next.GetMeta().Version++ // a change that was planned before would bring the old times back
+		}
+		if t, ok := next.(*api.Task); ok {
+			t.Spec = old.(*api.Task).GetSpec()
+			x.moments.share(t)
+		}
+		x.amend(kind, next)
+	}
+	x.now = to + int64(len(future))
+	return nil
+}
+
+// admits reports whether the record is a token that is not revoked, or a node with an approval.
+func admits(r Record) bool {
+	t, isToken := r.(*api.Token)
+	return isToken && t.GetRevokedNs() == 0 || as[*api.Node](r).GetApprovedNs() != 0
+}
+
+// takenBack returns a copy of the record whose past times have gone through back. A deadline keeps its
+// distance from the moment when it was set. A token is revoked at now, and an approval is dropped.
+func takenBack(old Record, now int64, back func(int64) int64) Record {
+	next := api.Clone(old)
+	follow := func(deadline *int64, set int64) {
+		if moved := set - back(set); *deadline != 0 && moved != 0 {
+			*deadline = max(*deadline, set) - moved
+		}
+	}
+	switch r := next.(type) {
+	case *api.Cluster:
+		if rotation := r.GetRootRotation(); rotation != nil {
+			follow(&rotation.DeadlineNs, rotation.GetStartedNs())
+		}
+	case *api.Task:
+		follow(&r.StartAfterNs, r.GetMeta().GetCreatedNs())
+	case *api.Token:
+		follow(&r.ExpiresNs, r.GetMeta().GetCreatedNs())
+		if r.GetRevokedNs() == 0 {
+			r.RevokedNs = now
+		}
+	case *api.Node:
+		r.ApprovedNs = 0
+	}
+	for _, at := range pastTimes(next) {
+		*at = back(*at)
+	}
+	return next
+}
+
+// pastTimes returns the fields of the record that say when something happened. The validity of a
+// certificate is not among them: it is signed, and only a new certificate changes it.
+func pastTimes(r Record) []*int64 {
+	times := []*int64{&r.GetMeta().CreatedNs, &r.GetMeta().UpdatedNs}
+	switch r := r.(type) {
+	case *api.Cluster:
+		times = append(times, &r.LeafTtlChangedNs, &r.DekChangedNs)
+		for _, issuer := range r.GetOldIssuers() {
+			times = append(times, &issuer.RevokedNs)
+		}
+		for _, root := range r.GetOldRoots() {
+			times = append(times, &root.LeftNs)
+		}
+		if rotation := r.GetRootRotation(); rotation != nil {
+			times = append(times, &rotation.StartedNs, &rotation.EndedNs)
+		}
+	case *api.Tombstone:
+		times = append(times, &r.RemovedNs)
+	case *api.Token:
+		times = append(times, &r.RevokedNs)
+	case *api.Service:
+		if update := r.GetUpdateStatus(); update != nil {
+			times = append(times, &update.StartedNs, &update.EndedNs)
+		}
+	case *api.Task:
+		times = append(times, &r.RunningNs, &r.AttemptsSinceNs)
+		if status := r.GetStatus(); status != nil {
+			times = append(times, &status.TimeNs)
+		}
+		for _, state := range r.GetStates() {
+			times = append(times, &state.TimeNs)
+		}
+	case *api.Exposure:
+		times = append(times, &r.FirstNs, &r.LastNs)
+	}
+	return times
+}
