@@ -46,7 +46,7 @@ type Peer struct {
 	Up func() // called once, when the node has answered and this session has replaced its last; may be nil
 }
 
-// Config is what a Dispatcher needs of the rest. All fields are required; the functions may be called at once from many
+// Config is what a Dispatcher needs of the rest. All fields but Cloned are required; the functions may be called at once from many
 // goroutines.
 type Config struct {
 	NodeID string // this manager's
@@ -62,6 +62,7 @@ type Config struct {
 	MayPush  func() bool                                                                                                        // the lease: while false, nothing is sent to nodes
 	Managers func() *api.ManagerList                                                                                            // what nodes are told of managers
 	Refused  func(nodeID string, err error)                                                                                     // told of what a node says that is not its to say; it goes on
+	Cloned   func(nodeID, ip, otherIP string)                                                                                   // told when two daemons are connected with one key of a node
 	Logger   *slog.Logger
 }
 
@@ -79,6 +80,7 @@ type Dispatcher struct {
 
 	mu       sync.Mutex          // guards the fields below; held for their access only
 	sessions map[string]*session // by node ID
+	outlived []string            // see Outlived
 	turn     string              // the node whose description Claims named last
 	links    *links              // nil while nobody uses them
 	users    int                 // of links
@@ -259,11 +261,16 @@ func takeTurns(claims []*api.SessionClaim, turn string, bytesMax int) string {
 // Close ends the session of this ID, if it is still here, because it lost its claim or for another reason.
 func (d *Dispatcher) Close(sessionID, reason string) {
 	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, s := range d.sessions {
+	var lost *session
+	for nodeID, s := range d.sessions {
 		if s.id == sessionID {
-			s.end(warden.Errorf(warden.CodeConflict, "serving node "+s.peer.NodeID, "%s", reason))
+			lost = s
+			delete(d.sessions, nodeID)
 		}
+	}
+	d.mu.Unlock()
+	if lost != nil {
+		lost.retire(warden.Errorf(warden.CodeConflict, "serving node "+lost.peer.NodeID, "%s", reason), func() { d.noteOutlived(lost) })
 	}
 }
 
@@ -344,7 +351,7 @@ func (d *Dispatcher) register(s *session) {
 	d.sessions[s.peer.NodeID] = s
 	d.mu.Unlock()
 	if old != nil {
-		old.end(warden.Errorf(warden.CodeConflict, "serving node "+s.peer.NodeID, "the node opened a newer session"))
+		old.retire(warden.Errorf(warden.CodeConflict, "serving node "+s.peer.NodeID, "the node opened a newer session"), func() { d.compare(old, s) })
 	}
 }
 

@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"sync"
@@ -17,32 +18,58 @@ const (
 	alarmKept = 15 * time.Minute // since it was last raised
 )
 
-// Alarms remembers where a valid leaf of a live node came with another key than the recorded one (I4): somebody else has, or
-// had, a key of that node. They go to the leader with each report and show in status until they are alarmKept old.
-// Its zero value is ready. Safe for concurrent use.
+// Alarms remembers the nodes whose key somebody else has, or had (I4). They go to the leader with each
+// report and show in status until they are alarmKept old. Its zero value is ready. Safe for concurrent use.
 type Alarms struct {
+	Logger *slog.Logger // for clones; nil: none. Set it before the first use
+
 	mu  sync.Mutex // guards all
-	all []*api.Alarm
+	all []alarm
 }
 
-// Raise notes one, in place of an older one of the same node.
+type alarm struct {
+	*api.Alarm
+	raised time.Time // with its monotonic reading: setting the clock neither ends nor prolongs an alarm
+}
+
+// Raise notes that a valid leaf of a live node came with another key than the recorded one.
 func (a *Alarms) Raise(id ca.Identity, remote netip.Addr, now time.Time) {
+	a.raise(id.NodeID, fmt.Sprintf("a client at %s used a certificate of this node with a key that is not the recorded one", remote), now)
+}
+
+// Cloned notes that two daemons, at these IP addresses, were connected with one key of the node.
+func (a *Alarms) Cloned(nodeID, ip, otherIP string) {
+	ip, otherIP = min(ip, otherIP), max(ip, otherIP)
+	where := fmt.Sprintf("at %s and %s", ip, otherIP)
+	if ip == otherIP {
+		where = "both at " + ip
+	}
+	what := fmt.Sprintf("this node's key was copied: two daemons, %s, were connected with it", where)
+	if a.raise(nodeID, what, time.Now()) && a.Logger != nil {
+		a.Logger.Warn("two daemons are connected with the key of one node", "node_id", nodeID, "ip", ip, "other_ip", otherIP)
+	}
+}
+
+// raise notes an alarm in place of an older one of the same node. It reports whether the alarm is news.
+func (a *Alarms) raise(nodeID, what string, now time.Time) (news bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.all = slices.DeleteFunc(a.all, func(o *api.Alarm) bool { return o.NodeId == id.NodeID })
+	news = !slices.ContainsFunc(a.all, func(o alarm) bool { return o.NodeId == nodeID && o.What == what })
+	a.all = slices.DeleteFunc(a.all, func(o alarm) bool { return o.NodeId == nodeID })
 	if len(a.all) >= alarmsMax {
 		a.all = a.all[1:]
 	}
-	a.all = append(a.all, &api.Alarm{
-		NodeId: id.NodeID, TimeNs: now.UnixNano(),
-		What: fmt.Sprintf("a client at %s used a certificate of this node with a key that is not the recorded one", remote),
-	})
+	a.all = append(a.all, alarm{&api.Alarm{NodeId: nodeID, TimeNs: now.UnixNano(), What: what}, now})
+	return news
 }
 
 // Recent returns those that still count.
-func (a *Alarms) Recent(now time.Time) []*api.Alarm {
+func (a *Alarms) Recent(now time.Time) (recent []*api.Alarm) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.all = slices.DeleteFunc(a.all, func(o *api.Alarm) bool { return now.Sub(time.Unix(0, o.TimeNs)) > alarmKept })
-	return slices.Clone(a.all)
+	a.all = slices.DeleteFunc(a.all, func(o alarm) bool { return now.Sub(o.raised) > alarmKept })
+	for _, o := range a.all {
+		recent = append(recent, o.Alarm)
+	}
+	return recent
 }

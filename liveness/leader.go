@@ -20,9 +20,10 @@ type LeaderConfig struct {
 	NodeID   string
 	Store    *store.Store
 	Clocks   *Clocks
-	Origins  func(map[string]string) // takes where another manager sees connections of managers come from, by node ID
-	Refused  func(error)             // counts what a node was refused
-	Reported func()                  // called after each report of what a manager says of itself
+	Origins  func(map[string]string)          // takes where another manager sees connections of managers come from, by node ID
+	Refused  func(error)                      // counts what a node was refused
+	Reported func()                           // called after each report of what a manager says of itself
+	Cloned   func(nodeID, ip, otherIP string) // told when two daemons are connected with one key of a node
 	Logger   *slog.Logger
 }
 
@@ -54,6 +55,9 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 		l.cfg.Origins(req.Origins)
 	}
 	lost := l.Take(from, req, start)
+	for _, c := range l.clones(req.Outlived, start) {
+		l.cfg.Cloned(c.nodeID, c.ip, c.otherIP)
+	}
 	ops := l.describe(req.Claims, lost)
 	for _, t := range req.Tasks {
 		ops = append(ops, &api.Operation{Of: &api.Operation_ReportTask{ReportTask: &api.ReportTask{

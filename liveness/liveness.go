@@ -27,6 +27,7 @@ type Table struct {
 	heard     map[string]time.Time // when each manager last reported its sessions
 	claims    map[string]Claim
 	lost      map[string]time.Time // session IDs that lost their claim, and when; a node may make one with each report
+	takeovers map[string]*takeover // by the ID of the session that lost
 	managers  map[string]Report
 	waiting   map[string]waiting      // by node ID
 	last      map[string]api.Liveness // as of told last
@@ -46,7 +47,7 @@ type Claim struct {
 
 	RenewError string // why the last renewal of the session failed
 
-	session string
+	session, ip string
 	patience
 	leaving, left bool // the node's own word
 }
@@ -86,7 +87,7 @@ func (t *Table) Begin(now time.Time, managers ...string) {
 		t.heard[id] = now
 	}
 	t.claims, t.lost, t.last = map[string]Claim{}, map[string]time.Time{}, map[string]api.Liveness{}
-	t.managers, t.waiting = map[string]Report{}, map[string]waiting{}
+	t.managers, t.waiting, t.takeovers = map[string]Report{}, map[string]waiting{}, map[string]*takeover{}
 }
 
 // Take stores a manager's report and returns its sessions that lost their claim to a newer one.
@@ -120,8 +121,9 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		default: // a new session: the newest wins
 			if held {
 				t.lost[old.session] = now
+				t.takeovers[old.session] = &takeover{nodeID: c.NodeId, at: now, winner: c.SessionId, loserIP: old.ip, winnerIP: c.Ip}
 			}
-			old = Claim{Manager: from, session: c.SessionId, patience: patience{due: t.unclaimed.due}}
+			old = Claim{Manager: from, session: c.SessionId, ip: c.Ip, patience: patience{due: t.unclaimed.due}}
 		}
 		age := time.Duration(max(0, req.TimeNs-c.SeenNs))
 		old.Seen, old.Skew, old.RenewError = now.Add(-age), time.Duration(c.SkewNs), c.RenewError
@@ -182,7 +184,7 @@ func (t *Table) alarm(nodeID string) string {
 	if newest == nil {
 		return ""
 	}
-	return fmt.Sprintf("ALARM: %s at %s", newest.What, warden.FormatTime(time.Unix(0, newest.TimeNs)))
+	return fmt.Sprintf("ALARM: %s at %s. Remove the node with `wardenctl node rm --force --compromised %s`", newest.What, warden.FormatTime(time.Unix(0, newest.TimeNs)), nodeID)
 }
 
 // Facts counts nodes by liveness, sessions and alarms. The lock is held for one pass over the nodes.

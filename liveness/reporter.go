@@ -17,7 +17,7 @@ type Sessions interface {
 	Close(sessionID, reason string)
 }
 
-// ReporterConfig is what a Reporter needs of its manager. All fields are required.
+// ReporterConfig is what a Reporter needs of its manager. All fields but Outlived are required.
 type ReporterConfig struct {
 	Store    *store.Store
 	Sessions Sessions
@@ -27,6 +27,7 @@ type ReporterConfig struct {
 	Origins  func() map[string]string                                            // where the connections of other managers come from, by node ID
 	Send     func(context.Context, *api.ReportRequest) (*api.ReportReply, error) // to the leader, which may be this manager
 	CaughtUp func()                                                              // called once, when the replica has caught up with a leader for the first time
+	Outlived func() []string                                                     // takes the IDs of sessions that still answered after Sessions.Close
 	Logger   *slog.Logger
 }
 
@@ -87,6 +88,9 @@ func (r *Reporter) sync(ctx context.Context) error {
 		AppliedIndex: r.cfg.Store.AppliedIndex(), Claims: r.cfg.Sessions.Claims(), TimeNs: start.UnixNano(), Alarms: r.cfg.Alarms.Recent(start),
 		LockState: lock.LockState, UnlockKeyId: lock.UnlockKeyId, DekGeneration: lock.DekGeneration,
 		ApplyVersion: warden.ApplyVersion, Origins: r.cfg.Origins(), Waiting: r.cfg.Sessions.Waiting(),
+	}
+	if r.cfg.Outlived != nil {
+		req.Outlived = r.cfg.Outlived()
 	}
 	reply, err := r.cfg.Send(ctx, req)
 	if err != nil {

@@ -145,6 +145,7 @@ func Start(cfg Config) (*Manager, error) {
 	if cfg.clock == nil {
 		cfg.clock = liveness.OwnClock()
 	}
+	m.alarms.Logger = cfg.Logger
 	m.clocks = liveness.NewClocks(cfg.NodeID, cfg.clock, cfg.Logger)
 	m.transport = rafttransport.New(cfg.NodeID, func(ctx context.Context, id string) (net.Conn, error) { return m.peers.DialRaft(ctx, id) }, cfg.Logger.With("part", "raft"))
 	m.transport.Refused = func(_ string, err error) { m.counts.refusal(warden.DoorRaft, err) }
@@ -169,16 +170,17 @@ func Start(cfg Config) (*Manager, error) {
 		NodeID: cfg.NodeID, Store: m.store, Open: m.keys.OpenSecret, Issue: m.admission.Renew, Move: m.admission.Move, MayPush: m.lease.MayPush,
 		Report:   func(ctx context.Context, tasks []*api.NodeTaskReport) error { return m.reporter.Tasks(ctx, tasks) },
 		Parting:  func(ctx context.Context) error { return m.reporter.CatchUp(ctx) },
+		Cloned:   m.alarms.Cloned,
 		Managers: m.Managers, Refused: func(_ string, err error) { m.counts.refusal(warden.DoorNode, err) }, Logger: cfg.Logger.With("part", "dispatcher"),
 	})
 	m.reporter = liveness.NewReporter(liveness.ReporterConfig{
 		Store: m.store, Sessions: m.dispatcher, Lease: &m.lease, Alarms: &m.alarms, Lock: cfg.Lock, Origins: m.origins.Now, Send: m.sendReport,
 		CaughtUp: func() { m.doors.Rejudge("") }, // the raft door let in what the view did not know of
-		Logger:   cfg.Logger,
+		Outlived: m.dispatcher.Outlived, Logger: cfg.Logger,
 	})
 	m.leader = liveness.NewLeader(liveness.LeaderConfig{
 		NodeID: cfg.NodeID, Store: m.store, Clocks: m.clocks, Origins: m.origins.Told, Reported: func() { m.members.Ask() },
-		Refused: func(err error) { m.counts.refusal(warden.DoorNode, err) }, Logger: cfg.Logger,
+		Refused: func(err error) { m.counts.refusal(warden.DoorNode, err) }, Cloned: m.alarms.Cloned, Logger: cfg.Logger,
 	})
 	m.members = membership.New(membership.Config{
 		NodeID: cfg.NodeID, Store: m.store, Reports: m.leader, Near: m.clocks.Near, Removed: m.hangUp, Logger: cfg.Logger,

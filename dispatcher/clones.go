@@ -1,0 +1,65 @@
+package dispatcher
+
+import (
+	"context"
+	"time"
+
+	"warden/api"
+)
+
+// A daemon opens a session only after it has closed its last one, or in order to renew its key. So if
+// two sessions with one key both answer after both were opened, two daemons have that key. A node that
+// restarts, loses its connection or changes its address never looks like that, and the proof needs
+// nothing that a node says about itself.
+
+// lastWordTimeout is how long a replaced session stays open to show whether its daemon is still there.
+const lastWordTimeout = time.Second
+
+// retire ends a session that a newer one has replaced. Before that it calls outlived if the node still
+// answers on this session. It does not wait.
+func (s *session) retire(why error, outlived func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.renewing { // the node serves this session until the next one has taken over
+		s.end(why)
+		return
+	}
+	s.spawn(func(context.Context) error {
+		if s.answers() {
+			outlived()
+		}
+		return why
+	})
+}
+
+// answers reports whether a daemon answers on this session now.
+func (s *session) answers() bool {
+	ctx, cancel := context.WithTimeout(s.ctx, lastWordTimeout)
+	defer cancel()
+	_, err := s.client.Describe(ctx, &api.DescribeRequest{TimeNs: time.Now().UnixNano(), NeedsApproval: s.needsApproval()}, recvMax(describeMessageMax))
+	return err == nil
+}
+
+// compare reports a clone if newer answers, too. The session old has just answered.
+func (d *Dispatcher) compare(old, newer *session) {
+	if d.cfg.Cloned != nil && old.peer.KeyHash == newer.peer.KeyHash && newer.answers() {
+		d.cfg.Cloned(old.peer.NodeID, old.peer.IP, newer.peer.IP)
+	}
+}
+
+// noteOutlived notes for the leader that a session answered after the leader had closed it. Only the
+// leader knows the session that replaced it at another manager.
+func (d *Dispatcher) noteOutlived(s *session) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.outlived = append(d.outlived, s.id)
+}
+
+// Outlived returns the IDs of the sessions that still answered after Close, each only once.
+func (d *Dispatcher) Outlived() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	ids := d.outlived
+	d.outlived = nil
+	return ids
+}

@@ -1,0 +1,53 @@
+package liveness
+
+import (
+	"maps"
+	"time"
+
+	"warden"
+)
+
+// takeover is a session's loss of its claim to another session of the node. If both sessions answer
+// afterwards, two daemons have the node's key. One answer proves nothing: a new leader may hear of a
+// dead session after the live one.
+type takeover struct {
+	nodeID            string
+	at                time.Time
+	winner            string // session ID
+	loserIP, winnerIP string
+	outlived          bool // the loser has answered since
+}
+
+// clone is a node whose key two daemons use, with their IP addresses.
+type clone struct{ nodeID, ip, otherIP string }
+
+// clones takes the IDs of the sessions that answered after they had lost their claim, and returns the
+// nodes that have newly proved to be clones. It covers the sessions at different managers; the
+// dispatcher compares those at one manager. Cost: one look at each takeover of the last lostKept.
+func (t *Table) clones(outlived []string, now time.Time) (found []clone) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.takeovers, func(_ string, o *takeover) bool { return now.Sub(o.at) > lostKept })
+	for _, session := range outlived {
+		if o := t.takeovers[session]; o != nil {
+			o.outlived = true
+		}
+	}
+	for _, o := range t.takeovers {
+		if o.outlived && o.winner != "" && t.winnerLives(o) {
+			found = append(found, clone{o.nodeID, o.loserIP, o.winnerIP})
+			o.winner = "" // reported
+		}
+	}
+	return found
+}
+
+// winnerLives reports whether the winner has answered after the takeover. A report may be under way for
+// warden.LeasePush, so an answer may be that much older than it seems. t.mu is held.
+func (t *Table) winnerLives(o *takeover) bool {
+	if next := t.takeovers[o.winner]; next != nil {
+		return next.outlived
+	}
+	c := t.claims[o.nodeID]
+	return c.session == o.winner && c.Seen.Sub(o.at) > warden.LeasePush
+}
