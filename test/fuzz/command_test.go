@@ -205,7 +205,9 @@ func applyBoth(t *testing.T, a, b *store.State, cmd []byte) {
 		t.Fatalf("result %v changed %v", r, keys)
 	}
 	v := a.View()
-	if v.Time() < before.Time() || v.Index() != index {
+	var parsed api.Command
+	resets := proto.Unmarshal(cmd, &parsed) == nil && slices.ContainsFunc(parsed.Operations, func(o *api.Operation) bool { return o.GetResetTime() != nil })
+	if v.Time() < before.Time() && !resets || v.Index() != index {
 		t.Fatal("time or index fell")
 	}
 	was, is := records(before), records(v)

@@ -66,6 +66,7 @@ func init() {
 			return &api.RotateCARequest{OnDeadline: api.OnDeadline(c.in.pick(4))}
 		}, checkRotateIssuing, never},
 		{1, "RotateTunnelKeys", rotateTunnelKeys, checkRotateTunnelKeys, always},
+		{1, "ResetTime", func(*controlled) proto.Message { return &api.ResetTimeRequest{} }, nil, always},
 		{2, "UpdateZone", updateZone, nil, never},
 		{3, "CreateNetwork", createNetwork, checkCreateNetwork, never},
 		{2, "RemoveNetwork", reference(api.Kind_KIND_NETWORK), checkRemoved(api.Kind_KIND_NETWORK), mayRemoveNetwork},
