@@ -312,7 +312,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
-		if m.MethodName != "Status" && m.MethodName != "RotateDEK" && m.MethodName != "RotateTunnelKeys" && m.MethodName != "ResolveImage" && !methods[m.MethodName] {
+		if m.MethodName != "Status" && m.MethodName != "RotateDEK" && m.MethodName != "ResetTime" && m.MethodName != "RotateTunnelKeys" && m.MethodName != "ResolveImage" && !methods[m.MethodName] {
 			t.Errorf("no refusal of %s is in the table", m.MethodName)
 		}
 	}

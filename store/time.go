@@ -130,20 +130,26 @@ func takenBack(old Record, now int64, back func(int64) int64) Record {
 // certificate is not among them: it is signed, and only a new certificate changes it.
 func pastTimes(r Record) []*int64 {
 	times := []*int64{&r.GetMeta().CreatedNs, &r.GetMeta().UpdatedNs}
+	revoked := func(certificates []*api.IssuedCertificate) {
+		for _, c := range certificates {
+			times = append(times, &c.RevokedNs)
+		}
+	}
 	switch r := r.(type) {
 	case *api.Cluster:
 		times = append(times, &r.LeafTtlChangedNs, &r.DekChangedNs)
-		for _, issuer := range r.GetOldIssuers() {
-			times = append(times, &issuer.RevokedNs)
-		}
+		revoked(r.GetOldIssuers())
 		for _, root := range r.GetOldRoots() {
 			times = append(times, &root.LeftNs)
 		}
 		if rotation := r.GetRootRotation(); rotation != nil {
 			times = append(times, &rotation.StartedNs, &rotation.EndedNs)
 		}
+	case *api.Node:
+		revoked(r.GetIssued())
 	case *api.Tombstone:
 		times = append(times, &r.RemovedNs)
+		revoked(r.GetIssued())
 	case *api.Token:
 		times = append(times, &r.RevokedNs)
 	case *api.Service:
@@ -151,7 +157,7 @@ func pastTimes(r Record) []*int64 {
 			times = append(times, &update.StartedNs, &update.EndedNs)
 		}
 	case *api.Task:
-		times = append(times, &r.RunningNs, &r.AttemptsSinceNs)
+		times = append(times, &r.RunningNs, &r.AttemptsSinceNs, &r.MovingSinceNs)
 		if status := r.GetStatus(); status != nil {
 			times = append(times, &status.TimeNs)
 		}
