@@ -142,7 +142,8 @@ func (h *health) unwell(now time.Time) []string {
 			reasons = append(reasons, "this node waits for approval, since its certificate expired more than 90 days ago or the root CA was replaced: run `wardenctl node approve "+h.info.GetNodeId()+"` on a manager")
 		}
 		if begin := h.info.GetLeafNotBeforeNs(); begin > now.UnixNano() {
-			reasons = append(reasons, "this node's certificate is valid from "+moment(begin)+", but this host's clock says "+moment(now.UnixNano())+": correct the clock")
+			reasons = append(reasons, "this node's certificate is valid from "+moment(begin)+", but this host's clock says "+moment(now.UnixNano())+
+				": correct the clock. If it is right and was ahead before, run `wardenctl swarm reset-time` on a manager")
 		}
 		if end := h.info.GetLeafNotAfterNs(); end != 0 && end < now.UnixNano() {
 			reasons = append(reasons, "this node's certificate expired at "+moment(end)+"; this host's clock says "+moment(now.UnixNano()))
