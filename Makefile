@@ -67,11 +67,11 @@ bin/test/warden: FORCE
 .PHONY: FORCE
 FORCE:
 
-# The first release, for test/upgrade. It never changes, so that it is built once.
-RELEASED ?= d63bde1
-bin/released/warden:
-	@rm -rf bin/released bin/.released && mkdir -p bin/.released && git archive $(RELEASED) | tar -x -C bin/.released
-	@$(MAKE) -C bin/.released TEST_BIN=$(CURDIR)/bin/.released/out bin/test/warden && mv bin/.released/out bin/released && rm -rf bin/.released
+# The test build of a released commit, for test/upgrade. A release never changes, so it is built once.
+bin/released/%/warden:
+	@rm -rf bin/released/$* bin/.released-$* && mkdir -p bin/released bin/.released-$* && git archive $* | tar -x -C bin/.released-$*
+	@$(MAKE) -C bin/.released-$* TEST_BIN=$(CURDIR)/bin/.released-$*/out TEST_VERSION=$* bin/test/warden \
+		&& mv bin/.released-$*/out bin/released/$* && rm -rf bin/.released-$*
 
 # $(1): a program, $(2): the packages that have it
 INSTALL = command -v $(1) >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
@@ -84,6 +84,8 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,nft,nftables)
 	@$(call INSTALL,openssl,openssl)
 	@$(call INSTALL,certtool,gnutls-bin)
+	@$(call INSTALL,curl,curl)
+	@$(call INSTALL,/usr/bin/python3,python3)
 	@$(call INSTALL,softhsm2-util,softhsm2)
 	@$(call INSTALL,gcc,gcc libc6-dev)
 	@$(call INSTALL,haproxy,haproxy)
@@ -97,6 +99,10 @@ setup: ## what the demo and the tests run as services
 setup-engine: ## the Docker Engine that tests start engines of their own with
 	@$(call INSTALL,dockerd,docker.io containerd)
 .PHONY: setup-engine
+
+setup-vm: setup ## qemu and Debian's stock kernel, for test/vm
+	@test/vm/kernel.sh linux-image-amd64 bin/kernels/linux-image-amd64
+.PHONY: setup-vm
 
 demo: setup build ## the main job, in about a minute
 	@./demo/demo.sh
@@ -118,13 +124,13 @@ containers: build ## three managers and two workers as containers on this machin
 
 # Property tests draw the same cases in each run. `make laws` draws new ones.
 test: export RAPID_SEED ?= 1
-test: setup setup-engine check bin/test/warden ## everything
+test: setup setup-engine setup-vm check bin/test/warden ## everything
 	@$(call RUNTESTS,-count=1 -p 4 -parallel 4 -timeout 60m $(PKGS))
 
 # One test until it fails or has passed 20 times: `make flake RUN=TestUnlock PKGS=./daemon`. The machine should have other work meanwhile.
 RUN   ?= .
 TIMES ?= 20
-flake: setup setup-engine bin/test/warden ## the same tests TIMES times
+flake: setup setup-engine setup-vm bin/test/warden ## the same tests TIMES times
 	@$(call RUNTESTS,-failfast -count=$(TIMES) -timeout 2h -run '$(RUN)' $(PKGS))
 
 check: peers-check ## formatting, vet, lint, generated code fresh
@@ -159,6 +165,11 @@ peers-check: ## vet, and the tests that run no cluster, of test/bench/peers, whi
 guest: setup bin/test/warden ## the tests RUN of the process executor, else all, on a kernel with cgroup v2, with systemd and without
 	@WARDEN_GUEST_RUN='$(RUN)' WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/guest -run TestAll -count=1 -v -timeout 4h
 .PHONY: guest
+
+vm: setup-vm bin/test/warden ## the README's first screen and a long story of three nodes, on Debian's kernels 6.1 and 6.12, with each rp_filter
+	@test/vm/kernel.sh linux-image-6.12-amd64 bin/kernels/linux-image-6.12-amd64
+	@WARDEN_VM_LONG=1 WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/vm -run 'TestLong/$(RUN)' -count=1 -v -timeout 4h
+.PHONY: vm
 
 # Each target begins with its seeds, with what test/fuzz/testdata has for it, and with what earlier runs found (in Go's build cache).
 FUZZTIME ?= 30s

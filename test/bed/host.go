@@ -24,6 +24,8 @@ type Host struct {
 	IP6      string // with WithIPv6; else ""
 	// Log is the path of what the daemon prints.
 	Log string
+	// Programs is the folder with the warden of the next start, and with the host's wardenctl.
+	Programs string
 
 	b                *Bed
 	ns               *namespace
@@ -63,6 +65,14 @@ func WithArgs(args ...string) Option {
 	}
 }
 
+// WithPrograms gives the host the warden and wardenctl of another version, from the folder bin.
+func WithPrograms(bin string) Option {
+	return func(h *Host) error {
+		h.Programs = bin
+		return nil
+	}
+}
+
 // Host makes a host without a daemon that runs.
 func (b *Bed) Host(name string, options ...Option) *Host {
 	b.t.Helper()
@@ -75,7 +85,7 @@ func (b *Bed) Host(name string, options ...Option) *Host {
 
 func (b *Bed) newHost(name string, options []Option) (*Host, error) {
 	dir := filepath.Join(b.Dir, name)
-	h := &Host{Name: name, b: b, dir: dir, Log: filepath.Join(dir, "log"), state: filepath.Join(dir, "state"), sock: filepath.Join(dir, "sock")}
+	h := &Host{Name: name, Programs: b.bin, b: b, dir: dir, Log: filepath.Join(dir, "log"), state: filepath.Join(dir, "state"), sock: filepath.Join(dir, "sock")}
 	err := os.Mkdir(h.dir, 0o700)
 	if err == nil {
 		err = os.Mkdir(h.state, 0o700)
@@ -249,7 +259,7 @@ func (h *Host) startOnly() error {
 			return err
 		}
 	}
-	return h.daemon.start(h, "the daemon", Program{Path: filepath.Join(h.b.bin, "warden"), Argv: argv, Env: append(h.env, h.clock.env()), Log: h.Log})
+	return h.daemon.start(h, "the daemon", Program{Path: filepath.Join(h.Programs, "warden"), Argv: argv, Env: append(h.env, h.clock.env()), Log: h.Log})
 }
 
 func (h *Host) isRunning() bool { return h.daemon.isRunning() }
@@ -359,7 +369,7 @@ func (h *Host) Try(args ...string) (stdout, stderr string, code int) {
 func (h *Host) tryFor(limit time.Duration, args ...string) (stdout, stderr string, code int) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(h.b.bin, "wardenctl"), append([]string{"--host", "unix://" + h.sock}, args...)...)
+	cmd := exec.CommandContext(ctx, filepath.Join(h.Programs, "wardenctl"), append([]string{"--host", "unix://" + h.sock}, args...)...)
 	var out, errs bytes.Buffer
 	cmd.Env = append(os.Environ(), h.clock.env())
 	cmd.Stdout, cmd.Stderr = &out, &errs

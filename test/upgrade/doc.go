@@ -1,5 +1,7 @@
-// Package upgrade proves that a cluster of the first release becomes one of this version node by node: nothing that it stores is lost, no
-// running task is replaced, and what was written against the first release keeps working. It has no code but its tests.
+// Package upgrade proves that a cluster of each release becomes one of this version node by node:
+// nothing that the cluster stores is lost, no running task is replaced, no call to a service fails,
+// and what was written against the release keeps working. The package has no code but its tests.
 //
-// The daemons of the first release are built from the project's history, by `make bin/released/warden`.
+// The programs of a release are built from the project's history, by
+// `make bin/released/COMMIT/warden`.
 package upgrade

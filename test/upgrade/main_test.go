@@ -3,7 +3,8 @@ package upgrade
 import (
 	"testing"
 
+	"warden/test/bed"
 	"warden/test/leaktest"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) { bed.Main(); leaktest.Main(m) }

@@ -4,47 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
 	"warden"
 	"warden/api"
 	"warden/test/testcluster"
 )
-
-// firstRelease is the commit whose commands, calls and stored data every later version takes.
-const firstRelease = "d63bde1"
-
-// released returns the folder with the programs of the first release. A copy of the project without its history cannot build them.
-func released(t *testing.T) string {
-	t.Helper()
-	root := must(t)(filepath.Abs("../.."))
-	if out, err := exec.Command("git", "-C", root, "cat-file", "-e", firstRelease+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("the first release, commit %s, is not in this copy's history: %s", firstRelease, out)
-	}
-	if out, err := exec.Command("make", "-C", root, "bin/released/warden", "RELEASED="+firstRelease).CombinedOutput(); err != nil {
-		t.Fatalf("building the first release: %v\n%s", err, out)
-	}
-	return filepath.Join(root, "bin/released")
-}
-
-func must(t *testing.T) func(string, error) string {
-	return func(s string, err error) string {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return s
-	}
-}
 
 var unlockKey = regexp.MustCompile(`WDNKEY-1-[0-9a-z]+-[0-9a-z]+`)
 
@@ -84,20 +53,14 @@ func (c *cluster) well(at *testcluster.Host, nodes int) {
 // stored is what the cluster keeps for its users, and which tasks run, in the words of the first release's wardenctl.
 func (c *cluster) stored(at *testcluster.Host) string {
 	c.t.Helper()
-	var b strings.Builder
-	for _, args := range [][]string{
+	return describe(at, [][]string{
 		{"secret", "ls", "--format", "{{.ID}} {{.Name}} {{.Version}} {{.Versions}} {{.Users}}"},
 		{"service", "ls", "--format", "{{.ID}} {{.Name}} {{.Replicas}}"},
 		{"zone", "ls", "--format", "{{.ID}} {{.Name}}"},
 		{"service", "ps", "web", "--filter", "desired-state=running", "--format", "{{.ID}} {{.Node}} {{.CurrentState}}"},
 		{"service", "inspect", "--format", "{{json .Spec}}", "web"},
 		{"secret", "inspect", "--format", "{{json .Versions}}", "db"},
-	} {
-		lines := strings.Split(strings.TrimSpace(at.Ctl(args...)), "\n")
-		slices.Sort(lines)
-		fmt.Fprintf(&b, "%s:\n%s\n", strings.Join(args[:2], " "), strings.Join(lines, "\n"))
-	}
-	return regexp.MustCompile(`(Running) .*`).ReplaceAllString(b.String(), "$1") // since when changes by the second
+	})
 }
 
 // replicate has a new manager lead an old one through changes of all kinds, and compares what each has made of the same log.
@@ -125,18 +88,7 @@ func (c *cluster) replicate() {
 		return nil
 	})
 
-	testcluster.Await(c.t, 30*time.Second, func() error {
-		for kind, name := range api.Kind_name {
-			if kind == 0 || api.Kind(kind) > api.Kind_KIND_EXPOSURE { // which the first release does not know
-				continue
-			}
-			a, b := c.records(m, api.Kind(kind)), c.records(old, api.Kind(kind))
-			if a != b {
-				return fmt.Errorf("%s: the new manager has\n%s\nand the old one\n%s", name, a, b)
-			}
-		}
-		return nil
-	})
+	awaitSameRecords(c.t, m.Sock, old.Sock, api.Kind_KIND_EXPOSURE)
 	m.Ctl("service", "rm", "changes", "fails")
 	testcluster.Await(c.t, time.Minute, func() error { // once the tasks that had it have ended
 		if _, stderr, code := m.Try("secret", "rm", "api"); code != 0 {
@@ -146,30 +98,11 @@ func (c *cluster) replicate() {
 	})
 }
 
-// records returns all records of a kind as a manager has them itself, fields that the first release does not know included.
-func (c *cluster) records(at *testcluster.Host, kind api.Kind) string {
-	c.t.Helper()
-	conn, err := grpc.NewClient("unix://"+at.Sock, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer conn.Close()
-	reply, err := api.NewControlClient(conn).List(c.t.Context(), &api.ListRequest{Kind: kind, Local: true})
-	if err != nil {
-		c.t.Fatalf("listing %s at %s: %v", kind, at.Name, err)
-	}
-	var lines []string
-	for _, o := range reply.Objects {
-		lines = append(lines, strings.ReplaceAll(o.String(), "  ", " ")) // String varies its spaces from build to build
-	}
-	slices.Sort(lines)
-	return strings.Join(lines, "\n")
-}
-
 // TestRollingUpgrade replaces the daemons of a cluster of the first release one by one, managers first, as docs/operating.md says.
 func TestRollingUpgrade(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
-	c := &cluster{Cluster: testcluster.New(t), t: t, old: released(t)}
+	c := &cluster{Cluster: testcluster.New(t), t: t, old: released(t, firstRelease)}
 	for _, name := range []string{"m1", "m2", "m3"} {
 		c.m = append(c.m, c.HostOf(c.old, name))
 	}

@@ -21,12 +21,21 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestStored opens what a manager of the first release left on its disk: its locked key file, its log and its snapshot. Unlike
-// TestRollingUpgrade it needs no history of the project. testdata/first-release/view has the records as the first release itself read them;
-// its own checkout writes that file, with this test in place and the flag -write.
+// TestStored opens what a manager of each release left on its disk: its locked key file, its log and
+// its snapshot. The manager of the second release was killed, so its last changes are only in the
+// log's journal. Unlike the other tests, this one needs no history of the project.
+//
+// The file view in each folder has the records as the release itself read them. A checkout of the
+// release writes that file, with this test in place and the flag -write.
 func TestStored(t *testing.T) {
+	for _, release := range []string{"first-release", "second-release"} {
+		t.Run(release, func(t *testing.T) { openStored(t, filepath.Join("testdata", release)) })
+	}
+}
+
+func openStored(t *testing.T, stored string) {
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS("testdata/first-release")); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(stored)); err != nil {
 		t.Fatal(err)
 	}
 	keyFile := filepath.Join(dir, "identity/node.key")
@@ -63,11 +72,11 @@ func TestStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if *write {
-		if err := os.WriteFile("testdata/first-release/view", now.Bytes(), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(stored, "view"), now.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	then, err := os.ReadFile("testdata/first-release/view")
+	then, err := os.ReadFile(filepath.Join(stored, "view"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,12 +86,12 @@ func TestStored(t *testing.T) {
 	}
 	for i := range min(len(got), len(want)) {
 		if !proto.Equal(got[i], want[i]) {
-			t.Errorf("record %d is\n%v\nthe first release read\n%v", i, got[i], want[i])
+			t.Errorf("record %d is\n%v\nthe release read\n%v", i, got[i], want[i])
 		}
 	}
 }
 
-var write = flag.Bool("write", false, "write testdata/first-release/view")
+var write = flag.Bool("write", false, "write the files testdata/*/view")
 
 // objects reads the records of a snapshot's content.
 func objects(t *testing.T, r io.Reader) (all []*api.Object) {

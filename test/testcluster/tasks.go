@@ -1,0 +1,18 @@
+package testcluster
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+var failedState = regexp.MustCompile(`\b(Failed|Rejected|Orphaned)\b`)
+
+// NoFailedTask fails the test unless a table of `wardenctl service ps` has tasks that run, and no
+// task that failed. A service hides a failed task by replacing it, so only this table shows one.
+func NoFailedTask(t testing.TB, table string) {
+	t.Helper()
+	if failedState.MatchString(table) || !strings.Contains(table, " Running ") {
+		t.Errorf("service ps =\n%s\nwant tasks that run, and no failed one", table)
+	}
+}
