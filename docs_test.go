@@ -429,6 +429,7 @@ func TestFirstScreen(t *testing.T) {
 		s.command = pause.ReplaceAllLiteralString(s.command, "& until wardenctl status | grep -q ^State; do sleep 0.1; done >/dev/null 2>&1")
 		sh.step(t, s)
 	}
+	testcluster.NoFailedTask(t, sh.run(t, "wardenctl service ps --no-trunc db web"))
 }
 
 // TestTour does what docs/tour.md says.

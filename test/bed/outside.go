@@ -3,6 +3,7 @@ package bed
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -104,10 +105,14 @@ const EchoPath = echoDir + "/echo"
 // echoDir is an empty folder of every Debian that tasks of the image host see.
 const echoDir = "/usr/local/games"
 
+// EchoVar names the environment variable with the path of an echo that is already built. Without
+// the variable, each bed builds its own.
+const EchoVar = "WARDEN_TEST_ECHO"
+
 // Echo gives these hosts and clients the program echo, and returns its path outside of them.
 func (b *Bed) Echo(hosts ...*Host) string {
 	b.t.Helper()
-	program := filepath.Join(b.Dir, "echo")
+	program := cmp.Or(os.Getenv(EchoVar), filepath.Join(b.Dir, "echo"))
 	if _, err := os.Stat(program); err != nil {
 		cmd := exec.Command("go", "build", "-trimpath", "-o", program, "warden/test/bed/echo")
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")

@@ -1,0 +1,9 @@
+// Package vm runs Warden under Debian's stock kernels, in qemu. These kernels have the WireGuard and
+// the packet filter that users' hosts have. The package has no code but its tests.
+//
+// kernel.sh gets a kernel, and vm.sh runs any command under it. The tests build their programs on
+// this machine and then run them in the guest, because the guest is too slow for a compiler.
+//
+// `make test` runs the README's first screen and a short story of three nodes on Linux 6.1.
+// `make vm` runs a longer story on Linux 6.1 and 6.12, with each setting of rp_filter.
+package vm

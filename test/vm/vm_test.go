@@ -1,0 +1,104 @@
+package vm
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"warden/test/bed"
+	"warden/test/leaktest"
+	"warden/test/testcluster"
+)
+
+func TestMain(m *testing.M) { bed.Main(); leaktest.Main(m) }
+
+// Debian's packages with the kernels.
+const (
+	linux61  = "linux-image-amd64"
+	linux612 = "linux-image-6.12-amd64"
+)
+
+// Environment variables.
+const (
+	longVar     = "WARDEN_VM_LONG"      // `make vm` sets it, for TestLong and for the long story
+	rpFilterVar = "WARDEN_VM_RP_FILTER" // only guests have it: the rp_filter of the story's hosts
+)
+
+// guestLimit is how long one guest may run on a machine that is busy with other tests.
+const guestLimit = 40 * time.Minute
+
+// TestStockKernel runs the README's first screen and the short story on Linux 6.1.
+func TestStockKernel(t *testing.T) {
+	boot(t, linux61, rpFilterVar+"=2")
+}
+
+// TestLong runs the README's first screen and the long story on each kernel, with each rp_filter.
+func TestLong(t *testing.T) {
+	if os.Getenv(longVar) == "" {
+		t.Skip("`make vm` runs it")
+	}
+	for _, kernel := range []string{linux61, linux612} {
+		for _, filter := range []string{"0", "1", "2"} {
+			t.Run(fmt.Sprintf("%s,rp_filter=%s", kernel, filter), func(t *testing.T) {
+				t.Parallel()
+				boot(t, kernel, rpFilterVar+"="+filter, longVar+"=1")
+			})
+		}
+	}
+}
+
+// boot runs TestFirstScreen and TestThreeNodes in a guest that has these environment variables.
+func boot(t *testing.T, kernel string, env ...string) {
+	t.Helper()
+	testcluster.Root(t)
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	kernel = filepath.Join(root, "bin/kernels", kernel)
+	if _, err := os.Stat(kernel); err != nil {
+		t.Skipf("needs a stock kernel, which `make setup-vm` and `make vm` get: %v", err)
+	}
+	programs := t.TempDir()
+	build(t, "test", "-c", "-o", programs+"/readme.test", "warden")
+	build(t, "test", "-c", "-o", programs+"/story.test", "warden/test/vm")
+	build(t, "build", "-o", programs+"/echo", "warden/test/bed/echo")
+	env = append(env, "WARDEN_TEST_BIN="+testcluster.Bin(t), bed.EchoVar+"="+programs+"/echo")
+	const script = `uname -r
+		"$0"/readme.test -test.v -test.run '^TestFirstScreen$' && "$0"/story.test -test.v -test.run '^TestThreeNodes$'`
+
+	ctx, cancel := context.WithTimeout(t.Context(), guestLimit)
+	defer cancel()
+	args := append([]string{kernel, "env"}, env...)
+	cmd := exec.CommandContext(ctx, filepath.Join(root, "test/vm/vm.sh"), append(args, "sh", "-c", script, programs)...)
+	cmd.Dir = root
+	// A session of its own gives qemu a fair share of the processors: see autogroups in sched(7).
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM}
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	out, err := cmd.CombinedOutput()
+	t.Logf("the guest printed:\n%s", out)
+	if err != nil {
+		t.Fatalf("vm.sh = %v (time limit: %v)", err, ctx.Err())
+	}
+	for _, name := range []string{"TestFirstScreen", "TestThreeNodes"} {
+		if !strings.Contains(string(out), "--- PASS: "+name) {
+			t.Errorf("%s did not pass in the guest", name)
+		}
+	}
+}
+
+// build runs the go command without cgo, which also leaves out the race detector.
+func build(t *testing.T, verb string, args ...string) {
+	t.Helper()
+	cmd := exec.Command("go", append([]string{verb, "-trimpath"}, args...)...)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("go %s %s: %v\n%s", verb, strings.Join(args, " "), err, out)
+	}
+}
