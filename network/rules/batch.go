@@ -9,7 +9,6 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/google/nftables/userdata"
 	"golang.org/x/sys/unix"
 )
 
@@ -164,7 +163,7 @@ func (t *batch) set(s *set, id int) {
 			t.number(unix.NFTA_SET_DATA_LEN, values.Bytes)
 		}
 		t.number(unix.NFTA_SET_FLAGS, flags)
-		t.attribute(unix.NFTA_SET_USERDATA, userdata.AppendUint32(nil, userdata.NFTNL_UDATA_SET_KEYBYTEORDER, 2)) // for those who list it
+		t.attribute(unix.NFTA_SET_USERDATA, s.declaration())
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -195,7 +196,12 @@ func (h *Host) recover() error {
 		}
 		h.add(&local{Local: Local{TaskID: id, Address: to4(address).String()}, address: address})
 	}
-	err = h.filter.read(&sets[setClosed], func(k key, v value) { h.elements.put(setClosed, k, v) })
+	err = h.filter.read(&sets[setClosed], func(k key, v value) {
+		// A table from a saved ruleset has numbers that belong to no device.
+		if slices.ContainsFunc(all, func(l netlink.Link) bool { return uint32(l.Attrs().Index) == k[0] }) {
+			h.elements.put(setClosed, k, v)
+		}
+	})
 	return ignore(err, unix.ENOENT)
 }
 

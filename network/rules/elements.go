@@ -38,16 +38,18 @@ const (
 	kindAddress kind = iota
 	kindProtocol
 	kindPort
-	kindNumber // as the kernel counts
-	kindIndex  // of a device
-	kindBytes  // four bytes that mean nothing to nft
-	kindDevice // a task's device, given as the task's address
-	kindChain  // one of the chains for as many tasks
+	kindNumber  // as the kernel counts
+	kindNetwork // the number of a network, which rules hold in the packet's priority
+	kindIndex   // of a device
+	kindBytes   // four bytes that mean nothing to nft
+	kindDevice  // a task's device, given as the task's address
+	kindChain   // one of the chains for as many tasks
 )
 
 var types = map[kind]nftables.SetDatatype{
 	kindAddress: nftables.TypeIPAddr, kindProtocol: nftables.TypeInetProto, kindPort: nftables.TypeInetService,
-	kindNumber: nftables.TypeMark, kindIndex: nftables.TypeIFIndex, kindBytes: nftables.TypeIPAddr, kindDevice: nftables.TypeIFName, kindChain: nftables.TypeVerdict,
+	kindNetwork: nftables.TypeClassID,
+	kindNumber:  nftables.TypeMark, kindIndex: nftables.TypeIFIndex, kindBytes: nftables.TypeIPAddr, kindDevice: nftables.TypeIFName, kindChain: nftables.TypeVerdict,
 }
 
 type set struct {
@@ -66,8 +68,8 @@ var sets = [setsCount]set{
 	setTasks:        {name: "tasks", key: []kind{kindDevice, kindAddress}},
 	setSelf:         {name: "self", key: []kind{kindAddress, kindAddress}},
 	setInternal:     {name: "internal", key: []kind{kindAddress}},
-	setNetworks:     {name: "networks", key: []kind{kindAddress, kindNumber}, value: []kind{kindNumber}},
-	setMembers:      {name: "members", key: []kind{kindNumber, kindAddress}},
+	setNetworks:     {name: "networks", key: []kind{kindAddress, kindNumber}, value: []kind{kindNetwork}},
+	setMembers:      {name: "members", key: []kind{kindNetwork, kindAddress}},
 	setVirtual:      {name: "virtual", key: []kind{kindAddress}, value: []kind{kindChain}, chain: virtualName},
 	setVirtualTasks: {name: "virtual_tasks", key: []kind{kindAddress, kindNumber}, value: []kind{kindAddress}},
 	setPorts:        {name: "ports", key: []kind{kindProtocol, kindPort}, value: []kind{kindChain}, chain: portName},
@@ -160,7 +162,7 @@ func encode(b []byte, kinds []kind, parts []uint32) []byte {
 			b = append(b, byte(v), 0, 0, 0)
 		case kindPort:
 			b = append(b, byte(v>>8), byte(v), 0, 0)
-		case kindNumber, kindIndex:
+		case kindNumber, kindNetwork, kindIndex:
 			b = binary.NativeEndian.AppendUint32(b, v)
 		case kindDevice:
 			name := taskDevice(v)

@@ -136,6 +136,12 @@ func setMark() exprs {
 }
 func number(v uint32) exprs { return exprs{&expr.Immediate{Register: r0, Data: native(v)}} }
 
+// constant loads a number that is part of a key, as `numgen random mod 1 offset v`. nft cannot parse
+// what it prints of a plain number in that place.
+func constant(register, v uint32) expr.Any {
+	return &expr.Numgen{Register: register, Modulus: 1, Offset: v, Type: unix.NFT_NG_RANDOM}
+}
+
 func snat(address []byte) exprs {
 	return exprs{&expr.Immediate{Register: r0, Data: address}, &expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: r0}}
 }

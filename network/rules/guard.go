@@ -73,7 +73,7 @@ func (h *Host) glance(seen uint32) uint32 {
 		return seen
 	}
 	now, err := h.filter.now()
-	if err == nil && now != seen && now != h.filter.generation {
+	if err == nil && (now != seen && now != h.filter.generation || h.filter.hasWrongOwner()) {
 		err = h.filter.mend(h.elements, h.loadFilter)
 	}
 	if err != nil {

@@ -22,6 +22,9 @@ const (
 // mend loads the ruleset again with load if the kernel has another one, and sees to others' rules. Where nobody changed any rule on the
 // host since all was right, it is one short question.
 func (f *filter) mend(e *elements, load func() error) error {
+	if f.hasWrongOwner() {
+		return load()
+	}
 	generation, err := f.now()
 	if err != nil || generation == f.generation {
 		return err
@@ -70,7 +73,7 @@ func (f *filter) remember() error {
 		sum = [sha256.Size]byte{}
 	}
 	f.sum, f.generation, f.nextLarge = sum, 0, time.Time{}
-	return err
+	return ignore(err, nl.ErrDumpInterrupted) // somebody changed a rule, perhaps of another table
 }
 
 // hasElements tells whether a set in the kernel has the elements that it should have.
@@ -87,8 +90,7 @@ func (f *filter) hasElements(s *set, want map[key]value) (bool, error) {
 
 // read gives take each element of a set in the kernel.
 func (f *filter) read(s *set, take func(key, value)) error {
-	name := func(kind uint16, s string) []byte { return nl.NewRtAttr(int(kind), nl.ZeroTerminated(s)).Serialize() }
-	ask := append(name(unix.NFTA_SET_ELEM_LIST_TABLE, table.Name), name(unix.NFTA_SET_ELEM_LIST_SET, s.name)...)
+	ask := append(textAttribute(unix.NFTA_SET_ELEM_LIST_TABLE, table.Name), textAttribute(unix.NFTA_SET_ELEM_LIST_SET, s.name)...)
 	return f.dump(unix.NFT_MSG_GETSETELEM, byte(table.Family), ask, func(m []byte) {
 		for kind, list := range attributes(m) {
 			if kind == unix.NFTA_SET_ELEM_LIST_ELEMENTS {
@@ -140,7 +142,7 @@ func decode(kinds []kind, b []byte, parts []uint32) {
 			parts[i] = uint32(binary.BigEndian.Uint16(b))
 		case len(b) < size:
 			return
-		case k == kindNumber || k == kindIndex:
+		case k == kindNumber || k == kindNetwork || k == kindIndex:
 			parts[i] = binary.NativeEndian.Uint32(b)
 		case k == kindDevice:
 			_, _ = fmt.Sscanf(string(b[:size]), tasks[:3]+"%08x", &parts[i])
@@ -166,7 +168,7 @@ func (f *filter) now() (generation uint32, err error) {
 	return generation, err
 }
 
-// digest returns a digest of our tables, chains and rules, and how many rules there are. Nothing in them counts packets, so that it
+// digest returns a digest of our table, chains and rules, and how many rules there are. Nothing in them counts packets, so that it
 // changes only if somebody changes them.
 func (f *filter) digest() (sum [sha256.Size]byte, rules int, err error) {
 	all := sha256.New()
@@ -174,7 +176,7 @@ func (f *filter) digest() (sum [sha256.Size]byte, rules int, err error) {
 	for _, ask := range []struct{ kind, use uint16 }{
 		{unix.NFT_MSG_GETTABLE, unix.NFTA_TABLE_USE}, {unix.NFT_MSG_GETCHAIN, unix.NFTA_CHAIN_USE}, {unix.NFT_MSG_GETRULE, 0},
 	} {
-		err := f.dump(ask.kind, unix.AF_UNSPEC, nil, func(m []byte) {
+		err := f.dump(ask.kind, byte(table.Family), nil, func(m []byte) {
 			isOurs := false
 			for kind, data := range attributes(m) {
 				if kind == 1 { // the name of the table, in all three
@@ -210,6 +212,10 @@ func (f *filter) ask(kind uint16, flags int, family byte, attributes []byte, tak
 			return true
 		})
 	})
+}
+
+func textAttribute(kind uint16, s string) []byte {
+	return nl.NewRtAttr(int(kind), nl.ZeroTerminated(s)).Serialize()
 }
 
 // attributes yields the attributes of a netlink message or of an attribute.

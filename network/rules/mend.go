@@ -23,6 +23,7 @@ func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 	}
 	err := firstError(
 		func() error { return h.mendDevices(ctx) },
+		func() error { return h.filter.mendEgress(h.loadFilter) },
 		func() error { return h.filter.mend(h.elements, h.loadFilter) },
 		func() error { return h.sync() },
 	)

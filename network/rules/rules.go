@@ -43,7 +43,7 @@ type Ways func(nodeID string) (device string)
 // Config has the settings of a Host. The zero value is right for a node.
 type Config struct {
 	Netns    string // a path that opens the host's network namespace; empty: the process's own
-	NoEgress bool   // as on Linux before 5.16, where no rule can see what leaves a device
+	NoEgress bool   // as where the kernel runs no BPF program on what leaves a device
 
 	unguarded bool // for tests that break rules and look what happens
 }

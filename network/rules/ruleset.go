@@ -104,7 +104,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(iif(ours), notOpen(), drop()),                                           // iifname "wd*" ct state != { established, related } drop
 		}},
 		{hook("output", nftables.ChainTypeFilter, out, filter), []exprs{
-			rule(oif(tunnels), udpPort(passPort), fromProgram(), drop()), // oifname "wdf*" udp dport 7790 meta skuid 0-4294967295 drop
+			rule(oif(tunnels), udpPort(passPort), fromProgram(), drop()), // oifname "wdf*" udp dport 7790 meta skuid != 4294967295 drop
 			// ct status & dnat == 0 oifname "wdx0" meta mark & 0xff != { 0xd7, 0xd8 } goto nowhere: of what was sent on, oifname is the old device
 			rule(ct(expr.CtKeySTATUS), masked(expr.CmpOpEq, statusDNAT, 0), nowhere(), goTo("nowhere")),
 		}},
@@ -169,7 +169,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		// changes the port of a call that would look like another one.
 		chains[0].rules = append(chains[0].rules, rule(iif(passing), exprs{frame(r0, 9, 2)}, setZone()))
 	}
-	if isBlind { // else the rule of Host.egress needs the mark, and clears it
+	if isBlind { // else egressProgram needs the mark, and clears it
 		// oifname "wdx0" meta mark set 0
 		chains = append(chains, chain{hook("unmark", nftables.ChainTypeFilter, post, mangle), []exprs{rule(oif(passing), number(0), setMark())}})
 	}
@@ -240,7 +240,7 @@ func shared(isSender bool) []exprs {
 	var rules []exprs
 	for i := range uint32(attachments) {
 		rules = append(rules, rule(
-			exprs{own(r0), &expr.Immediate{Register: r1, Data: native(i)}}, find(setNetworks, r4),
+			exprs{own(r0), constant(r1, i)}, find(setNetworks, r4),
 			exprs{priority(true, r4), priority(false, r4), other(r5), &expr.Lookup{SourceRegister: r4, SetName: sets[setMembers].name}},
 			number(0), exprs{priority(true, r0)}, verdict))
 	}
@@ -299,7 +299,9 @@ func passed() exprs {
 }
 
 // fromProgram matches packets of a socket that a program has open. The kernel's own sockets have no owner.
-func fromProgram() exprs { return exprs{&expr.Meta{Key: expr.MetaKeySKUID, Register: r0}} }
+func fromProgram() exprs {
+	return exprs{&expr.Meta{Key: expr.MetaKeySKUID, Register: r0}, &expr.Cmp{Op: expr.CmpOpNeq, Register: r0, Data: native(^uint32(0))}}
+}
 
 // nowhere matches packets for an address of the pools that nobody has: a virtual IP without a ready task, or a task that has gone.
 func nowhere() exprs {

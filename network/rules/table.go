@@ -8,33 +8,38 @@ import (
 	"time"
 
 	"github.com/google/nftables"
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
 
-// Our tables. Others' are not touched, but see neighbours.
-var (
-	table       = &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "warden"}
-	egressTable = &nftables.Table{Family: nftables.TableFamilyNetdev, Name: "warden"}
-)
+// table is our table. Of those of others, only neighbours.go changes anything.
+var table = &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "warden"}
+
+// egressTable is where older releases have the work of egressProgram. A load removes it.
+var egressTable = &nftables.Table{Family: nftables.TableFamilyNetdev, Name: "warden"}
 
 // filter is the kernel's packet filter in a namespace.
 type filter struct {
 	netns  string
-	socket int // that our tables belong to; 0: none is open
+	socket int // that our table belongs to; 0: none is open
 	// What the kernel can do. The first load finds it out.
-	flags      uint32 // of our tables
-	isBlind    bool   // no rule sees what leaves a device
+	flags      uint32 // that our table may have
+	isBlind    bool   // it does not run egressProgram
 	isZoneless bool   // conntrack has no zones
 	// What mend compares with.
-	rules      int
-	sum        [sha256.Size]byte // of the ruleset as it was loaded
-	generation uint32            // of all rules of the host, when ours were as they should be
-	nextLarge  time.Time         // when large sets are read again
+	loadedFlags uint32
+	saved       savedRules
+	rules       int
+	sum         [sha256.Size]byte // of the ruleset as it was loaded
+	generation  uint32            // of all rules of the host, when ours were as they should be
+	nextLarge   time.Time         // when large sets are read again
 }
 
 func newFilter(netns string, isBlind bool) filter {
-	return filter{netns: netns, flags: tableOwner | tablePersist, isBlind: isBlind}
+	f := filter{netns: netns, flags: tableOwner | tablePersist, isBlind: isBlind}
+	if netns == "" { // the files of this host say nothing about another namespace
+		f.saved.patterns = bootFiles
+	}
+	return f
 }
 
 // send carries out a batch.
@@ -55,7 +60,7 @@ func (f *filter) send(t *batch) error {
 	return err
 }
 
-// close leaves our tables without an owner.
+// close leaves our table without an owner.
 func (f *filter) close() {
 	if f.socket != 0 {
 		unix.Close(f.socket)
@@ -63,9 +68,18 @@ func (f *filter) close() {
 	}
 }
 
-// load replaces our tables, whatever is in them.
+// load replaces our table, whatever is in it.
 func (f *filter) load(own [4]byte, e *elements) error {
-	flags, isBlind, isZoneless := f.flags, f.isBlind, f.isZoneless
+	if !f.isBlind {
+		if err := inside(f.netns, func() error {
+			attached, err := attachEgress()
+			f.isBlind = err == nil && !attached
+			return err
+		}); err != nil {
+			return fmt.Errorf("loading the packet filter: %w", err)
+		}
+	}
+	flags, isZoneless := f.flags, f.isZoneless
 	for {
 		err := f.loadAs(own, e)
 		switch {
@@ -73,29 +87,23 @@ func (f *filter) load(own [4]byte, e *elements) error {
 			clear(e.changed)
 			e.isNew = false
 			return f.remember()
-		case errors.Is(err, unix.EPERM) && !f.isBlind:
-			// In a user namespace, recent kernels refuse the egress rule, which writes to packets.
-			f.isBlind = true
-			continue
 		case !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT):
 		case f.flags != 0:
 			f.flags = 0
 			continue
-		case !f.isBlind:
-			f.isBlind = true
-			continue
 		case !f.isZoneless:
-			f.flags, f.isBlind, f.isZoneless = flags, isBlind, true
+			f.flags, f.isZoneless = flags, true
 			continue
 		}
-		f.flags, f.isBlind, f.isZoneless = flags, isBlind, isZoneless // it is for another reason
+		f.flags, f.isZoneless = flags, isZoneless // it is for another reason
 		return fmt.Errorf("loading the packet filter: %w", err)
 	}
 }
 
 func (f *filter) loadAs(own [4]byte, e *elements) error {
 	t := newBatch()
-	t.replace(table, f.flags)
+	flags := f.wantedFlags()
+	t.replace(table, flags)
 	chains := ruleset(own, f.isBlind, f.isZoneless)
 	for _, c := range chains {
 		t.chain(table, c.Chain)
@@ -115,14 +123,25 @@ func (f *filter) loadAs(own [4]byte, e *elements) error {
 	for i := range sets { // after the rules: for each rule with a map the kernel goes through all that is in it
 		t.all(&sets[i], e.has[i])
 	}
-	if !f.isBlind {
-		rules, err := egress(t, f.flags)
-		if err != nil {
-			return err
-		}
-		f.rules += rules
+	if err := f.delete(t, egressTable); err != nil {
+		return err
 	}
-	return f.send(t)
+	if err := f.send(t); err != nil {
+		return err
+	}
+	f.loadedFlags = flags
+	return nil
+}
+
+// delete adds to a batch the deletion of a table, if the kernel has that table.
+func (f *filter) delete(t *batch, of *nftables.Table) error {
+	name := func() { t.text(unix.NFTA_TABLE_NAME, of.Name) }
+	err := f.ask(unix.NFT_MSG_GETTABLE, 0, byte(of.Family), textAttribute(unix.NFTA_TABLE_NAME, of.Name), func([]byte) {})
+	if err == nil {
+		t.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, of, name) // somebody may delete it meanwhile
+		t.message(unix.NFT_MSG_DELTABLE, 0, of, name)
+	}
+	return ignore(err, unix.ENOENT)
 }
 
 // all adds all elements of a set.
@@ -138,23 +157,6 @@ func (t *batch) all(s *set, has map[key]value) {
 		slices.SortFunc(part, func(a, b element) int { return slices.Compare(a.key[:], b.key[:]) })
 	}
 	t.elements(unix.NFT_MSG_NEWSETELEM, s, part)
-}
-
-// egress makes the rule that sends what leaves the device for passing to the node whose number is in the packet's mark: the mark's
-// bytes become the last four of the destination's MAC address. Then it clears the mark. VXLAN would look up the route of its own packet
-// with it, and that route would lead back into the device.
-func egress(t *batch, flags uint32) (rules int, err error) {
-	t.replace(egressTable, flags)
-	c := hook("egress", nftables.ChainTypeFilter, nftables.ChainHookEgress, 0)
-	c.Device = passing
-	t.chain(egressTable, c)
-	mark := exprs{&expr.Meta{Key: expr.MetaKeyMARK, Register: r0}}
-	to := exprs{&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: r0, Base: expr.PayloadBaseLLHeader, Offset: 2, Len: 4}}
-	all := []exprs{rule(mark, masked(expr.CmpOpEq, markMask, markPassed), mark, to), rule(number(0), setMark())}
-	for _, r := range all {
-		err = errors.Join(err, t.rule(egressTable, c.Name, r))
-	}
-	return len(all), err
 }
 
 // update changes the elements that differ.
@@ -180,11 +182,11 @@ func (f *filter) update(e *elements) error {
 // remove takes our tables away.
 func (f *filter) remove() error {
 	t := newBatch()
-	for _, of := range []*nftables.Table{table, egressTable} {
-		t.replace(of, 0)
-		t.message(unix.NFT_MSG_DELTABLE, 0, of, func() { t.text(unix.NFTA_TABLE_NAME, of.Name) })
+	err := errors.Join(f.delete(t, table), f.delete(t, egressTable))
+	if err == nil {
+		err = f.send(t)
 	}
-	if err := f.send(t); err != nil {
+	if err != nil {
 		return fmt.Errorf("removing the packet filter: %w", err)
 	}
 	return nil

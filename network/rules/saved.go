@@ -1,0 +1,55 @@
+package rules
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// bootFiles are the files that nftables.service loads on common distributions.
+var bootFiles = []string{"/etc/nftables.conf", "/etc/sysconfig/nftables.conf", "/etc/nftables.nft", "/etc/nftables/*", "/etc/nftables.d/*"}
+
+// savedRules finds out whether the operator has saved our table with the host's firewall. The table
+// must then have no owner. The kernel refuses a whole file that names a table of another process, so
+// that a restart of nftables.service would leave the host without its firewall.
+type savedRules struct {
+	patterns []string // of the files
+	stamp    string   // their names, sizes and times when they were last read
+	found    bool
+}
+
+// haveTable reports whether one of the files declares our table. It reads them only after a change.
+func (s *savedRules) haveTable() bool {
+	var paths []string
+	var stamp []byte
+	for _, pattern := range s.patterns {
+		matches, _ := filepath.Glob(pattern)
+		for _, path := range matches {
+			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+				paths = append(paths, path)
+				stamp = fmt.Appendln(stamp, path, info.Size(), info.ModTime().UnixNano())
+			}
+		}
+	}
+	if string(stamp) != s.stamp {
+		s.stamp = string(stamp)
+		s.found = slices.ContainsFunc(paths, func(path string) bool {
+			text, _ := os.ReadFile(path)
+			return bytes.Contains(text, []byte("table ip "+table.Name+" {"))
+		})
+	}
+	return s.found
+}
+
+// wantedFlags returns the flags that our table should have.
+func (f *filter) wantedFlags() uint32 {
+	if f.flags == 0 || f.saved.haveTable() {
+		return 0
+	}
+	return f.flags
+}
+
+// hasWrongOwner reports whether the table has to be loaded again, with an owner or without one.
+func (f *filter) hasWrongOwner() bool { return f.wantedFlags() != f.loadedFlags }

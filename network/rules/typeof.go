@@ -1,0 +1,67 @@
+package rules
+
+import (
+	"slices"
+
+	"github.com/google/nftables/userdata"
+	"golang.org/x/sys/unix"
+)
+
+// Operators save the whole ruleset with `nft list ruleset`, and load that text when the host boots.
+// So nft has to accept what it prints of our table. A plain number has no type name in nft: a set
+// with one is declared by expressions, as in `typeof ip daddr . numgen random mod 1`. nft keeps that
+// declaration in the set's user data, which the kernel stores without reading it.
+
+// These numbers are part of the format. See expression.h and proto.h of nftables.
+const (
+	nftPayload, nftMeta, nftConcat, nftNumgen = 7, 9, 13, 23 // kinds of expressions
+	nftTransport, nftIP                       = 11, 12       // headers
+	nftDport, nftDaddr                        = 2, 12        // their fields
+	nftHostOrder, nftNetworkOrder             = 1, 2
+)
+
+// samples has an expression for each kind of value: its kind, followed by its arguments.
+var samples = map[kind][]uint32{
+	kindAddress:  {nftPayload, nftIP, nftDaddr},                                    // ip daddr
+	kindProtocol: {nftMeta, unix.NFT_META_L4PROTO},                                 // meta l4proto
+	kindPort:     {nftPayload, nftTransport, nftDport},                             // th dport
+	kindNumber:   {nftNumgen, unix.NFT_NG_RANDOM, 1, 0},                            // numgen random mod 1
+	kindNetwork:  {nftMeta, unix.NFT_META_PRIORITY},                                // meta priority
+	kindBytes:    {nftPayload, 0, 0, unix.NFT_PAYLOAD_TRANSPORT_HEADER + 1, 0, 32}, // @th,0,32
+}
+
+// declaration returns the user data that tells nft how to print a set.
+func (s *set) declaration() []byte {
+	// The indexes of devices are in the host's order. Declared in the other one, they are printed as
+	// numbers and not as names: nft refuses the name of a device that does not exist yet.
+	b := userdata.AppendUint32(nil, userdata.NFTNL_UDATA_SET_KEYBYTEORDER, nftNetworkOrder)
+	if slices.Equal(s.value, []kind{kindNetwork}) {
+		b = userdata.AppendUint32(b, userdata.NFTNL_UDATA_SET_DATABYTEORDER, nftHostOrder)
+	}
+	if !slices.Contains(s.key, kindNumber) && !slices.Contains(s.key, kindBytes) {
+		return b
+	}
+	b = userdata.Append(b, userdata.NFTNL_UDATA_SET_KEY_TYPEOF, typeOf(s.key))
+	if s.value != nil {
+		b = userdata.Append(b, userdata.NFTNL_UDATA_SET_DATA_TYPEOF, typeOf(s.value))
+	}
+	return b
+}
+
+// typeOf encodes the expression for a key or a value.
+func typeOf(kinds []kind) []byte {
+	var arguments []byte
+	expression := uint32(nftConcat)
+	if len(kinds) == 1 {
+		sample := samples[kinds[0]]
+		expression = sample[0]
+		for i, n := range sample[1:] {
+			arguments = userdata.AppendUint32(arguments, userdata.Type(i), n)
+		}
+	} else {
+		for i := range kinds {
+			arguments = userdata.Append(arguments, userdata.Type(i), typeOf(kinds[i:i+1]))
+		}
+	}
+	return userdata.Append(userdata.AppendUint32(nil, 0, expression), 1, arguments)
+}
