@@ -34,6 +34,15 @@ func newBatch() *batch {
 	return t
 }
 
+// newBatchAt returns a batch that the kernel refuses with ERESTART unless its rules still have this
+// generation.
+func newBatchAt(generation uint32) *batch {
+	t := newBatch()
+	t.number(unix.NFNL_BATCH_GENID, generation)
+	binary.NativeEndian.PutUint32(t.b, uint32(len(t.b)))
+	return t
+}
+
 // header begins a message and returns where.
 func (t *batch) header(kind uint16, flags uint16, family byte, resource uint16) int {
 	at := len(t.b)
@@ -108,10 +117,26 @@ func (t *batch) chain(table *nftables.Table, c *nftables.Chain) {
 	})
 }
 
-func (t *batch) rule(table *nftables.Table, chain string, all exprs) (err error) {
-	t.message(unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, table, func() {
+// rule adds a rule at the end of a chain.
+func (t *batch) rule(table *nftables.Table, chain string, all exprs) error {
+	return t.ruleBefore(table, chain, 0, nil, all)
+}
+
+// ruleBefore adds a rule before the one with a handle, or at the end if the handle is 0.
+func (t *batch) ruleBefore(table *nftables.Table, chain string, handle uint64, userData []byte, all exprs) (err error) {
+	flags := uint16(unix.NLM_F_CREATE)
+	if handle == 0 {
+		flags |= unix.NLM_F_APPEND
+	}
+	t.message(unix.NFT_MSG_NEWRULE, flags, table, func() {
 		t.text(unix.NFTA_RULE_TABLE, table.Name)
 		t.text(unix.NFTA_RULE_CHAIN, chain)
+		if handle != 0 {
+			t.attribute(unix.NFTA_RULE_POSITION, binary.BigEndian.AppendUint64(nil, handle))
+		}
+		if userData != nil {
+			t.attribute(unix.NFTA_RULE_USERDATA, userData)
+		}
 		t.nest(unix.NFTA_RULE_EXPRESSIONS|nested, func() {
 			for _, e := range all {
 				if c, ok := e.(*expr.Ct); ok && c.Key == expr.CtKeyZONE {

@@ -37,11 +37,10 @@ func (f *filter) mend(e *elements, load func() error) error {
 	if !same {
 		return load()
 	}
-	added, err := openNeighbours(f.netns)
-	if err == nil && all && added == 0 {
+	if f.openNeighbours() && all {
 		f.generation = generation
 	}
-	return err
+	return nil
 }
 
 // isIntact tells whether the kernel has the ruleset as it was loaded, and the elements that it should have: all, or those of small sets.

@@ -1,63 +1,165 @@
 package rules
 
 import (
-	"bytes"
 	"encoding/binary"
+	"fmt"
+	"os"
 	"runtime"
+	"slices"
+	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+	"warden/api"
 )
+
+// legacy returns a finding if legacy iptables rules refuse the packets of our devices. Docker and ufw
+// make such rules on hosts whose iptables program is of that kind. We leave the change to the
+// operator, since the kernel replaces these rules only all at once.
+func legacy(netns string) (*api.NetworkFinding, error) {
+	var chains foreignChains
+	err := inside(netns, func() error {
+		names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names")
+		if err != nil || !slices.Contains(strings.Fields(string(names)), "filter") { // asking for a table would make it
+			return ignore(err, os.ErrNotExist)
+		}
+		chains, err = legacyChains()
+		return ignore(err, unix.EAGAIN) // somebody is changing the table
+	})
+	var commands []string
+	for _, base := range chains.bases() {
+		at, refuses := chains.catchAll(base)
+		if !refuses || chains.nameOurs(base) {
+			continue
+		}
+		place := "-A " + at.chain.name
+		if at.index < len(at.chain.rules) {
+			place = fmt.Sprintf("-I %s %d", at.chain.name, at.index+1)
+		}
+		for _, o := range base.openings {
+			command := fmt.Sprintf("`iptables-legacy %s %s %s -j ACCEPT`", place, [...]string{incoming: "-i", outgoing: "-o"}[o], oursWildcard)
+			if !slices.Contains(commands, command) {
+				commands = append(commands, command)
+			}
+		}
+	}
+	if commands == nil {
+		return nil, err
+	}
+	return &api.NetworkFinding{
+		Class: "firewall",
+		Text:  "the legacy iptables rules of this host drop the packets of tasks",
+		Hint:  "run " + strings.Join(commands, " and "),
+	}, nil
+}
 
 // The kernel's interface to legacy iptables: linux/netfilter_ipv4/ip_tables.h.
 const (
-	getInfo     = 64 // struct ipt_getinfo
-	getEntries  = 65 // struct ipt_get_entries
-	nameSize    = 32
-	infoSize    = nameSize + 4 + 5*4 + 5*4 + 4 + 4
-	entrySize   = 112 // struct ipt_entry, in front of the rule's matches
-	targetSize  = 32  // struct xt_entry_target, in front of the verdict
-	hookForward = 2
-	verdictDrop = -1
+	getInfo    = 64 // struct ipt_getinfo
+	getEntries = 65 // struct ipt_get_entries
+	nameSize   = 32
+	hookStarts = nameSize + 4     // in ipt_getinfo: where the chain of each hook begins
+	hookEnds   = hookStarts + 5*4 // and where its policy is
+	infoSize   = hookEnds + 5*4 + 4 + 4
+	entrySize  = 112 // struct ipt_entry, in front of the rule's matches
+	targetSize = 32  // struct xt_entry_target, in front of the verdict
+	legacyGoto = 2   // IPT_F_GOTO
 )
 
-// legacyDrops tells whether the policy of the FORWARD chain is drop, and no rule names our devices.
-func legacyDrops() (bool, error) {
+var legacyVerdicts = map[int32]verdict{-1: verdictDrop, -2: verdictAccept, -5: verdictReturn}
+
+// legacyChains reads the table filter in the namespace of the thread.
+func legacyChains() (foreignChains, error) {
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	defer unix.Close(s)
 	info := make([]byte, infoSize)
 	copy(info, "filter")
 	if err := getsockopt(s, getInfo, info); err != nil {
-		return false, err
+		return nil, err
 	}
-	number := func(b []byte, at int) int { return int(binary.NativeEndian.Uint32(b[at:])) }
-	policy, size := number(info, nameSize+24+4*hookForward), number(info, infoSize-4)
+	size := binary.NativeEndian.Uint32(info[infoSize-4:])
 	all := make([]byte, nameSize+8+size)
 	copy(all, "filter")
-	binary.NativeEndian.PutUint32(all[nameSize:], uint32(size))
+	binary.NativeEndian.PutUint32(all[nameSize:], size)
 	if err := getsockopt(s, getEntries, all); err != nil {
-		return false, err
+		return nil, err
 	}
-	all = all[nameSize+8:]
-	if policy+entrySize+targetSize+4 > len(all) || int32(number(all, policy+entrySize+targetSize)) != verdictDrop {
-		return false, nil
+	return parseLegacy(info, all[nameSize+8:]), nil
+}
+
+// parseLegacy makes chains of the entries of a table. The kernel has checked their sizes.
+func parseLegacy(info, entries []byte) foreignChains {
+	offset := func(list, hook int) int { return int(binary.NativeEndian.Uint32(info[list+4*hook:])) }
+	starts, policies := map[int]*foreignChain{}, map[int]bool{}
+	for hook, c := range map[int]*foreignChain{
+		unix.NF_INET_LOCAL_IN:  {name: "INPUT", openings: inputOpenings},
+		unix.NF_INET_FORWARD:   {name: "FORWARD", openings: forwardOpenings},
+		unix.NF_INET_LOCAL_OUT: {name: "OUTPUT"},
+	} {
+		starts[offset(hookStarts, hook)], policies[offset(hookEnds, hook)] = c, true
 	}
-	// struct ipt_ip: two addresses, two masks, then the names of the devices.
-	for at := 0; at+entrySize <= len(all); {
-		devices := all[at+16 : at+16+2*unix.IFNAMSIZ]
-		if bytes.HasPrefix(devices, []byte(ours[:2])) || bytes.HasPrefix(devices[unix.IFNAMSIZ:], []byte(ours[:2])) {
-			return false, nil
+	// each calls take with each entry, its target, and the offset of the next entry.
+	each := func(take func(at, next int, entry, target []byte)) {
+		for at := 0; at+entrySize <= len(entries); {
+			target, size := int(binary.NativeEndian.Uint16(entries[at+88:])), int(binary.NativeEndian.Uint16(entries[at+90:]))
+			take(at, at+size, entries[at:at+target], entries[at+target:at+size])
+			at += size
 		}
-		next := int(binary.NativeEndian.Uint16(all[at+90:]))
-		if next == 0 {
-			break
-		}
-		at += next
 	}
-	return true, nil
+	// A chain of the operator begins behind an entry with the target ERROR, which holds its name.
+	isHead := func(target []byte) bool { return unix.ByteSliceToString(target[2:targetSize-1]) == "ERROR" }
+	each(func(_, next int, _, target []byte) {
+		if isHead(target) && next < len(entries) {
+			starts[next] = &foreignChain{name: unix.ByteSliceToString(target[targetSize:])}
+		}
+	})
+	chains, c := foreignChains{}, &foreignChain{}
+	each(func(at, _ int, entry, target []byte) {
+		if starts[at] != nil {
+			c = starts[at]
+			chains[c.name] = c
+		}
+		switch {
+		case isHead(target):
+		case policies[at]:
+			c.policyDrops = legacyRule(entry, target, starts).verdict == verdictDrop
+		default:
+			c.rules = append(c.rules, legacyRule(entry, target, starts))
+		}
+	})
+	return chains
+}
+
+// legacyRule parses a struct ipt_entry with its matches, and its target.
+func legacyRule(entry, target []byte, starts map[int]*foreignChain) foreignRule {
+	var p ruleParser
+	// struct ipt_ip has two addresses and their masks, two devices and their masks, a protocol and flags.
+	in, out, flags := entry[16:32], entry[32:48], entry[82]
+	if flags&^legacyGoto != 0 || slices.ContainsFunc(entry[:80], func(b byte) bool { return b != 0 }) {
+		p.narrow(scopeSome)
+	}
+	if binary.NativeEndian.Uint16(entry[80:]) != 0 {
+		p.narrow(scopeGeneric)
+	}
+	p.namesOurs = unix.ByteSliceToString(in) == oursWildcard || unix.ByteSliceToString(out) == oursWildcard
+	for matches := entry[entrySize:]; len(matches) >= targetSize; matches = matches[binary.NativeEndian.Uint16(matches):] {
+		p.match(unix.ByteSliceToString(matches[2 : targetSize-1]))
+	}
+	if name := unix.ByteSliceToString(target[2 : targetSize-1]); name != "" {
+		p.extension(name)
+		return p.foreignRule
+	}
+	code := int32(binary.NativeEndian.Uint32(target[targetSize:]))
+	p.verdict = legacyVerdicts[code]
+	if next := starts[int(code)]; next != nil {
+		if p.verdict, p.target = verdictJump, next.name; flags&legacyGoto != 0 {
+			p.verdict = verdictGoto
+		}
+	}
+	return p.foreignRule
 }
 
 func getsockopt(s, option int, b []byte) error {

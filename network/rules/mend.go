@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -37,7 +38,7 @@ func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 
 // findings returns what is wrong and others have to put right.
 func (h *Host) findings() ([]*api.NetworkFinding, error) {
-	var all []*api.NetworkFinding
+	all := slices.Concat(h.filter.blocked, h.filter.firewalld.findings())
 	if f, err := legacy(h.cfg.Netns); err != nil {
 		return nil, warden.Wrap("reading the host's legacy iptables rules", err)
 	} else if f != nil {
@@ -93,7 +94,7 @@ func (h *Host) Remove() error {
 	closed := h.elements.has[setClosed]
 	h.clear()
 	h.own = settings{}
-	err := errors.Join(h.unforward(closed), h.filter.remove(), closeNeighbours(h.cfg.Netns))
+	err := errors.Join(h.unforward(closed), h.filter.remove(), h.filter.closeNeighbours())
 	all, listed := h.rt.LinkList()
 	err = errors.Join(err, listed)
 	for _, link := range all {

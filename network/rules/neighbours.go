@@ -1,175 +1,189 @@
 package rules
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
+	"slices"
 	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/google/nftables/userdata"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
 	"warden/api"
 )
 
-// A packet has to pass the rules of all who filter on a host: ours, and those of dockerd, ufw, firewalld or the administrator. Many of
-// them refuse what they don't know. So each of their chains that could gets rules that let our devices through; ours decide what passes.
-// These rules look at devices alone: the iptables program fails to list a chain with others.
+// This file keeps our openings in the nftables of other firewalls, at the spots that catchall.go
+// finds. The openings look at devices alone: the iptables program fails to list other rules.
 
-// comment marks our rules in others' chains.
-var comment = userdata.AppendString(nil, userdata.TypeComment, "warden")
-
-// dockerUser is where Docker leaves rules of others alone, also when it starts again.
-const dockerUser = "DOCKER-USER"
-
-// openNeighbours adds our rules to others' chains where they are missing, and returns how many were.
-func openNeighbours(netns string) (added int, err error) {
-	err = change(netns, func(c *nftables.Conn) error {
-		chains, err := neighbours(c)
-		for _, ch := range chains {
-			rules, listed := c.GetRules(ch.Table, ch.Chain)
-			if listed != nil {
-				return errors.Join(err, listed)
-			}
-			added += ch.open(c, rules)
-		}
-		return err
-	})
-	if err != nil {
-		return 0, fmt.Errorf("adding rules to other firewalls: %w", err)
+// openNeighbours adds, moves and deletes our rules in foreign chains. It returns true if all rules
+// were in place already. It never fails: what it cannot do is left in f.blocked for the operator.
+func (f *filter) openNeighbours() (isSettled bool) {
+	a, err := f.arrange((*foreignTable).wanted)
+	if isOvertaken(err) {
+		return false
 	}
-	return added, nil
+	f.blocked = nil
+	if err != nil {
+		f.blocked = append(f.blocked, &api.NetworkFinding{
+			Class: "firewall",
+			Text:  fmt.Sprintf("the rules of other firewalls on this host cannot be read, and may drop the packets of tasks: %v", err),
+			Hint:  "run `nft list ruleset` on the host, and check that its input and forward chains accept the devices \"wd*\"",
+		})
+		return false
+	}
+	f.firewalld.see(a.tables)
+	for _, t := range a.tables {
+		if t.refusal != nil && !t.isFirewalld() {
+			f.blocked = append(f.blocked, t.findings()...)
+		}
+	}
+	return !a.isChanged
 }
 
-// closeNeighbours takes them away.
-func closeNeighbours(netns string) error {
-	return change(netns, func(c *nftables.Conn) error {
-		chains, err := neighbours(c)
-		for _, ch := range chains {
-			rules, listed := c.GetRules(ch.Table, ch.Chain)
-			err = errors.Join(err, listed)
-			for _, r := range rules {
-				if string(r.UserData) == string(comment) {
-					err = errors.Join(err, c.DelRule(&nftables.Rule{Table: ch.Table, Chain: ch.Chain, Handle: r.Handle}))
+// closeNeighbours takes our rules out of foreign chains, and our devices out of firewalld's zone.
+func (f *filter) closeNeighbours() error {
+	a, err := f.arrange(func(*foreignTable) []placed { return nil })
+	for _, t := range a.tables {
+		if t.refusal != nil && !t.isOwned {
+			err = errors.Join(err, fmt.Errorf("table %s: %w", t, t.refusal))
+		}
+	}
+	f.firewalld.leave(a.tables)
+	f.blocked = nil
+	return err
+}
+
+// errOwned is why we do not try to change a table.
+var errOwned = errors.New("another program owns the table")
+
+// isOvertaken reports whether somebody changed the ruleset while we read it, or since.
+func isOvertaken(err error) bool {
+	return errors.Is(err, unix.ERESTART) || errors.Is(err, nl.ErrDumpInterrupted)
+}
+
+// arrange gives each foreign table the rules of ours that want returns. Each table has a transaction
+// of its own, so that one refusal holds up no other table.
+func (f *filter) arrange(want func(*foreignTable) []placed) (a arrangement, err error) {
+	for range 5 {
+		if a, err = f.arrangeOnce(want); !isOvertaken(err) {
+			break
+		}
+	}
+	return a, err
+}
+
+// arrangement is what arrange found and did.
+type arrangement struct {
+	tables    []*foreignTable
+	isChanged bool
+}
+
+func (f *filter) arrangeOnce(want func(*foreignTable) []placed) (a arrangement, err error) {
+	generation, err := f.now()
+	if err != nil {
+		return a, err
+	}
+	if a.tables, err = f.foreignTables(); err != nil {
+		return a, err
+	}
+	for _, t := range a.tables {
+		// A firewall that is loaded again uses its handles again. Without the generation, we might
+		// delete a rule of the operator.
+		b := newBatchAt(generation)
+		if !t.change(b, want(t)) {
+			continue
+		}
+		if t.refusal = errOwned; !t.isOwned {
+			t.refusal = f.send(b)
+		}
+		if isOvertaken(t.refusal) {
+			return a, t.refusal
+		}
+		if t.refusal == nil {
+			a.isChanged = true
+			generation++
+		}
+	}
+	return a, nil
+}
+
+// wanted returns the rules of ours that the table needs.
+func (t *foreignTable) wanted() (all []placed) {
+	if t.isFirewalld() && t.namesOurs() || strings.HasPrefix(t.Name, firewalldTable+"_") {
+		return nil // a zone has our devices, or the table stops traffic while firewalld reloads
+	}
+	for _, base := range t.chains.bases() {
+		if at, refuses := t.chains.catchAll(base); refuses {
+			for _, o := range base.openings {
+				if p := (placed{spot: at, opening: o}); !slices.Contains(all, p) {
+					all = append(all, p)
 				}
 			}
 		}
-		return err
-	})
-}
-
-// change sends in one transaction what ask asks for.
-func change(netns string, ask func(*nftables.Conn) error) error {
-	return inside(netns, func() error {
-		c := &nftables.Conn{}
-		if err := ask(c); err != nil {
-			return err
-		}
-		return c.Flush()
-	})
-}
-
-// neighbour is a chain of others that may refuse what comes in by our devices, or what also leaves by them.
-type neighbour struct {
-	*nftables.Chain
-	isForward bool
-}
-
-func neighbours(c *nftables.Conn) ([]neighbour, error) {
-	var found []neighbour
-	for _, family := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyINet} {
-		all, err := c.ListChainsOfTableFamily(family)
-		if err != nil {
-			return nil, err
-		}
-		hasDocker := false
-		for _, ch := range all {
-			if ch.Name == dockerUser {
-				found, hasDocker = append(found, neighbour{ch, true}), true
-			}
-		}
-		for _, ch := range all {
-			if ch.Table.Name == table.Name || ch.Hooknum == nil || ch.Type != nftables.ChainTypeFilter {
-				continue
-			}
-			isForward := *ch.Hooknum == *nftables.ChainHookForward
-			if isForward && hasDocker && ch.Table.Name == "filter" || !isForward && *ch.Hooknum != *nftables.ChainHookInput {
-				continue
-			}
-			found = append(found, neighbour{ch, isForward})
-		}
 	}
-	return found, nil
+	return all
 }
 
-// open puts our rules first; but in Docker's chain for the administrator behind his rules.
-func (n neighbour) open(c *nftables.Conn, rules []*nftables.Rule) (added int) {
-	missing := map[expr.MetaKey]bool{expr.MetaKeyIIFNAME: true, expr.MetaKeyOIFNAME: n.isForward}
-	var last *nftables.Rule
-	for _, r := range rules {
-		if string(r.UserData) == string(comment) && len(r.Exprs) > 0 {
-			if m, ok := r.Exprs[0].(*expr.Meta); ok {
-				missing[m.Key] = false
-			}
-		}
-		last = r
-	}
-	if len(rules) == 0 && (n.Policy == nil || *n.Policy == nftables.ChainPolicyAccept) && n.Name != dockerUser {
-		return 0 // it refuses nothing
-	}
-	for _, key := range []expr.MetaKey{expr.MetaKeyIIFNAME, expr.MetaKeyOIFNAME} {
-		if !missing[key] {
+// change adds to a batch what makes our rules in the table those that are wanted. It returns false
+// if they are already.
+func (t *foreignTable) change(b *batch, wanted []placed) (differs bool) {
+	for _, p := range t.placed {
+		if i := slices.Index(wanted, placed{spot: p.spot, opening: p.opening}); i >= 0 {
+			wanted = slices.Delete(wanted, i, i+1)
 			continue
 		}
-		r := &nftables.Rule{Table: n.Table, Chain: n.Chain, UserData: comment, Exprs: exprs{
+		differs = true
+		b.message(unix.NFT_MSG_DELRULE, 0, &t.Table, func() {
+			b.text(unix.NFTA_RULE_TABLE, t.Name)
+			b.text(unix.NFTA_RULE_CHAIN, p.chain.name)
+			b.attribute(unix.NFTA_RULE_HANDLE, binary.BigEndian.AppendUint64(nil, p.handle))
+		})
+	}
+	for _, p := range wanted {
+		var before uint64
+		if p.index < len(p.chain.rules) {
+			before = p.chain.rules[p.index].handle
+		}
+		key := [...]expr.MetaKey{incoming: expr.MetaKeyIIFNAME, outgoing: expr.MetaKeyOIFNAME}[p.opening]
+		// These expressions always marshal.
+		_ = b.ruleBefore(&t.Table, p.chain.name, before, comment, exprs{
 			&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte(ours[:2])}, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept},
-		}}
-		switch {
-		case n.Name != dockerUser:
-			c.InsertRule(r)
-		case last != nil && isReturn(last):
-			r.Position = last.Handle
-			c.InsertRule(r)
-		default:
-			c.AddRule(r)
-		}
-		added++
+		})
 	}
-	return added
+	return differs || len(wanted) > 0
 }
 
-// isReturn tells whether a rule ends its chain for all packets, as the last one that older versions of Docker put there.
-func isReturn(r *nftables.Rule) bool {
-	for _, e := range r.Exprs {
-		switch e := e.(type) {
-		case *expr.Counter:
-		case *expr.Verdict:
-			return e.Kind == expr.VerdictReturn
-		default:
-			return false
+// findings tells the operator which rules to add to a table that refused ours.
+func (t *foreignTable) findings() (all []*api.NetworkFinding) {
+	for _, base := range t.chains.bases() {
+		at, refuses := t.chains.catchAll(base)
+		if !refuses || t.chains.nameOurs(base) || slices.ContainsFunc(t.placed, func(p placed) bool { return p.spot == at }) {
+			continue
 		}
+		var rules []string
+		for _, o := range base.openings {
+			rules = append(rules, fmt.Sprintf("`%s %q accept`", [...]string{incoming: "iifname", outgoing: "oifname"}[o], ours))
+		}
+		all = append(all, &api.NetworkFinding{
+			Class: "firewall",
+			Text:  fmt.Sprintf("the chain %s of the nftables table %s drops the packets of tasks, and Warden cannot add its rules there: %v", base.name, t, t.refusal),
+			Hint:  fmt.Sprintf("in the settings of the program that made the table, add %s to the chain %s, before any rule that refuses all packets", strings.Join(rules, " and "), at.chain.name),
+		})
 	}
-	return false
+	return all
 }
 
-// legacy finds out whether rules of the old kind, which cannot be changed one by one, drop what the host forwards. Docker sets them so on
-// hosts whose iptables program is of that kind.
-func legacy(netns string) (*api.NetworkFinding, error) {
-	var drops bool
-	err := inside(netns, func() error {
-		names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names")
-		if err != nil || !strings.Contains(string(names), "filter\n") { // asking for a table would make it
-			return ignore(err, os.ErrNotExist)
-		}
-		drops, err = legacyDrops()
-		return err
-	})
-	if err != nil || !drops {
-		return nil, err
+// String returns the table's name as the nft program takes it.
+func (t *foreignTable) String() string {
+	if t.Family == nftables.TableFamilyINet {
+		return "inet " + t.Name
 	}
-	return &api.NetworkFinding{
-		Class: "firewall",
-		Text:  "the legacy iptables rules of this host drop the packets of tasks",
-		Hint:  "run `iptables-legacy -I FORWARD -i wd+ -j ACCEPT` and `iptables-legacy -I FORWARD -o wd+ -j ACCEPT`",
-	}, nil
+	return "ip " + t.Name
+}
+
+// namesOurs reports whether the table has rules of its own for our devices.
+func (t *foreignTable) namesOurs() bool {
+	return slices.ContainsFunc(t.chains.bases(), t.chains.nameOurs)
 }

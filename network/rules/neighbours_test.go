@@ -49,9 +49,9 @@ func TestDocker(t *testing.T) {
 	}
 	mend()
 	paths(l)
-	want := "-N DOCKER-USER\n-A DOCKER-USER -s 192.0.2.7/32 -j DROP\n-A DOCKER-USER -i wd+ -m comment --comment warden -j ACCEPT\n-A DOCKER-USER -o wd+ -m comment --comment warden -j ACCEPT\n-A DOCKER-USER -j RETURN\n"
-	if got := program(t, b, "iptables-nft", "-S", "DOCKER-USER"); got != want {
-		t.Errorf("DOCKER-USER = %s, want %s", got, want)
+	want := "-P FORWARD DROP\n-A FORWARD -j DOCKER-USER\n-A FORWARD -i wd+ -m comment --comment warden -j ACCEPT\n-A FORWARD -o wd+ -m comment --comment warden -j ACCEPT\n"
+	if got := program(t, b, "iptables-nft", "-S", "FORWARD"); got != want {
+		t.Errorf("FORWARD = %s, want %s", got, want)
 	}
 	program(t, b, "iptables-nft", "-F")
 	program(t, b, "iptables-nft", "-X")

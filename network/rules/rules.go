@@ -107,6 +107,7 @@ func (h *Host) Close() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.cutter.wait()
+	h.filter.firewalld.stop()
 	h.filter.close()
 	if h.rt != nil {
 		h.rt.Close()
@@ -279,11 +280,11 @@ func (h *Host) load() error {
 
 // loadFilter replaces all rules.
 func (h *Host) loadFilter() error {
-	if _, err := openNeighbours(h.cfg.Netns); err != nil {
-		return err
-	}
 	wasBlind := h.filter.isBlind
 	err := h.filter.load(h.own.bytes(), h.elements)
+	if err == nil {
+		h.filter.openNeighbours()
+	}
 	if h.filter.isBlind != wasBlind { // the way back to each node is another one
 		h.routes.del(route{tableBack, everywhere})
 		for address, number := range h.routes.passers {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
+	"warden/api"
 )
 
 // table is our table. Of those of others, only neighbours.go changes anything.
@@ -32,10 +33,13 @@ type filter struct {
 	sum         [sha256.Size]byte // of the ruleset as it was loaded
 	generation  uint32            // of all rules of the host, when ours were as they should be
 	nextLarge   time.Time         // when large sets are read again
+	// Other firewalls.
+	firewalld *firewalld
+	blocked   []*api.NetworkFinding // where openNeighbours could not do its work
 }
 
 func newFilter(netns string, isBlind bool) filter {
-	f := filter{netns: netns, flags: tableOwner | tablePersist, isBlind: isBlind}
+	f := filter{netns: netns, flags: tableOwner | tablePersist, isBlind: isBlind, firewalld: &firewalld{isElsewhere: netns != ""}}
 	if netns == "" { // the files of this host say nothing about another namespace
 		f.saved.patterns = bootFiles
 	}

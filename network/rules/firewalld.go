@@ -1,0 +1,172 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+	"warden/api"
+)
+
+// firewalld lets the packets of our devices through when the devices are in its zone trusted. Its
+// policies still apply to them. Rules of ours in its table are only a fallback: since version 2.0
+// each zone has a catch-all of its own, and since 2.2 firewalld owns the table.
+//
+// The devices are also added to the permanent settings. Otherwise each reload of firewalld would
+// refuse connections until we have noticed it.
+type firewalld struct {
+	isElsewhere bool // the Host has another namespace than the process, and the system bus is not its own
+	isWanted    bool // firewalld's table is there, and no zone has our devices
+	isBlocking  bool // and the fallback does not help
+
+	cancel context.CancelFunc
+	done   chan struct{} // closed when the last request has ended; nil before the first one
+
+	mu     sync.Mutex // guards what follows
+	failed error      // the result of the last request
+	ended  time.Time
+}
+
+const (
+	firewalldTable = "firewalld"
+	firewalldName  = "org.fedoraproject.FirewallD1"
+	firewalldPath  = "/org/fedoraproject/FirewallD1"
+	trustedZone    = "trusted"
+	oursWildcard   = "wd+" // ours, as firewalld and iptables spell it
+
+	firewalldPatience = 30 * time.Second // for an answer: firewalld gives none while it reloads
+	firewalldWait     = 5 * time.Second  // how long the first task waits for the answer
+	firewalldPause    = 10 * time.Second // after a request that failed
+)
+
+func (t *foreignTable) isFirewalld() bool { return t.Name == firewalldTable }
+
+// see takes the host's tables, and asks firewalld for the zone if that is needed. It waits only for
+// the first answer of all, so that tasks do not start behind a closed firewall.
+func (d *firewalld) see(tables []*foreignTable) {
+	i := slices.IndexFunc(tables, (*foreignTable).isFirewalld)
+	if d.isWanted = i >= 0 && !tables[i].namesOurs(); !d.isWanted {
+		return
+	}
+	d.isBlocking = tables[i].refusal != nil || tables[i].chains["filter_FORWARD_POLICIES"] != nil
+	isFirst := d.done == nil
+	d.ask()
+	if isFirst {
+		select {
+		case <-d.done:
+		case <-time.After(firewalldWait):
+		}
+	}
+}
+
+// ask starts a request, unless one is under way or has just failed.
+func (d *firewalld) ask() {
+	if d.done != nil {
+		select {
+		case <-d.done:
+		default:
+			return
+		}
+		if d.failed != nil && time.Since(d.ended) < firewalldPause {
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), firewalldPatience)
+	done := make(chan struct{})
+	d.cancel, d.done = cancel, done
+	go func() { // ends with the answer, or with ctx
+		defer close(done)
+		defer cancel()
+		err := d.setTrusted(ctx, true)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.failed, d.ended = err, time.Now()
+	}()
+}
+
+// stop ends the request that is under way.
+func (d *firewalld) stop() {
+	if d.done != nil {
+		d.cancel()
+		<-d.done
+	}
+}
+
+// leave takes our devices out of the zone. If firewalld does not answer, the zone keeps a name that
+// no device has.
+func (d *firewalld) leave(tables []*foreignTable) {
+	d.stop()
+	d.isWanted = false
+	if slices.ContainsFunc(tables, func(t *foreignTable) bool { return t.isFirewalld() && t.namesOurs() }) {
+		ctx, cancel := context.WithTimeout(context.Background(), firewalldWait)
+		defer cancel()
+		_ = d.setTrusted(ctx, false)
+	}
+}
+
+// findings names the commands for the operator if our request failed, and repeats the request.
+func (d *firewalld) findings() []*api.NetworkFinding {
+	if !d.isWanted {
+		return nil
+	}
+	d.ask()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.failed == nil || !d.isBlocking {
+		return nil
+	}
+	add := fmt.Sprintf("--zone=%s --add-interface=%s", trustedZone, oursWildcard)
+	return []*api.NetworkFinding{{
+		Class: "firewall",
+		Text:  fmt.Sprintf("firewalld rejects the packets of tasks, and Warden could not add its devices to the zone %s: %v", trustedZone, d.failed),
+		Hint:  fmt.Sprintf("on the host, run `firewall-cmd %s` and `firewall-cmd --permanent %s`", add, add),
+	}}
+}
+
+// setTrusted adds our devices to the zone or removes them, in the running and the permanent settings.
+// Where the operator has put them into another zone, they stay there.
+func (d *firewalld) setTrusted(ctx context.Context, isTrusted bool) error {
+	if d.isElsewhere {
+		return errors.New("the system bus belongs to another network namespace")
+	}
+	bus, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
+	if err != nil {
+		return fmt.Errorf("connecting to the system bus: %w", err)
+	}
+	defer bus.Close()
+	call := func(path dbus.ObjectPath, method string, args ...any) *dbus.Call {
+		return bus.Object(firewalldName, path).CallWithContext(ctx, firewalldName+"."+method, dbus.FlagNoAutoStart, args...)
+	}
+	from, change := "", "addInterface"
+	if !isTrusted {
+		from, change = trustedZone, "removeInterface"
+	}
+	var running, permanent string
+	var zone dbus.ObjectPath
+	return firstError(
+		func() error { return call(firewalldPath, "zone.getZoneOfInterface", oursWildcard).Store(&running) },
+		func() error {
+			return call(firewalldPath+"/config", "config.getZoneOfInterface", oursWildcard).Store(&permanent)
+		},
+		func() error {
+			if running != from {
+				return nil
+			}
+			if isTrusted && permanent != "" {
+				return call(firewalldPath, "zone."+change, permanent, oursWildcard).Err
+			}
+			return call(firewalldPath, "zone."+change, trustedZone, oursWildcard).Err
+		},
+		func() error { return call(firewalldPath+"/config", "config.getZoneByName", trustedZone).Store(&zone) },
+		func() error {
+			if permanent != from || running != "" && running != trustedZone {
+				return nil
+			}
+			return call(zone, "config.zone."+change, oursWildcard).Err
+		},
+	)
+}

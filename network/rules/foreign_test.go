@@ -1,0 +1,201 @@
+package rules
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/google/nftables"
+	"golang.org/x/sys/unix"
+	"warden/test/wire"
+)
+
+// TestOpenings loads each firewall without the lines that begin with +, and with those that begin
+// with -. Afterwards it has to be the other way round, as the same program lists it.
+func TestOpenings(t *testing.T) {
+	const (
+		in, out     = `iifname "wd*" counter accept comment "warden"`, `oifname "wd*" counter accept comment "warden"`
+		added, gone = "\n+" + in + "\n+" + out + "\n", "\n-" + in + "\n-" + out + "\n"
+		drops       = "chain forward { type filter hook forward priority 0; policy drop;\n"
+		accepts     = "chain forward { type filter hook forward priority 0; policy accept;\n"
+	)
+	for name, chains := range map[string]string{
+		"a policy":                       drops + "ip daddr 192.0.2.7 drop" + added + "}",
+		"input":                          "chain input { type filter hook input priority 0; policy drop; tcp dport 22 accept\n+" + in + "\n}",
+		"no catch-all":                   accepts + gone + "ip daddr 192.0.2.7 drop; }",
+		"a final accept":                 drops + "tcp dport 25 drop; accept; }",
+		"a final rule with an address":   accepts + "ct state established accept; ip saddr 192.0.2.7 reject; }",
+		"left on top by a release":       drops + gone + "tcp dport 25 drop" + added + "}",
+		"a rule appended later":          drops + "tcp dport 25 drop" + gone + "tcp dport 26 drop" + added + "}",
+		"twice":                          drops + in + "\n" + out + gone + "}",
+		"the operator's own":             drops + `iifname "wd*" tcp dport 25 accept comment "warden"` + added + "}",
+		"a catch-all in several rules":   accepts + "tcp dport 25 reject" + added + "limit rate 1/second log; reject with tcp reset; counter reject with icmp port-unreachable; }",
+		"a protocol that is dropped":     drops + "meta l4proto udp drop" + added + "}",
+		"a rule behind a log":            drops + "log; ip daddr 192.0.2.7 drop" + added + "}",
+		"what the library cannot decode": drops + "ct original ip daddr 192.0.2.7 drop; meta l4proto tcp ct original proto-dst 25 drop" + added + "}",
+		"a map of verdicts":              drops + "ip daddr vmap { 192.0.2.7 : drop }" + added + "}",
+		"a shared chain that refuses":    "chain deny { log; drop; }\n" + accepts + "ip daddr 192.0.2.7 jump deny" + added + "jump deny; }",
+		"a catch-all in a called chain":  "chain main { tcp dport 25 drop" + added + "drop; }\n" + accepts + "jump main; }",
+		"a goto":                         "chain main { tcp dport 25 drop" + added + "}\n" + drops + "goto main; }",
+		"a list of what is allowed":      "chain allowed { ip daddr 192.0.2.7 return; drop; }\n" + drops + "jump allowed" + added + "}",
+		"a dormant table":                "flags dormant;\n" + drops + "}",
+	} {
+		t.Run(name, func(t *testing.T) {
+			// The name is that of our own table, in another family.
+			arranged(t, "table inet warden {\n"+chains+"\n}\n", []string{"nft", "-f"}, []string{"nft", "-s", "list", "table", "inet", "warden"})
+		})
+	}
+}
+
+// ufwAndDocker is the forward path of a host with both, after `ufw default reject routed`.
+const ufwAndDocker = `*filter
+:FORWARD DROP [0:0]
+:DOCKER-USER - [0:0]
+:ufw-user-forward - [0:0]
+:ufw-after-logging-forward - [0:0]
+:ufw-reject-forward - [0:0]
+:ufw-track-forward - [0:0]
+-A FORWARD -j DOCKER-USER
+-A FORWARD -i docker0 -j ACCEPT
+-A FORWARD -j ufw-user-forward
++-A FORWARD -i wd+ -m comment --comment warden -j ACCEPT
++-A FORWARD -o wd+ -m comment --comment warden -j ACCEPT
+-A FORWARD -j ufw-after-logging-forward
+-A FORWARD -j ufw-reject-forward
+-A FORWARD -j ufw-track-forward
+-A DOCKER-USER -s 192.0.2.8/32 -j DROP
+--A DOCKER-USER -i wd+ -m comment --comment warden -j ACCEPT
+--A DOCKER-USER -o wd+ -m comment --comment warden -j ACCEPT
+-A DOCKER-USER -j RETURN
+-A ufw-user-forward -d 192.0.2.7/32 -j DROP
+-A ufw-after-logging-forward -m limit --limit 3/min -j LOG --log-prefix "[UFW BLOCK] "
+-A ufw-reject-forward -p tcp -j REJECT --reject-with tcp-reset
+-A ufw-reject-forward -m comment --comment all -j REJECT
+COMMIT
+`
+
+func TestOpeningsInIptables(t *testing.T) {
+	arranged(t, ufwAndDocker, []string{"iptables-nft-restore"}, []string{"iptables-nft", "-S"})
+}
+
+// loadRules loads the lines of a text but those with the mark without, and returns the namespace.
+// The marks are + and -, and the - of an option of iptables is none.
+func loadRules(t *testing.T, text, without string, load []string) string {
+	t.Helper()
+	text = regexp.MustCompile(`(?m)^([+-])(-A|[io]ifname).*\n`).ReplaceAllStringFunc(text, func(line string) string {
+		if line[:1] == without {
+			return ""
+		}
+		return line[1:]
+	})
+	ns, path := namespace(t), filepath.Join(t.TempDir(), "rules")
+	must(t, os.WriteFile(path, []byte(text), 0o600))
+	program(t, ns, append(load, path)...)
+	return ns
+}
+
+func arranged(t *testing.T, text string, load, list []string) {
+	t.Helper()
+	f := newFilter(loadRules(t, text, "+", load), false)
+	defer f.close()
+	f.openNeighbours()
+	if got, want := program(t, f.netns, list...), program(t, loadRules(t, text, "-", load), list...); got != want {
+		t.Errorf("the rules are\n%s\nwant\n%s", got, want)
+	}
+	if !f.openNeighbours() || f.blocked != nil {
+		t.Errorf("the second openNeighbours() changed rules, or found %v", f.blocked)
+	}
+	must(t, f.closeNeighbours())
+	if got := program(t, f.netns, list...); regexp.MustCompile(`wd[*+]"? (counter|-m)`).MatchString(got) {
+		t.Errorf("after closeNeighbours() the rules are\n%s", got)
+	}
+}
+
+// TestLegacyHint runs the commands of the hint.
+func TestLegacyHint(t *testing.T) {
+	wire.NeedRoot(t)
+	if _, err := os.Stat("/proc/net/ip_tables_names"); err != nil {
+		t.Skip("needs a kernel with legacy iptables")
+	}
+	ns := loadRules(t, regexp.MustCompile(`(?m)^--A.*\n`).ReplaceAllString(ufwAndDocker, ""), "+", []string{"iptables-legacy-restore"})
+	program(t, ns, "iptables-legacy", "-A", "INPUT", "-p", "tcp", "--dport", "22", "-j", "ACCEPT")
+	program(t, ns, "iptables-legacy", "-P", "INPUT", "DROP")
+	found, err := legacy(ns)
+	want := "run `iptables-legacy -I FORWARD 4 -i wd+ -j ACCEPT` and `iptables-legacy -I FORWARD 4 -o wd+ -j ACCEPT` and `iptables-legacy -A INPUT -i wd+ -j ACCEPT`"
+	if err != nil || found.GetHint() != want {
+		t.Fatalf("legacy() = %v, %v, want the hint %s", found, err, want)
+	}
+	for _, command := range regexp.MustCompile("`(.*?)`").FindAllStringSubmatch(want, -1) {
+		program(t, ns, strings.Fields(command[1])...)
+	}
+	if found, err := legacy(ns); found != nil || err != nil {
+		t.Errorf("after the commands, legacy() = %v, %v, want nothing", found, err)
+	}
+}
+
+// TestOperatorsRulesHold blocks a destination and a client while the tasks run.
+func TestOperatorsRulesHold(t *testing.T) {
+	l := newLab(t, Config{unguarded: true}, func(l *lab) { program(t, l.at["b"], "nft", strictFirewall) })
+	l.try("b1", both, "10.99.0.100:7000", "client sees 10.99.0.2")
+	l.try("client", both, "10.99.0.2:80", "b1 sees 10.99.0.100")
+	program(t, l.at["b"], "nft", "add rule inet filter forward ip daddr 10.99.0.100 drop; add rule inet filter forward ip saddr 10.99.0.100 drop")
+	l.hosts["b"].glance(0)
+	l.try("b1", both, "10.99.0.100:7000", silence)
+	l.try("client", both, "10.99.0.2:80", silence)
+	l.try("client", both, "10.99.0.1:80", silence)
+	l.try("a1", both, "10.200.0.5:8080", "b1 sees 10.192.1.2")
+}
+
+// TestOwnedTables: a table that we may not change keeps neither our table from loading nor our rules
+// out of other tables, and the operator is told what to do.
+func TestOwnedTables(t *testing.T) {
+	for name, hint := range map[string]string{
+		"firewalld": "`firewall-cmd --zone=trusted --add-interface=wd+`",
+		"another":   "add `iifname \"wd*\" accept` and `oifname \"wd*\" accept` to the chain forward",
+	} {
+		t.Run(name, func(t *testing.T) {
+			var owner filter
+			defer owner.close()
+			own := func(rules ...exprs) {
+				b, owned := newBatch(), &nftables.Table{Family: nftables.TableFamilyINet, Name: name}
+				b.replace(owned, tableOwner)
+				b.chain(owned, hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, 10))
+				for _, r := range rules {
+					must(t, b.rule(owned, "forward", r))
+				}
+				must(t, owner.send(b))
+			}
+			l := newLab(t, Config{unguarded: true}, func(l *lab) {
+				owner = newFilter(l.at["b"], false)
+				own(drop())
+				program(t, l.at["b"], "nft", strictFirewall)
+			})
+			found, err := l.hosts["b"].Mend(t.Context())
+			if err != nil || len(found) != 1 || !strings.Contains(found[0].GetHint(), hint) {
+				t.Errorf("Mend() = %v, %v, want one finding with the hint %s", found, err, hint)
+			}
+			own(rule(iif(ours), accept()), rule(oif(ours), accept()), drop())
+			if found, err := l.hosts["b"].Mend(t.Context()); err != nil || len(found) > 0 {
+				t.Errorf("after the hint, Mend() = %v, %v, want nothing", found, err)
+			}
+			l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
+			must(t, l.hosts["b"].Remove())
+		})
+	}
+}
+
+// TestOvertakenBatch: a change that rests on rules which have been replaced is not carried out.
+func TestOvertakenBatch(t *testing.T) {
+	f := loadable(t)
+	generation, err := f.now()
+	must(t, err)
+	program(t, f.netns, "nft", strictFirewall)
+	b := newBatchAt(generation)
+	b.replace(table, 0)
+	if err := f.send(b); !errors.Is(err, unix.ERESTART) {
+		t.Errorf("send() = %v, want ERESTART", err)
+	}
+}
