@@ -28,7 +28,7 @@ firewall-cmd --permanent --add-port=2377/tcp --add-port=51820-51821/udp && firew
 }
 
 // TestBesideFirewalls: behind the firewalls of Debian, published ports answer as they do with Docker, and a firewall that is loaded anew breaks no
-// connection.
+// connection. A rule of the operator holds.
 func TestBesideFirewalls(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Abs(firewallFiles)
@@ -71,4 +71,18 @@ func TestBesideFirewalls(t *testing.T) {
 		}
 	}
 	m.Ctl("network", "check")
+
+	// A firewalld that owns its table lets tasks through in no other way.
+	for _, settings := range []string{"", "--permanent"} {
+		if out, err := hosts[2].Run("sh", "-c", "firewall-cmd "+settings+" --zone=trusted --query-interface=wd+"); err != nil {
+			t.Errorf("firewall-cmd %s: the zone trusted lacks Warden's devices: %v\n%s", settings, err, out)
+		}
+	}
+	if out, err := hosts[1].Run("sh", "-c", "ufw route reject from "+client.IP); err != nil {
+		t.Fatalf("ufw route reject: %v\n%s", err, out)
+	}
+	client.Patience(time.Second)
+	if a, err := client.Call("tcp", hosts[1].IP+":80"); err == nil {
+		t.Errorf("a client that ufw rejects got the answer %v", a)
+	}
 }
