@@ -277,6 +277,12 @@ func (h *Host) plug(l *local) error {
 	if err != nil {
 		return err
 	}
+	// The MTU comes before the settings: a device that rises to 1280 gets the default settings of IPv6.
+	if link.Attrs().MTU != mtu {
+		if err := h.rt.LinkSetMTU(link, mtu); err != nil {
+			return err
+		}
+	}
 	if err := inside(h.cfg.Netns, func() error {
 		conf := "ipv4/conf/" + name + "/"
 		return setAll(sysctl{"ipv6/conf/" + name + "/disable_ipv6", 1}, sysctl{conf + "accept_redirects", 0}, sysctl{conf + "send_redirects", 0},
@@ -286,11 +292,6 @@ func (h *Host) plug(l *local) error {
 	}
 	if err := h.rt.LinkSetAlias(link, aliasOurs+l.TaskID); err != nil {
 		return err
-	}
-	if link.Attrs().MTU != mtu {
-		if err := h.rt.LinkSetMTU(link, mtu); err != nil {
-			return err
-		}
 	}
 	if err := h.rt.LinkSetUp(link); err != nil {
 		return err
@@ -340,10 +341,10 @@ func (h *Host) taskEnd(l *local, mtu int) error {
 	own := to4(l.address)
 	return firstError(
 		func() error { return rt.LinkSetUp(lo) },
+		func() error { return rt.LinkSetMTU(link, mtu) },
 		func() error {
 			return setAll(sysctl{"ipv6/conf/" + taskEnd + "/disable_ipv6", 1}, sysctl{"ipv4/ip_unprivileged_port_start", 0})
 		},
-		func() error { return rt.LinkSetMTU(link, mtu) },
 		func() error { return rt.LinkSetUp(link) },
 		func() error { return rt.AddrReplace(link, &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(own, 32))}) },
 		func() error {

@@ -1,0 +1,90 @@
+package rules
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"warden/api"
+)
+
+// routesAsked is how many of its routes Diverted asks the kernel for.
+const routesAsked = 256
+
+// Diverted returns a finding if a policy rule of another program takes the cluster's traffic before
+// Warden's rules see it. wg-quick makes such a rule for a VPN that is the default route: the kernel
+// puts a rule without a priority in front of all others. The kernel's own lookup decides, so a rule
+// that only comes first is no finding.
+func (h *Host) Diverted() *api.NetworkFinding {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	rules := slices.DeleteFunc(h.foreignRules(), func(r netlink.Rule) bool { return r.Priority > priorityPool })
+	if len(rules) == 0 {
+		return nil
+	}
+	var targets []netip.Addr
+	for at, hop := range h.routes.has {
+		if at.table == tableNodes && hop.device != "" && hop.device != passing && len(targets) < routesAsked {
+			targets = append(targets, at.prefix.Addr())
+		}
+	}
+	slices.SortFunc(targets, netip.Addr.Compare)
+	for _, to := range targets {
+		if rule := h.takenBy(rules, to, &netlink.RouteGetOptions{SrcAddr: to4(h.own.address).AsSlice()}); rule != "" {
+			return &api.NetworkFinding{Class: api.FindingDiverted, Text: "the traffic of tasks does not reach the cluster, because of this host's " + rule,
+				Hint: fmt.Sprintf("give the rule a priority above %d; `ip rule` shows it. For wg-quick, add this line to the VPN's configuration and restart the VPN: ", priorityBack) +
+					"PostUp = t=$(wg show %i fwmark); ip -4 rule del not fwmark $t table $((t)); ip -4 rule add not fwmark $t table $((t)) priority 32000"}
+		}
+	}
+	return nil
+}
+
+// PolicyFor describes the policy rule of another program that chooses the route to one of these
+// addresses outside the cluster. It returns "" if the main table has the routes.
+func (h *Host) PolicyFor(addresses []string) string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	rules := slices.DeleteFunc(h.foreignRules(), func(r netlink.Rule) bool { return r.Table == unix.RT_TABLE_MAIN || r.Table == unix.RT_TABLE_UNSPEC })
+	for _, text := range addresses {
+		if to, ok := parse4(text); ok {
+			if rule := h.takenBy(rules, to4(to), &netlink.RouteGetOptions{}); rule != "" {
+				return rule
+			}
+		}
+	}
+	return ""
+}
+
+// foreignRules returns the IPv4 policy rules of other programs, in the kernel's order. The rule for
+// the host's own addresses is not among them.
+func (h *Host) foreignRules() []netlink.Rule {
+	all, _ := h.rt.RuleList(netlink.FAMILY_V4) // Mend reports a host whose rules cannot be read
+	return slices.DeleteFunc(all, func(r netlink.Rule) bool { return r.Protocol == protocolOurs || r.Table == unix.RT_TABLE_LOCAL })
+}
+
+// takenBy describes the one of the rules that decides the way to an address; "" if none of them does.
+func (h *Host) takenBy(rules []netlink.Rule, to netip.Addr, lookup *netlink.RouteGetOptions) string {
+	lookup.FIBMatch = true
+	table, effect := unix.RT_TABLE_UNSPEC, "discards the packets for "+to.String() // as blackhole and prohibit rules do
+	routes, err := h.rt.RouteGetWithOptions(to.AsSlice(), lookup)
+	if err == nil && len(routes) > 0 {
+		table = routes[0].Table
+		effect = fmt.Sprintf("sends the packets for %s to routing table %d", to, table)
+		if link, err := h.rt.LinkByIndex(routes[0].LinkIndex); err == nil {
+			if strings.HasPrefix(link.Attrs().Name, ours[:2]) {
+				return ""
+			}
+			effect += " and the device " + link.Attrs().Name
+		}
+	}
+	for _, r := range rules {
+		if r.Table == table && r.Goto < 0 && (r.Invert || r.Dst == nil || r.Dst.Contains(to.AsSlice())) {
+			return fmt.Sprintf("policy rule %d, which %s", r.Priority, effect)
+		}
+	}
+	return ""
+}
