@@ -51,6 +51,12 @@ func (k *keeper) check(ctx context.Context, task, address string) []*api.Network
 	if full := k.crowded(); full != nil {
 		found = append(found, full)
 	}
+	if diverted := k.made.rules.Diverted(); diverted != nil { // every further test would fail, and blame firewalls
+		return append(found, diverted)
+	}
+	if stuck := k.made.tunnel.Stuck(); stuck != nil {
+		found = append(found, stuck)
+	}
 	closed := k.reach(ctx, others)
 	if len(closed) > 0 || a == nil || address == "" {
 		return append(found, closed...)
@@ -66,11 +72,15 @@ func (k *keeper) check(ctx context.Context, task, address string) []*api.Network
 func (k *keeper) notes() []*api.NetworkFinding {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.made == nil || k.made.tunnel.Free() == nil {
+	if k.made == nil {
 		return nil
 	}
-	return []*api.NetworkFinding{{Class: "memory", Text: fmt.Sprintf("the process that encrypts the traffic to other nodes has no memory cgroup, so a flood may have it take up to 2 GiB: %v", k.made.tunnel.Free()),
-		Hint: "give the daemon a writable cgroup (systemd: Delegate=yes)"}}
+	notes := k.made.tunnel.Notes()
+	if why := k.made.tunnel.Free(); why != nil {
+		notes = append(notes, &api.NetworkFinding{Class: "memory", Text: fmt.Sprintf("the process that encrypts the traffic to other nodes has no memory cgroup, so a flood may have it take up to 2 GiB: %v", why),
+			Hint: "give the daemon a writable cgroup (systemd: Delegate=yes)"})
+	}
+	return notes
 }
 
 const firewalls = "check the firewalls of both nodes: they must accept packets from and to the devices wd*"
@@ -99,6 +109,9 @@ func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
 	}
 	if !echo(ctx, "", gateway, 0, tries) {
 		if f := k.made.tunnel.Check(ctx, id); f != nil {
+			if rule := k.made.rules.PolicyFor(peer.GetIps()); rule != "" && f.GetClass() == api.FindingSilent {
+				f.Hint += ". Also check this host's " + rule
+			}
 			return f
 		}
 		if !echo(ctx, "", gateway, 0, echoTries) {

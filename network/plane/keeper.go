@@ -187,6 +187,7 @@ func (k *keeper) look() {
 func (k *keeper) report(trouble error) {
 	r := &api.NetworkReport{Ips: rules.HostIPs()}
 	if k.made != nil {
+		trouble = cmp.Or(k.made.tunnel.Conflict(), trouble)
 		r.Keys, r.Tunnel = k.made.tunnel.Keys(), k.made.tunnel.Kind()
 	}
 	if trouble != nil {

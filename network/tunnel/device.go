@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -15,20 +15,19 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"warden"
 )
 
-// devices are the names of the two devices that a node can have, and ports where they take packets. One is enough but while keys change.
-var (
-	devices = [2]string{"wdf0", "wdf1"}
-	ports   = [2]int{51820, 51821}
-)
+// devices are the names of the two devices that a node can have. It needs both only while keys change.
+var devices = [2]string{"wdf0", "wdf1"}
 
 const (
-	keepalive  = 25 * time.Second // firewalls in between forget a UDP flow after 30 s
-	mtuMax     = 1420             // with the usual 1500 around it
-	mtuCost    = 80               // of WireGuard over IPv6
-	atOnce     = 256              // peers in one message to an engine
-	aliasEpoch = "warden keys of epoch "
+	keepalive = 25 * time.Second // firewalls in between forget a UDP flow after 30 s
+	atOnce    = 256              // peers in one message to an engine
+
+	// alias is the format of a device's alias. Older versions write and read only the epoch.
+	alias = "warden keys of epoch %d port %d"
 )
 
 // engine encrypts the packets of one device.
@@ -60,7 +59,8 @@ func (k *kernel) close()                           { k.client.Close() }
 
 // device is one of the node's devices, with the key of one epoch.
 type device struct {
-	slot   int // in devices and ports
+	slot   int    // in devices
+	port   uint32 // UDP
 	epoch  uint64
 	key    wgtypes.Key // private
 	engine engine      // nil: it is not on the host
@@ -71,9 +71,10 @@ type device struct {
 
 	isPrepared bool // Config.Prepare has succeeded since the engine began
 	wasReady   bool // the device has been prepared at least once, so peers may know its key
+	isBlocked  bool // the device has never had an engine, and another program uses its port
 
 	shook    map[wgtypes.Key]time.Time // last handshake of each peer, as last read
-	received map[wgtypes.Key]int64     // bytes from each peer, as last read
+	contacts map[wgtypes.Key]*contact  // where each peer is dialed, and whether it answers
 	quiet    time.Time                 // when the last packet arrived or the last peer left
 }
 
@@ -84,12 +85,13 @@ type link struct {
 	keepalive bool
 }
 
-func newDevice(slot int, epoch uint64) (*device, error) {
+func newDevice(slot int, epoch uint64, port uint32) (*device, error) {
 	key, err := wgtypes.GeneratePrivateKey()
 	if err != nil {
 		return nil, err
 	}
-	return &device{slot: slot, epoch: epoch, key: key, made: time.Now(), has: map[wgtypes.Key]link{}, stale: map[wgtypes.Key]bool{}}, nil
+	return &device{slot: slot, port: port, epoch: epoch, key: key, made: time.Now(), has: map[wgtypes.Key]link{}, stale: map[wgtypes.Key]bool{},
+		contacts: map[wgtypes.Key]*contact{}}, nil
 }
 
 func (d *device) name() string { return devices[d.slot] }
@@ -164,16 +166,19 @@ func (d *device) look() error {
 	if err != nil {
 		return err
 	}
-	before := d.received
-	d.received = make(map[wgtypes.Key]int64, len(state.Peers))
 	d.shook = make(map[wgtypes.Key]time.Time, len(state.Peers))
 	for _, p := range state.Peers {
-		d.shook[p.PublicKey], d.received[p.PublicKey] = p.LastHandshakeTime, p.ReceiveBytes
+		d.shook[p.PublicKey] = p.LastHandshakeTime
 		// Each peer counts by itself: a sum would also change when a peer drops its old key.
-		if p.ReceiveBytes != before[p.PublicKey] && p.ReceiveBytes > 0 {
+		if c := d.contact(p.PublicKey); c.update(p, time.Now()) {
 			d.quiet = time.Now()
+			if l, ok := d.has[p.PublicKey]; ok { // the engine answers where the packet came from
+				l.endpoint = c.at
+				d.has[p.PublicKey] = l
+			}
 		}
 	}
+	maps.DeleteFunc(d.contacts, func(key wgtypes.Key, _ *contact) bool { return d.has[key] == link{} })
 	if d.quiet.IsZero() {
 		d.quiet = time.Now()
 	}
@@ -197,11 +202,11 @@ func (m maker) make(d *device, mtu int) error {
 	}
 	c := wgtypes.Config{PrivateKey: &d.key, ReplacePeers: true}
 	if _, ok := e.(*kernel); ok { // a process starts with its device up and its port open
-		c.ListenPort = &ports[d.slot]
+		c.ListenPort = new(int(d.port))
 		err = d.setUp(mtu)
 	}
 	if err == nil {
-		err = explainPort(e.configure(c), ports[d.slot])
+		err = explainPort(e.configure(c), d.port)
 	}
 	if err != nil {
 		e.close()
@@ -214,25 +219,24 @@ func (m maker) make(d *device, mtu int) error {
 
 // setUp marks the device on the host with its epoch, and takes it up.
 func (d *device) setUp(mtu int) error {
-	_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+d.name()+"/disable_ipv6", []byte("1"), 0) // a kernel without IPv6 has no such file
 	rt, err := netlink.LinkByName(d.name())
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.mark(), netlink.LinkSetMTU(rt, mtu), netlink.LinkSetUp(rt))
+	return errors.Join(d.mark(), setMTU(rt, mtu), netlink.LinkSetUp(rt))
 }
 
-// mark notes the epoch on the host's device, for the next process.
+// mark notes the epoch and the port on the host's device, for the next process.
 func (d *device) mark() error {
 	rt, err := netlink.LinkByName(d.name())
 	if err != nil {
 		return err
 	}
-	return netlink.LinkSetAlias(rt, fmt.Sprint(aliasEpoch, d.epoch))
+	return netlink.LinkSetAlias(rt, fmt.Sprintf(alias, d.epoch, d.port))
 }
 
 // explainPort returns err, in plain words if it says that the port is taken.
-func explainPort(err error, port int) error {
+func explainPort(err error, port uint32) error {
 	if errors.Is(err, unix.EADDRINUSE) {
 		return fmt.Errorf("another program on this host uses UDP port %d", port)
 	}
@@ -269,9 +273,9 @@ func (m maker) find(slot int) (*device, error) {
 	if err != nil {
 		return nil, err
 	}
-	epoch := uint64(0)
-	_, _ = fmt.Sscanf(rt.Attrs().Alias, aliasEpoch+"%d", &epoch)
-	d, err := newDevice(slot, epoch)
+	epoch, port := uint64(0), uint32(warden.TunnelPort+slot)
+	_, _ = fmt.Sscanf(rt.Attrs().Alias, alias, &epoch, &port)
+	d, err := newDevice(slot, epoch, port)
 	if err != nil {
 		return nil, err
 	}
@@ -293,10 +297,9 @@ func (m maker) find(slot int) (*device, error) {
 	addresses, err := netlink.AddrList(rt, netlink.FAMILY_V4)
 	d.wasReady = err != nil || len(addresses) > 0 // if in doubt, peers keep a key that they may use
 	for _, p := range state.Peers {
-		l := link{keepalive: p.PersistentKeepaliveInterval > 0}
-		if p.Endpoint != nil {
-			at := p.Endpoint.AddrPort()
-			l.endpoint = netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
+		l := link{keepalive: p.PersistentKeepaliveInterval > 0, endpoint: endpointOf(p)}
+		if time.Since(p.LastHandshakeTime) < fresh { // the endpoint works, and may be a port of a NAT
+			d.contact(p.PublicKey).update(p, time.Now())
 		}
 		var blocks []string
 		for _, ip := range p.AllowedIPs {

@@ -24,7 +24,7 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 )
 
-// verb has a warden binary be the process of one device. Its arguments are the device's name and MTU.
+// verb has a warden binary be the process of one device. Its arguments are the device's name, MTU and UDP port.
 const verb = "internal-tunnel"
 
 // Files that the process is given.
@@ -51,7 +51,7 @@ var canServe bool
 // Main runs the process of a device if args ask for one. In this case it does not return. A program that makes tunnels has to call Main first.
 func Main(args []string) (handled bool) {
 	canServe = true
-	if len(args) != 4 || args[1] != verb {
+	if len(args) != 5 || args[1] != verb {
 		return false
 	}
 	debug.SetTraceback("none")
@@ -60,7 +60,7 @@ func Main(args []string) (handled bool) {
 	_ = unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryMax, Max: memoryMax})
 	signal.Ignore(unix.SIGHUP, unix.SIGINT, unix.SIGPIPE)
 	ready := os.NewFile(readyFD, "ready")
-	if err := serve(args[2], args[3], func() { ready.Close() }); err != nil {
+	if err := serve(args[2], args[3], args[4], func() { ready.Close() }); err != nil {
 		fmt.Fprint(ready, err)
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -70,13 +70,16 @@ func Main(args []string) (handled bool) {
 }
 
 // serve encrypts until the device is deleted.
-func serve(name, size string, ready func()) error {
+func serve(name, size, number string, ready func()) error {
 	mtu, err := strconv.Atoi(size)
 	if err != nil {
 		return err
 	}
-	slot := slices.Index(devices[:], name)
-	if slot < 0 {
+	port, err := strconv.ParseUint(number, 10, 16)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(devices[:], name) {
 		return fmt.Errorf("%q is not the name of a tunnel", name)
 	}
 	for _, fd := range []int{deviceFD, socketFD, readyFD} {
@@ -97,13 +100,13 @@ func serve(name, size string, ready func()) error {
 		return fmt.Errorf("taking the device %s: %w", name, err)
 	}
 	b := newBudget()
-	bind := steadyBind{Bind: conn.NewDefaultBind(), budget: b, port: uint16(ports[slot]), unread: new(sync.WaitGroup)}
+	bind := steadyBind{Bind: conn.NewDefaultBind(), budget: b, port: uint16(port), unread: new(sync.WaitGroup)}
 	d := wireguard.NewDevice(&packets{Device: dev, hasMore: func() bool { return isReadable(deviceFD) }, budget: b}, bind,
 		wireguard.NewLogger(wireguard.LogLevelError, name+": "))
 	b.begin(d)
 	// wireguard-go comes up by itself, but takes peers meanwhile. A handshake that it begins before the port is open is lost, and costs 5 s.
 	if err := d.Up(); err != nil {
-		return explainPort(err, ports[slot])
+		return explainPort(err, uint32(port))
 	}
 	bind.unread.Wait() // it makes its buffers first. Meanwhile its handshakes would cross those that wait in the socket
 	go func() {        // ends with the process
@@ -224,7 +227,7 @@ func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 		return nil, err
 	}
 	defer r.Close()
-	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", verb, name, strconv.Itoa(mtu)}, Dir: "/", Stderr: os.Stderr,
+	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", verb, name, strconv.Itoa(mtu), fmt.Sprint(d.port)}, Dir: "/", Stderr: os.Stderr,
 		Env: []string{fmt.Sprintf("GOMEMLIMIT=%d", memoryLimit)}, ExtraFiles: []*os.File{dev, socket, w},
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	if info, err := os.Stat("/proc/self/exe"); err == nil && info.Mode().Perm()&1 != 0 { // others may run it

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"warden"
 )
 
 // TestGoesFirst: all threads of the process that encrypts go before the programs of the host.
@@ -36,7 +38,7 @@ func TestGoesFirst(t *testing.T) {
 func TestPortComesFirst(t *testing.T) {
 	h := newHosts(t, 1)[0]
 	h.in(func() error {
-		at := &net.UDPAddr{Port: ports[0]}
+		at := &net.UDPAddr{Port: warden.TunnelPort}
 		other, err := net.ListenUDP("udp4", at)
 		if err != nil {
 			return err

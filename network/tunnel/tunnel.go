@@ -2,6 +2,7 @@
 // the kernel has none. It creates the node's keys, and exchanges packets only with the peers that a network.State names.
 //
 //	t, err := tunnel.New(tunnel.Config{Dir: dir})  // finds what an earlier process has made
+//	t.Conflict()                                   // finds a UDP port that another program uses
 //	t.Keys()                                       // for the node's report
 //	t.Apply(state, delta)                          // after each set that network.State took
 //	t.Open()                                       // when there is traffic to carry: creates the devices
@@ -11,6 +12,7 @@
 //
 // Each key rotation of the cluster begins a new epoch with new keys. During a rotation, a node has two devices. It moves its traffic for a peer to the
 // new device after both nodes have exchanged packets over it. So no packet is lost, even if a firewall closes the second UDP port.
+// A change of the cluster's UDP ports is such a rotation: each new device takes one of the new ports.
 //
 // Package rules sets the addresses and routes of the devices. Keys returns a new key only after
 // Config.Prepare has given the key's device its address, so no peer sends to a device that drops.
@@ -25,7 +27,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -36,6 +37,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
+	"warden"
 	"warden/api"
 	"warden/network"
 )
@@ -75,6 +77,9 @@ type Tunnels struct {
 	number  uint32     // the node's own
 	zone    string
 	epoch   uint64 // of the cluster
+	path    dataPath
+	self    *api.NetworkPeer // this node, as the others see it
+	pools   []string         // prefixes of the addresses of tasks
 	mtu     int
 	peers   map[string]*peer
 	settled bool      // nothing changes by itself
@@ -91,7 +96,7 @@ type peer struct {
 
 // New returns the tunnels of this process's network namespace. It changes nothing there.
 func New(cfg Config) (*Tunnels, error) {
-	t := &Tunnels{cfg: cfg, peers: map[string]*peer{}, mtu: mtuMax}
+	t := &Tunnels{cfg: cfg, peers: map[string]*peer{}, mtu: mtuMax, path: dataPath{DataPath: warden.TunnelPort}}
 	t.maker = maker{dir: cfg.Dir, logger: cfg.Logger, died: cfg.Died, addLink: netlink.LinkAdd}
 	for slot := range devices {
 		d, err := t.maker.find(slot)
@@ -103,7 +108,7 @@ func New(cfg Config) (*Tunnels, error) {
 		}
 	}
 	if len(t.devices) == 0 {
-		d, err := newDevice(0, 0)
+		d, err := newDevice(0, 0, warden.TunnelPort)
 		if err != nil {
 			return nil, err
 		}
@@ -111,7 +116,7 @@ func New(cfg Config) (*Tunnels, error) {
 	}
 	slices.SortFunc(t.devices, byEpoch)
 	t.epoch = t.newest().epoch
-	if link, err := netlink.LinkByName(t.newest().name()); err == nil { // as an earlier process measured it
+	if link, err := netlink.LinkByName(t.newest().name()); err == nil { // until the peers are known
 		t.mtu = min(link.Attrs().MTU, mtuMax)
 	}
 	return t, nil
@@ -129,14 +134,16 @@ func (t *Tunnels) Keys() []*api.TunnelKey {
 			continue
 		}
 		public := d.key.PublicKey()
-		keys = append(keys, &api.TunnelKey{Epoch: d.epoch, PublicKey: public[:], Port: uint32(ports[d.slot])})
+		keys = append(keys, &api.TunnelKey{Epoch: d.epoch, PublicKey: public[:], Port: d.port})
 	}
 	return keys
 }
 
 // isAnnounced reports whether other nodes may learn the key of a device. A node's only key needs no
 // device: the node gets its address with that key, and creates the device when there is traffic.
-func (t *Tunnels) isAnnounced(d *device) bool { return d.wasReady || len(t.devices) == 1 }
+func (t *Tunnels) isAnnounced(d *device) bool {
+	return d.wasReady || len(t.devices) == 1 && !d.isBlocked
+}
 
 // Kind returns what encrypts: "kernel" or "userspace"; "" before Open.
 func (t *Tunnels) Kind() string {
@@ -180,7 +187,8 @@ func (t *Tunnels) Way(nodeID string) string {
 	return ""
 }
 
-// Open creates the devices that do not exist yet.
+// Open creates the devices that do not exist yet. Tasks need only the older device, so Open leaves
+// a failure of the newer one to Mend.
 func (t *Tunnels) Open() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -188,7 +196,11 @@ func (t *Tunnels) Open() error {
 		t.mtu = t.measure()
 	}
 	t.open = true
-	return t.repair()
+	err := t.repair()
+	if t.devices[0].isPrepared && !t.newest().wasReady {
+		return nil
+	}
+	return err
 }
 
 // Revive creates the devices again that have disappeared, or whose process has ended.
@@ -196,30 +208,6 @@ func (t *Tunnels) Revive() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.repair()
-}
-
-// measure returns the largest packet that a tunnel can carry on the way to the first peers.
-func (t *Tunnels) measure() int {
-	mtu, seen := mtuMax, 0
-	for _, p := range t.peers {
-		if seen++; seen > 16 {
-			break
-		}
-		for _, ip := range p.GetIps() {
-			a, err := netip.ParseAddr(ip)
-			if err != nil {
-				continue
-			}
-			routes, err := netlink.RouteGet(a.AsSlice())
-			if err != nil || len(routes) == 0 {
-				continue
-			}
-			if link, err := netlink.LinkByIndex(routes[0].LinkIndex); err == nil && link.Attrs().MTU > 0 {
-				mtu = min(mtu, max(link.Attrs().MTU-mtuCost, 1280-mtuCost))
-			}
-		}
-	}
-	return mtu
 }
 
 // repair makes devices that are to be there and are not, or whose process has died.
@@ -305,6 +293,9 @@ func (t *Tunnels) Apply(s *network.State, d network.Delta) (moved []string, err 
 				gone[keyOf(old, d.epoch)] = link{}
 			}
 		}
+		if in != nil && in.GetNumber() == t.number {
+			t.self = in
+		}
 		if in == nil || in.GetNumber() == t.number {
 			delete(t.peers, id)
 		} else if old != nil {
@@ -314,7 +305,8 @@ func (t *Tunnels) Apply(s *network.State, d network.Delta) (moved []string, err 
 		}
 	}
 	if own != nil {
-		t.epoch = own.GetEpoch()
+		t.epoch, t.pools = own.GetEpoch(), own.GetPools()
+		t.setPath(api.DataPathOf(own.GetDataPathPort()))
 	}
 	err = t.turn()
 	for id := range changed {
@@ -335,7 +327,7 @@ func (t *Tunnels) turn() error {
 	if len(t.devices) == 2 { // the older one has to go first
 		return nil
 	}
-	if d.engine == nil && !t.open {
+	if d.engine == nil && (!t.open || d.isBlocked) {
 		d.epoch = t.epoch
 		return nil
 	}
@@ -346,11 +338,11 @@ func (t *Tunnels) turn() error {
 	if epoch == d.epoch {
 		return nil
 	}
-	next, err := newDevice(1-d.slot, epoch)
+	next, err := newDevice(1-d.slot, epoch, t.portFor(1-d.slot))
 	if err != nil {
 		return err
 	}
-	t.cfg.Logger.Info("created a new tunnel key", "epoch", epoch, "device", next.name())
+	t.cfg.Logger.Info("created a new tunnel key", "epoch", epoch, "device", next.name(), "port", next.port)
 	t.devices = append(t.devices, next)
 	slices.SortFunc(t.devices, byEpoch)
 	return t.repair()
@@ -482,12 +474,7 @@ func (t *Tunnels) set(d *device, gone map[wgtypes.Key]link, changed map[string]b
 
 // link returns how a device is to reach a peer. calls counts those that it calls though the node has too many peers for that.
 func (t *Tunnels) link(d *device, p *peer, calls *int) link {
-	l := link{blocks: strings.Join(p.GetBlocks(), " ")}
-	if ips := p.GetIps(); len(ips) > 0 {
-		if ip, err := netip.ParseAddr(ips[0]); err == nil {
-			l.endpoint = netip.AddrPortFrom(ip.Unmap(), portOf(p, d.epoch))
-		}
-	}
+	l := link{blocks: strings.Join(p.GetBlocks(), " "), endpoint: t.endpoint(d, p)}
 	// If both ends start the handshake at the same moment, both fail, and try again after 5 s. So the higher number starts.
 	begins := t.number > p.GetNumber()
 	now := time.Now()
@@ -513,11 +500,12 @@ func portOf(p *peer, epoch uint64) uint16 {
 	return 0
 }
 
-// Mend repairs devices and peers, and continues a rotation of the keys. It returns the nodes whose device (see Way) changed.
+// Mend repairs devices and peers, follows the MTU of the host, tries other addresses of peers that
+// do not answer, and continues a rotation of the keys. It returns the nodes whose device (see Way) changed.
 func (t *Tunnels) Mend() (moved []string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	err = t.repair()
+	err = errors.Join(t.repair(), t.followMTU())
 	if t.settled && time.Since(t.looked) < time.Minute {
 		return nil, err
 	}
@@ -525,12 +513,13 @@ func (t *Tunnels) Mend() (moved []string, err error) {
 	for _, d := range t.devices {
 		err = errors.Join(err, d.look())
 	}
-	err = errors.Join(err, t.retire(), t.turn()) // before move: routes follow a move only after Mend has returned
+	err = errors.Join(err, t.retire(), t.abandon(), t.turn()) // before move: routes follow a move only after Mend has returned
 	moved = t.move(nil)
+	mayRedial := t.redial()
 	for _, d := range t.devices {
 		err = errors.Join(err, t.set(d, nil, nil))
 	}
-	t.settled = err == nil && len(t.devices) == 1 && !t.isWaiting()
+	t.settled = err == nil && len(t.devices) == 1 && !mayRedial && !t.isWaiting()
 	return moved, err
 }
 
@@ -551,7 +540,7 @@ func (t *Tunnels) retire() error {
 		return nil
 	}
 	old, next := t.devices[0], t.devices[1]
-	if time.Since(next.made) < oldTime {
+	if time.Since(next.made) < oldTime || t.needsOldPort() {
 		for _, p := range t.peers {
 			if p.way == old {
 				old.quiet = time.Now()
@@ -567,6 +556,10 @@ func (t *Tunnels) retire() error {
 	}
 	t.cfg.Logger.Info("removed the old tunnel key", "epoch", old.epoch, "device", old.name())
 	t.devices = t.devices[1:]
+	if next.opened.IsZero() && t.path.Has(old.port) { // another program has the second port
+		next.port = old.port
+		return t.repair()
+	}
 	return nil
 }
 
@@ -589,7 +582,7 @@ func (t *Tunnels) Check(ctx context.Context, nodeID string) *api.NetworkFinding 
 	if finding.GetClass() == api.FindingSilent && t.hears(nodeID) {
 		finding.Class = api.FindingOneWay
 		finding.Text = fmt.Sprintf("UDP packets arrive from node %s, but packets to it are lost", nodeID)
-		finding.Hint = fmt.Sprintf("open UDP ports %d and %d in the firewall of that node, and in the firewalls between the two", ports[0], ports[1])
+		finding.Hint = fmt.Sprintf("open UDP ports %s in the firewall of that node, and in the firewalls between the two", t.ports())
 	}
 	return finding
 }
@@ -626,8 +619,8 @@ func (t *Tunnels) begin(nodeID string) *api.NetworkFinding {
 		return &api.NetworkFinding{Class: noRoute, Text: fmt.Sprintf("this node has no route to node %s at %s, so their tasks cannot reach each other", nodeID, to.Addr()),
 			Hint: "give both nodes addresses of the same family, IPv4 or IPv6, or add the route"}
 	}
-	return &api.NetworkFinding{Class: api.FindingSilent, Text: fmt.Sprintf("node %s does not answer at %s (UDP)", nodeID, to),
-		Hint: fmt.Sprintf("if the node is up, open UDP ports %d and %d in the firewalls of both nodes and between them", ports[0], ports[1])}
+	return &api.NetworkFinding{Class: api.FindingSilent, Text: fmt.Sprintf("node %s does not answer at %s (UDP)", nodeID, list(t.endpoints(p.way, p))),
+		Hint: fmt.Sprintf("if the node is up, open UDP ports %s in the firewalls of both nodes and between them", t.path)}
 }
 
 // speaks reports whether a node has answered since begin.
@@ -666,7 +659,7 @@ func (t *Tunnels) Remove() error {
 	if failed != nil {
 		return fmt.Errorf("removing the tunnels: %w", failed)
 	}
-	d, err := newDevice(0, t.epoch)
+	d, err := newDevice(0, t.epoch, t.path.Ports()[0])
 	t.devices, t.open = []*device{d}, false
 	return err
 }

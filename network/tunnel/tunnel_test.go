@@ -28,6 +28,11 @@ type host struct {
 	dir   string
 	died  chan struct{}
 	isSix bool // the others reach it by IPv6
+
+	dataPathPort uint32   // of the cluster, as this host is told
+	seenAt       []string // where managers see the host; nil: at its own address
+	said         []string // the addresses that it reports itself
+
 	*Tunnels
 	state network.State
 }
@@ -84,10 +89,15 @@ func tellSome(some, hosts []*host, epoch uint64) {
 			if p.isSix {
 				ip = p.IPv6()
 			}
+			ips := p.seenAt
+			if ips == nil {
+				ips = []string{ip}
+			}
 			peers.PutPeers = append(peers.PutPeers, &api.NetworkPeer{NodeId: p.id(), Number: uint32(p.Number), Address: p.own(), Blocks: []string{p.block()},
-				Ips: []string{ip}, Keys: p.Keys()})
+				Ips: ips, SaidIps: p.said, Keys: p.Keys()})
 		}
-		h.take(&api.NetworkSet{Settings: &api.NetworkSettings{Zone: "default", Number: uint32(h.Number), Address: h.own(), Epoch: epoch}, Scopes: []*api.NetworkScope{peers}})
+		h.take(&api.NetworkSet{Settings: &api.NetworkSettings{Zone: "default", Number: uint32(h.Number), Address: h.own(), Epoch: epoch,
+			DataPathPort: h.dataPathPort}, Scopes: []*api.NetworkScope{peers}})
 	}
 }
 
@@ -531,7 +541,7 @@ func TestEpochGoesBack(t *testing.T) {
 	}
 }
 
-// The MTU is measured when the first device is made. Devices of later processes get it, too.
+// A process that knows no peers gives a new device the MTU that an earlier process has measured.
 func TestTheNextProcessKeepsTheMTU(t *testing.T) {
 	const measured = 1300
 	hosts := newHosts(t, 1)

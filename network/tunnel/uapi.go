@@ -126,6 +126,8 @@ func parse(d *wgtypes.Device, key, value string) (err error) {
 		p.PersistentKeepaliveInterval = time.Duration(number()) * time.Second
 	case key == "rx_bytes":
 		p.ReceiveBytes = number()
+	case key == "tx_bytes":
+		p.TransmitBytes = number()
 	case key == "allowed_ip":
 		var ip *net.IPNet
 		if _, ip, err = net.ParseCIDR(value); err == nil {

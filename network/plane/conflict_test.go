@@ -1,0 +1,31 @@
+package plane
+
+import (
+	"net"
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/api"
+	"warden/test/wire"
+)
+
+// A node reports a taken port before it has any task, and without a key: the scheduler skips it.
+func TestATakenPortIsReported(t *testing.T) {
+	wire.NeedRoot(t)
+	t.Chdir(t.TempDir())
+	vpn, err := net.ListenUDP("udp", &net.UDPAddr{Port: warden.TunnelPort})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer vpn.Close()
+	k := unattended(t)
+	give(t, k, func(*api.NetworkSettings) {})
+	if r := k.status.network; len(r.GetKeys()) != 0 || !strings.Contains(r.GetTrouble(), "UDP port 51820") {
+		t.Errorf("the report with a taken port = %v, want the port and no key", r)
+	}
+	give(t, k, func(s *api.NetworkSettings) { s.DataPathPort, s.Epoch = 4000, 1 })
+	if r := k.status.network; len(r.GetKeys()) != 1 || r.GetKeys()[0].GetPort() != 4000 || r.GetTrouble() != "" {
+		t.Errorf("the report with other ports = %v, want one key on port 4000", r)
+	}
+}

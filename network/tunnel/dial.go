@@ -1,0 +1,206 @@
+package tunnel
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"warden/api"
+)
+
+// WireGuard has one endpoint for a peer, and replaces it by the source of each valid packet. This
+// file chooses the endpoint until such a packet arrives, and again when the packets stop.
+
+const (
+	dialTime = 5500 * time.Millisecond // for an address to answer; WireGuard repeats a handshake within 5.4 s
+	lostTime = 20 * time.Second        // for an address that has a session; a peer answers data within 10 s
+
+	// handshakeBytes is the size of a handshake's first message. Fewer bytes between two looks are
+	// keepalives, which get no answer.
+	handshakeBytes = 148
+)
+
+// contact is what a device knows of the way to one peer.
+type contact struct {
+	at    netip.AddrPort // where the device sends to
+	heard netip.AddrPort // where the peer's last packet came from
+	named netip.AddrPort // where managers saw the peer when at was chosen
+
+	added      time.Time // when the device learned the peer's key
+	unanswered time.Time // since when the device has called at in vain; zero while it does not
+	hasSession bool
+
+	received, sent int64 // bytes, as last read
+}
+
+// contact returns the contact for a peer's key, and creates it if there is none.
+func (d *device) contact(key wgtypes.Key) *contact {
+	if d.contacts[key] == nil {
+		d.contacts[key] = &contact{added: time.Now()}
+	}
+	return d.contacts[key]
+}
+
+// update takes in what the engine says of the peer. It reports whether a packet has arrived since
+// the last call. The engine's counters restart at 0 when the peer is added again.
+func (c *contact) update(p wgtypes.Peer, now time.Time) (arrived bool) {
+	arrived = p.ReceiveBytes != c.received && p.ReceiveBytes > 0
+	sent := p.TransmitBytes - c.sent
+	c.received, c.sent, c.hasSession = p.ReceiveBytes, p.TransmitBytes, now.Sub(p.LastHandshakeTime) < fresh
+	if arrived {
+		c.at, c.heard = endpointOf(p), endpointOf(p)
+	}
+	keeps := p.PersistentKeepaliveInterval > 0
+	switch {
+	case arrived && c.hasSession, sent == 0 && !keeps:
+		c.unanswered = time.Time{}
+	case c.unanswered.IsZero() && (sent >= handshakeBytes || keeps && !c.hasSession):
+		c.unanswered = now
+	}
+	return arrived
+}
+
+// advance moves on to the next of the endpoints if the present one has had its time. The endpoint
+// that was heard last takes part: a peer behind a NAT is reachable only there.
+func (c *contact) advance(endpoints []netip.AddrPort, now time.Time) {
+	patience := dialTime
+	if c.hasSession && c.at == c.heard {
+		patience = lostTime
+	}
+	if c.unanswered.IsZero() || now.Sub(c.unanswered) < patience {
+		return
+	}
+	if c.heard.IsValid() && !slices.Contains(endpoints, c.heard) {
+		endpoints = append(slices.Clip(endpoints), c.heard)
+	}
+	if len(endpoints) > 0 {
+		c.at, c.unanswered = endpoints[(slices.Index(endpoints, c.at)+1)%len(endpoints)], now
+	}
+}
+
+// redial has each device try the next address of the peers that do not answer. It reports whether
+// the next call of Mend should look at the peers again. A node with many peers does so only while
+// it is trying addresses, because reading all peers is slow.
+func (t *Tunnels) redial() (again bool) {
+	for _, p := range t.peers {
+		for _, d := range t.devices {
+			c := d.contacts[keyOf(p, d.epoch)]
+			if c == nil {
+				continue
+			}
+			endpoints := t.endpoints(d, p)
+			c.advance(endpoints, time.Now())
+			hasChoice := len(endpoints) > 1 || c.heard.IsValid() && !slices.Contains(endpoints, c.heard)
+			again = again || hasChoice && (len(t.peers) <= keptPeers || !c.unanswered.IsZero())
+		}
+	}
+	return again
+}
+
+// endpoint returns where a device is to send the packets for a peer.
+func (t *Tunnels) endpoint(d *device, p *peer) netip.AddrPort {
+	c, port := d.contact(keyOf(p, d.epoch)), portOf(p, d.epoch)
+	seen := parseAll(p.GetIps())
+	if len(seen) == 0 {
+		return c.at
+	}
+	named := netip.AddrPortFrom(seen[0], port)
+	if hasMoved := c.named.IsValid() && c.named != named; hasMoved || !c.at.IsValid() {
+		if hasMoved {
+			c.heard = netip.AddrPort{}
+		}
+		c.at, c.unanswered = netip.AddrPortFrom(t.usualAddress(p), port), time.Time{}
+	}
+	c.named = named
+	return c.at
+}
+
+// usualAddress returns the one of a peer's addresses that a device has heard it from, or else the first.
+func (t *Tunnels) usualAddress(p *peer) netip.Addr {
+	all := addresses(t.self, p.NetworkPeer, t.pools)
+	for _, d := range slices.Backward(t.devices) {
+		if c := d.contacts[keyOf(p, d.epoch)]; c != nil && slices.Contains(all, c.heard.Addr()) {
+			return c.heard.Addr()
+		}
+	}
+	if len(all) == 0 {
+		return netip.Addr{}
+	}
+	return all[0]
+}
+
+// endpoints returns all addresses of a peer, with the port of its key for this device.
+func (t *Tunnels) endpoints(d *device, p *peer) (all []netip.AddrPort) {
+	for _, ip := range addresses(t.self, p.NetworkPeer, t.pools) {
+		all = append(all, netip.AddrPortFrom(ip, portOf(p, d.epoch)))
+	}
+	return all
+}
+
+// addresses returns where the node self may find a peer, the most likely address first. Pure.
+//
+// Two nodes that share an address are behind one NAT. The shared address then comes last, because
+// most NATs do not loop packets back. Only such a node dials addresses that nobody but the peer has
+// reported, so a peer cannot aim the handshakes of the whole cluster at a host of its choice.
+func addresses(self, p *api.NetworkPeer, pools []string) (all []netip.Addr) {
+	own := parseAll(self.GetIps())
+	var shared []netip.Addr
+	for _, ip := range parseAll(p.GetIps()) {
+		if slices.Contains(own, ip) {
+			shared = append(shared, ip)
+		} else {
+			all = append(all, ip)
+		}
+	}
+	if len(shared) == 0 {
+		return all
+	}
+	own = append(own, parseAll(self.GetSaidIps())...) // as Docker's bridge, which has one address on all hosts
+	for _, ip := range parseAll(p.GetSaidIps()) {
+		isTask := slices.ContainsFunc(pools, func(text string) bool {
+			pool, err := netip.ParsePrefix(text)
+			return err == nil && pool.Contains(ip)
+		})
+		if ip.IsGlobalUnicast() && !isTask && !slices.Contains(own, ip) && !slices.Contains(all, ip) {
+			all = append(all, ip)
+		}
+	}
+	return append(all, shared...)
+}
+
+// parseAll returns the distinct addresses among texts.
+func parseAll(texts []string) (all []netip.Addr) {
+	for _, text := range texts {
+		if ip, err := netip.ParseAddr(text); err == nil && !slices.Contains(all, ip.Unmap()) {
+			all = append(all, ip.Unmap())
+		}
+	}
+	return all
+}
+
+// endpointOf returns where an engine sends the packets for a peer; the zero value if nowhere.
+func endpointOf(p wgtypes.Peer) netip.AddrPort {
+	if p.Endpoint == nil {
+		return netip.AddrPort{}
+	}
+	at := p.Endpoint.AddrPort()
+	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
+}
+
+// list returns the first few items, with commas between them.
+func list[T any](items []T) string {
+	const shown = 5
+	var texts []string
+	for _, item := range items[:min(len(items), shown)] {
+		texts = append(texts, fmt.Sprint(item))
+	}
+	text := strings.Join(texts, ", ")
+	if len(items) > shown {
+		text += fmt.Sprintf(" and %d more", len(items)-shown)
+	}
+	return text
+}

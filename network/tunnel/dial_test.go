@@ -1,0 +1,106 @@
+package tunnel
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"warden/api"
+	"warden/network"
+	"warden/test/wire"
+)
+
+const natAddress = "10.99.0.200" // on the hosts' wire, but nothing answers there
+
+func TestAddresses(t *testing.T) {
+	self := &api.NetworkPeer{Ips: []string{"192.0.2.1"}, SaidIps: []string{"10.0.0.1", "172.17.0.1"}}
+	for name, c := range map[string]struct {
+		ips, said []string
+		want      string
+	}{
+		"elsewhere":               {[]string{"192.0.2.2", "10.0.0.2"}, []string{"10.0.0.3"}, "[192.0.2.2 10.0.0.2]"},
+		"added behind our NAT":    {[]string{"192.0.2.1", "10.0.0.2"}, []string{"10.0.0.2"}, "[10.0.0.2 192.0.2.1]"},
+		"reported behind our NAT": {[]string{"192.0.2.1"}, []string{"10.0.0.2", "172.17.0.1"}, "[10.0.0.2 192.0.2.1]"},
+		"nothing to dial":         {[]string{"192.0.2.1"}, []string{"127.0.0.1", "169.254.0.1", "224.0.0.1", "10.192.0.9", "x"}, "[192.0.2.1]"},
+	} {
+		if got := fmt.Sprint(addresses(self, &api.NetworkPeer{Ips: c.ips, SaidIps: c.said}, []string{"10.192.0.0/12"})); got != c.want {
+			t.Errorf("addresses(%s) = %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+// A contact stays with an endpoint that works, leaves one that has gone silent, and comes back to it.
+func TestContact(t *testing.T) {
+	first, second, mapped := netip.MustParseAddrPort("192.0.2.1:1"), netip.MustParseAddrPort("10.0.0.1:1"), netip.MustParseAddrPort("192.0.2.1:999")
+	now := time.Unix(1e9, 0)
+	c := &contact{at: first}
+	engine := wgtypes.Peer{Endpoint: net.UDPAddrFromAddrPort(mapped), LastHandshakeTime: now, PersistentKeepaliveInterval: keepalive}
+	for _, step := range []struct {
+		what           string
+		after          time.Duration
+		sent, received int64
+		want           netip.AddrPort
+	}{
+		{"the peer calls through its NAT", 0, 92, 148, mapped},
+		{"a keepalive gets no answer", keepalive, 32, 0, mapped},
+		{"another one", keepalive, 32, 0, mapped},
+		{"data is sent", time.Second, 1000, 0, mapped},
+		{"the answer is not late yet", lostTime / 2, 1000, 0, mapped},
+		{"the answer is late", lostTime / 2, 1000, 0, first},
+		{"the first address has time left", dialTime / 2, 148, 0, first},
+		{"the first address is silent", dialTime, 148, 0, second},
+		{"the second address is silent", dialTime, 148, 0, mapped},
+		{"the peer answers", lostTime, 148, 92, mapped},
+	} {
+		now = now.Add(step.after)
+		engine.TransmitBytes += step.sent
+		engine.ReceiveBytes += step.received
+		c.update(engine, now)
+		if c.advance([]netip.AddrPort{first, second}, now); c.at != step.want {
+			t.Fatalf("%s: the endpoint is %s, want %s", step.what, c.at, step.want)
+		}
+	}
+}
+
+func TestTwoNodesBehindOneNAT(t *testing.T) {
+	t.Parallel()
+	hosts := newHosts(t, 2)
+	for _, h := range hosts {
+		h.seenAt, h.said = []string{natAddress}, []string{h.IP()}
+		h.open()
+	}
+	tell(hosts, 0)
+	meet(hosts)
+}
+
+// Only the second address of each node works. A new process and a new key keep to that address.
+func TestAllAddressesAreTried(t *testing.T) {
+	t.Parallel()
+	hosts := newHosts(t, 2)
+	a, b := hosts[0], hosts[1]
+	for _, h := range hosts {
+		h.seenAt = []string{fmt.Sprint("10.99.0.", 200+h.Number), h.IP()}
+		h.open()
+	}
+	tell(hosts, 0)
+	wire.Until(t, "the nodes have met", func() bool { b.mend(); return speaks(b, a, 100*time.Millisecond) })
+	b.Close()
+	b.begin()
+	b.state = network.State{}
+	tell(hosts, 0)
+	tell(hosts, 1)
+	tell(hosts, 1)
+	for _, d := range b.devices {
+		b.in(func() error {
+			now, err := d.engine.read()
+			if err == nil && endpointOf(now.Peers[0]).Addr().String() != a.IP() {
+				t.Errorf("%s of the next process dials %s, want %s", d.name(), now.Peers[0].Endpoint, a.IP())
+			}
+			return err
+		})
+	}
+}

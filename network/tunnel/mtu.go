@@ -1,0 +1,109 @@
+package tunnel
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+)
+
+const (
+	mtuMax  = 1420           // with the usual 1500 around it
+	mtuCost = 80             // of WireGuard over IPv6
+	mtuMin  = 1280 - mtuCost // on a smaller link, the host fragments the tunnel's packets
+
+	routesAsked = 64 // how many routes to peers one measurement reads
+)
+
+// followMTU gives the devices the MTU that fits the host's routes to its peers. Package rules
+// copies the MTU to the devices of tasks.
+func (t *Tunnels) followMTU() error {
+	if !t.open {
+		return nil
+	}
+	if mtu := t.measure(); mtu != t.mtu {
+		t.cfg.Logger.Info("the MTU on the way to other nodes changed", "tunnel_mtu", mtu, "before", t.mtu)
+		t.mtu = mtu
+	}
+	var failed error
+	for _, d := range t.devices {
+		link, err := netlink.LinkByName(d.name())
+		if err != nil || link.Attrs().MTU == t.mtu { // repair reports a missing device
+			continue
+		}
+		if err := setMTU(link, t.mtu); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("setting the MTU of %s to %d: %w", d.name(), t.mtu, err))
+		}
+	}
+	return failed
+}
+
+// setMTU sets the MTU of a device, and turns IPv6 off there. The order matters: a device that rises
+// to 1280 gets the default settings of IPv6.
+func setMTU(link netlink.Link, mtu int) error {
+	err := netlink.LinkSetMTU(link, mtu)
+	// The file is missing below an MTU of 1280, and in a kernel without IPv6.
+	_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+link.Attrs().Name+"/disable_ipv6", []byte("1"), 0)
+	return err
+}
+
+// measure returns the largest packet that a tunnel can carry to the peers. It returns the present
+// MTU if the host has no route to any peer.
+func (t *Tunnels) measure() int {
+	least := 0
+	for _, to := range t.samples() {
+		if mtu := routeMTU(to); mtu > 0 && (least == 0 || mtu < least) {
+			least = mtu
+		}
+	}
+	if least == 0 {
+		return t.mtu
+	}
+	return min(max(least-mtuCost, mtuMin), mtuMax)
+}
+
+// samples returns one address of a peer for each subnet, and routesAsked at most. The same peers
+// give the same addresses, so the MTU does not change by chance.
+func (t *Tunnels) samples() []netip.Addr {
+	lowest := map[netip.Prefix]netip.Addr{}
+	for _, p := range t.peers {
+		at := t.usualAddress(p)
+		if !at.IsValid() {
+			continue
+		}
+		bits := 64
+		if at.Is4() {
+			bits = 24
+		}
+		subnet := netip.PrefixFrom(at, bits).Masked()
+		if other, ok := lowest[subnet]; !ok || at.Less(other) {
+			lowest[subnet] = at
+		}
+	}
+	all := slices.SortedFunc(maps.Values(lowest), netip.Addr.Compare)
+	return all[:min(len(all), routesAsked)]
+}
+
+// routeMTU returns the MTU that the host has configured for the way to an address, on the device or
+// on the route; 0 without a route. What the kernel has learned from ICMP does not count: see steadyBind.
+func routeMTU(to netip.Addr) int {
+	routes, err := netlink.RouteGet(to.AsSlice())
+	if err != nil || len(routes) == 0 {
+		return 0
+	}
+	link, err := netlink.LinkByIndex(routes[0].LinkIndex)
+	if err != nil || strings.HasPrefix(link.Attrs().Name, "wd") { // the MTU of Warden's own devices is the result
+		return 0
+	}
+	mtu := link.Attrs().MTU
+	routes, err = netlink.RouteGetWithOptions(to.AsSlice(), &netlink.RouteGetOptions{FIBMatch: true})
+	if err == nil && len(routes) > 0 && routes[0].MTU > 0 {
+		mtu = min(mtu, routes[0].MTU)
+	}
+	return mtu
+}
