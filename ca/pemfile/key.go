@@ -54,9 +54,9 @@ func Key(data []byte, passphrase func() ([]byte, error)) (crypto.Signer, error) 
 	if err != nil {
 		return nil, err
 	}
-	b.der, err = decrypt(secret)
+	b.der = unlock(decrypt, secret)
 	defer clear(b.der)
-	if err != nil || kinds[labelOf(b.der)] != privateKey { // neither format has a MAC: a wrong passphrase gives noise
+	if b.der == nil {
 		return nil, fail(warden.CodeUnauthentic, "try again; if the passphrase is right, the file is damaged", "the passphrase of the private key is wrong")
 	}
 	return parseKey(b)
