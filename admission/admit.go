@@ -247,6 +247,7 @@ func issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, v *store.View,
 	vetted, err := authority.Vet(ca.Request{
 		Parsed: csr, NodeID: n.Id, Role: n.LeafRole.Word(), Zone: n.LeafZone, TTL: time.Duration(v.Cluster().LeafTtlNs),
 		ClientOnly: min(known, v.ApplyVersion()) < warden.ServingVersion,
+		DNSName:    min(known, v.ApplyVersion()) >= warden.OutsidersVersion && clusterkeys.LeavesNeedDNSName(v.Cluster()),
 	}, now)
 	if err != nil {
 		return nil, err

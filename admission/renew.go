@@ -3,6 +3,8 @@ package admission
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
+	"slices"
 	"time"
 
 	"warden"
@@ -55,7 +57,7 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		if next.LeafDekGeneration = 0; next.LeafRole == api.Role_ROLE_MANAGER {
 			next.LeafDekGeneration = v.Cluster().DekGeneration
 		}
-		if _, err := issueInto(authority, next, parsed, v, n.GetDescription().GetApplyVersion(), time.Now()); err != nil {
+		if _, err := issueInto(authority, next, parsed, v, knownVersion(n), time.Now()); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 		res, err := r.cfg.Propose(ctx, r.command(store.Put(next, n.Meta.Version)))
@@ -73,6 +75,23 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 			Chain: authority.Chain(next.Leaf), Role: next.LeafRole, Zone: next.LeafZone, Lock: clusterkeys.LockStateOf(v.Cluster()), Managers: peers.List(r.cfg.Store.View()),
 		}, nil
 	}
+}
+
+// knownVersion returns the newest apply version that the node is known to support. A node that died
+// before its first session has not described itself. Its leaf then shows what it said at its join.
+func knownVersion(n *api.Node) uint32 {
+	if n.Description != nil {
+		return n.Description.ApplyVersion
+	}
+	switch leaf, err := x509.ParseCertificate(n.Leaf); {
+	case err != nil:
+		return 0
+	case len(leaf.DNSNames) > 0:
+		return warden.OutsidersVersion
+	case n.LeafRole == api.Role_ROLE_WORKER && slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth):
+		return warden.ServingVersion
+	}
+	return 0
 }
 
 // Prove commits a node's next key as its current one, when a handshake has proved that the node has it.

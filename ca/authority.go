@@ -77,6 +77,7 @@ type Request struct {
 	NodeID, Role, Zone string
 	TTL                time.Duration
 	ClientOnly         bool // a worker's leaf is of the profile of the first release, which refuses the other one
+	DNSName            bool // the leaf also has the DNS name NODE.CLUSTER.invalid, which nodes before warden.OutsidersVersion refuse
 }
 
 // Vetted proves that one request met the profile of its role at one authority. Only Vet makes one; Issue spends it.
@@ -144,6 +145,9 @@ func (a *Authority) Vet(r Request, now time.Time) (*Vetted, error) {
 		URIs:                  []*url.URL{{Scheme: "spiffe", Host: a.clusterID, Path: "/node/" + r.NodeID}},
 		ExtraExtensions:       []pkix.Extension{zone},
 		SubjectKeyId:          csr.KeyHash[:20],
+	}
+	if r.DNSName {
+		t.DNSNames = []string{dnsName(a.clusterID, r.NodeID)}
 	}
 	for _, above := range []*x509.Certificate{a.issuing, a.root} {
 		if t.NotBefore.Before(above.NotBefore) {

@@ -25,6 +25,8 @@
 //
 // The arc under 2.25 is a UUID's (ITU-T X.667) and needs no registration. Leaves are for client and server authentication, as the
 // SPIFFE X.509-SVID specification wants. Those of workers are for clients alone where a manager or the worker itself knows no other profile.
+// Under CAs that constrain DNS names, a leaf also has the DNS name <id>.<cluster>.invalid; dnsname.go
+// says why.
 //
 // References: RFC 5280, RFC 2986 (CSR), RFC 7093 method 1 (key identifiers), the SPIFFE X.509-SVID specification.
 package ca

@@ -19,6 +19,20 @@ type Revoked struct {
 // NewCRL returns the revocation list of a CA in DER, good for CRLTTL. Each list has a higher number than those that the CA signed earlier, by the clock. Errors:
 // CodeInvalid; CodeUnsupported for a CA that may sign none.
 func NewCRL(issuerDER []byte, key crypto.Signer, revoked []Revoked, now time.Time) ([]byte, error) {
+	return signCRL(issuerDER, key, revoked, now, now, warden.CRLTTL)
+}
+
+// storedCRLTTL is the life of a list whose key is seldom at hand. Programs that check the list
+// refuse all nodes when it ends, so its life is long. A new issuing CA brings a new list anyway.
+const storedCRLTTL = 365 * 24 * time.Hour
+
+// NewStoredCRL is NewCRL for a list that the cluster stores because it cannot sign another one. The
+// list is good for a year, and is backdated as leaves are.
+func NewStoredCRL(rootDER []byte, key crypto.Signer, revoked []Revoked, now time.Time) ([]byte, error) {
+	return signCRL(rootDER, key, revoked, now, now.Add(-warden.LeafBackdate), storedCRLTTL)
+}
+
+func signCRL(issuerDER []byte, key crypto.Signer, revoked []Revoked, now, from time.Time, ttl time.Duration) ([]byte, error) {
 	const op = "signing a revocation list"
 	issuer, err := parseCert(issuerDER)
 	if err != nil {
@@ -28,7 +42,7 @@ func NewCRL(issuerDER []byte, key crypto.Signer, revoked []Revoked, now time.Tim
 		return nil, warden.Errorf(warden.CodeUnsupported, op, "the certificate %q lacks keyUsage cRLSign or a subjectKeyIdentifier", nameOf(issuer))
 	}
 	list := &x509.RevocationList{
-		Number: big.NewInt(now.UnixMilli()), ThisUpdate: now.UTC().Truncate(time.Second), NextUpdate: now.UTC().Truncate(time.Second).Add(warden.CRLTTL),
+		Number: big.NewInt(now.UnixMilli()), ThisUpdate: from.UTC().Truncate(time.Second), NextUpdate: now.UTC().Truncate(time.Second).Add(ttl),
 		RevokedCertificateEntries: make([]x509.RevocationListEntry, len(revoked)),
 	}
 	for i, r := range revoked {

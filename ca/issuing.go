@@ -83,10 +83,10 @@ func issuingTemplate(clusterID string, generation uint64, pub crypto.PublicKey, 
 	return t, nil
 }
 
-// constrain permits only the SPIFFE IDs of the cluster. A form of name without a constraint would be free (RFC 5280 §4.2.1.10); "invalid" never exists (RFC 6761 §6.4).
+// constrain permits only the SPIFFE IDs of the cluster. A form of name without a constraint would be free (RFC 5280 §4.2.1.10).
 func constrain(t *x509.Certificate, clusterID string) {
 	t.PermittedDNSDomainsCritical = true
-	t.PermittedURIDomains, t.PermittedDNSDomains, t.PermittedEmailAddresses = []string{clusterID}, []string{"invalid"}, []string{"invalid"}
+	t.PermittedURIDomains, t.PermittedDNSDomains, t.PermittedEmailAddresses = []string{clusterID}, []string{reservedDomain}, []string{reservedDomain}
 	t.ExcludedIPRanges = []*net.IPNet{{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, {IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}}
 }
 
@@ -154,26 +154,22 @@ func CheckIssuing(clusterID string, rootDER, issuingDER []byte, key crypto.Signe
 	return warden.Recode(warden.CodeInvalid, "trying the issuing CA on a certificate", tryIssuing(clusterID, root, issuing, key, now))
 }
 
-// tryIssuing finds whatever else the two certificates forbid: usages, names, unknown extensions. The key of its leaf is thrown away.
+// tryIssuing finds whatever else the two certificates forbid: usages, names, unknown extensions.
 func tryIssuing(clusterID string, root, issuing *x509.Certificate, key crypto.Signer, now time.Time) error {
 	a, err := New(clusterID, root.Raw, issuing.Raw, key)
 	if err != nil {
 		return err
 	}
-	leafKey, err := NewKey()
+	leaves, err := a.trialLeaves(false, now)
 	if err != nil {
 		return err
 	}
-	leaf, err := a.IssueFor(leafKey, Request{NodeID: warden.NewID(), Role: RoleManager, Zone: warden.DefaultZone, TTL: warden.LeafTTLDefault}, now)
-	if err != nil {
-		return err
+	for _, leaf := range leaves {
+		if _, err := Verify([]*x509.Certificate{leaf, issuing, root}, root, VerifyOptions{ClusterID: clusterID, Now: now}); err != nil {
+			return warden.Hint(err, a.howToAllow(err))
+		}
 	}
-	chain, err := ParseChain(a.Chain(leaf))
-	if err != nil {
-		return err
-	}
-	_, err = Verify(chain, root, VerifyOptions{ClusterID: clusterID, Now: now})
-	return err
+	return nil
 }
 
 // SortChain sorts certificates that came in any order. It returns the one that has signed no other, followed by its issuer, that one's issuer and so on, as

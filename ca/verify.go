@@ -66,22 +66,15 @@ func Verify(chain []*x509.Certificate, root *x509.Certificate, o VerifyOptions) 
 
 // verifyPath builds and judges the whole path from leaf to root, by way of others that are not distrusted.
 func verifyPath(op string, leaf *x509.Certificate, others []*x509.Certificate, root *x509.Certificate, cluster string, at time.Time, o VerifyOptions) error {
-	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
-	roots.AddCert(root)
-	var distrusted []*x509.Certificate
+	var intermediates, distrusted []*x509.Certificate
 	for _, c := range others {
 		if isDistrusted(c, o.DistrustedIssuers) {
 			distrusted = append(distrusted, c)
 			continue
 		}
-		intermediates.AddCert(c)
+		intermediates = append(intermediates, c)
 	}
-	_, err := leaf.Verify(x509.VerifyOptions{
-		Roots:         roots,
-		Intermediates: intermediates,
-		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, // in every role's profile; profile checks the rest
-		CurrentTime:   at,
-	})
+	err := verifyUnder(leaf, intermediates, root, at, false)
 	if err == nil {
 		return nil
 	}
@@ -170,9 +163,9 @@ func profile(leaf *x509.Certificate) (Identity, error) {
 	if !slices.Equal(leaf.ExtKeyUsage, want) || len(leaf.UnknownExtKeyUsage) != 0 {
 		return bad("the key usages are not those of role %s", id.Role)
 	}
-	if len(leaf.DNSNames)+len(leaf.EmailAddresses)+len(leaf.IPAddresses) != 0 || len(leaf.URIs) != 1 ||
-		leaf.URIs[0].String() != SPIFFEID(id.ClusterID, id.NodeID) {
-		return bad("the node's SPIFFE ID must be the only alternative name")
+	if len(leaf.EmailAddresses)+len(leaf.IPAddresses) != 0 || len(leaf.URIs) != 1 || leaf.URIs[0].String() != SPIFFEID(id.ClusterID, id.NodeID) ||
+		len(leaf.DNSNames) > 0 && !slices.Equal(leaf.DNSNames, []string{dnsName(id.ClusterID, id.NodeID)}) {
+		return bad("the node's SPIFFE ID must be the only alternative name, apart from its DNS name below %q", reservedDomain)
 	}
 	if id.Zone, err = zoneOf(leaf.Extensions); err != nil {
 		return Identity{}, warden.Wrap(op, err)

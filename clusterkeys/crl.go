@@ -13,8 +13,10 @@ import (
 )
 
 // RevocationList signs the list of the certificates that programs outside the cluster must not accept any more, though they have not expired. The issuing CA's list has
-// those of removed nodes. The root's has the issuing CAs before the present one, and with each of them all that it signed. Errors: CodeUnavailable where there is no cluster record yet;
-// CodeUnsupported where the root key is not at hand.
+// those of removed nodes. The root's has the issuing CAs before the present one, and with each of them all that it signed.
+// The list of an offline root is the stored one, also if it has expired: without a list, some
+// programs accept every certificate. Errors: CodeUnavailable where there is no cluster record yet;
+// CodeUnsupported where the root key is not at hand and no list is stored.
 func (k *Keys) RevocationList(ctx context.Context, root bool) (der []byte, err error) {
 	v, now := k.cfg.Store.View(), time.Now()
 	c := v.Cluster()
@@ -32,12 +34,22 @@ func (k *Keys) RevocationList(ctx context.Context, root bool) (der []byte, err e
 		return authority.CRL(revoked, now)
 	}
 	const op = "signing the revocation list of the root CA"
+	if c.GetRootPlace() == api.RootPlace_ROOT_PLACE_FILE {
+		if len(c.RootCrl) == 0 {
+			return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "the root key is offline, and has not signed a list yet"), api.HowToSignRootCRL)
+		}
+		return c.RootCrl, nil
+	}
 	key, err := rootKey(ctx, c)
 	if err != nil {
 		return nil, warden.Hint(warden.Wrap(op, err), cmp.Or(warden.HintOf(err), "sign the list where that key is"))
 	}
-	revoked := appendRevoked(nil, c.OldIssuers, 0, func(i *api.IssuedCertificate) bool { return i.NotAfterNs >= now.UnixNano() })
-	return ca.NewCRL(c.RootCert, key, revoked, now)
+	return ca.NewCRL(c.RootCert, key, revokedIssuers(c.OldIssuers, now), now)
+}
+
+// revokedIssuers returns the entries of a root's list for the issuing CAs that it has replaced.
+func revokedIssuers(replaced []*api.IssuedCertificate, now time.Time) []ca.Revoked {
+	return appendRevoked(nil, replaced, 0, func(i *api.IssuedCertificate) bool { return i.NotAfterNs >= now.UnixNano() })
 }
 
 // IssuedAs returns what a record keeps of a certificate, which the issuing CA of the generation signed, or is itself. Errors: those of crypto/x509.

@@ -78,7 +78,7 @@ func distrustIssuing(c *api.Cluster, now time.Time) error {
 		c.DistrustedKeys = append(c.DistrustedKeys, sum(cert.RawSubjectPublicKeyInfo)...)
 	}
 	c.DistrustedIssuers = append(c.DistrustedIssuers, sum(c.IssuingCert)...)
-	c.IssuingExposed, c.CrossCert = false, nil
+	c.IssuingExposed, c.CrossCert, c.CrossCrl = false, nil, nil
 	c.IssuingGeneration++
 	return nil
 }

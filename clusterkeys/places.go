@@ -1,6 +1,7 @@
 package clusterkeys
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"time"
@@ -19,6 +20,7 @@ type CA struct {
 	rootKey       crypto.Signer // in the state or an HSM
 	uri           string        // in an HSM
 	issuingKey    crypto.Signer
+	crl           []byte // of the offline root of a new cluster; optional
 }
 
 // FirstCA returns the ID and the CA of a new cluster. Errors: those of ca.CheckIssuing; CodeUnsupported where an HSM does not answer.
@@ -42,7 +44,7 @@ func FirstCA(ctx context.Context, r *api.InitRequest, now time.Time) (clusterID 
 	if clusterID, err = ca.ClusterOf(root); err != nil {
 		return "", nil, err
 	}
-	first = &CA{place: api.RootPlace_ROOT_PLACE_FILE, root: r.RootCert, issuing: r.IssuingCert}
+	first = &CA{place: api.RootPlace_ROOT_PLACE_FILE, root: r.RootCert, issuing: r.IssuingCert, crl: r.RootCrl}
 	if first.issuingKey, err = ca.ParseKey(r.IssuingKey); err != nil {
 		return "", nil, err
 	}
@@ -104,6 +106,12 @@ func (a *CA) check(clusterID string, now time.Time) error {
 
 // put makes it the CA of the record.
 func (a *CA) put(c *api.Cluster, ks *secrets.Keyset) (err error) {
+	if !bytes.Equal(c.RootCert, a.root) {
+		c.RootChain, c.RootCrl = nil, nil
+	}
+	if a.place != api.RootPlace_ROOT_PLACE_FILE {
+		c.RootCrl = nil
+	}
 	c.RootCert, c.IssuingCert, c.RootPlace = a.root, a.issuing, a.place
 	c.SealedRootKey, c.SealedRootKms, c.RootKms = nil, nil, ""
 	switch a.place {

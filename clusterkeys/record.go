@@ -65,6 +65,9 @@ func NewRecord(clusterID string, mk Maker) (*api.Cluster, *ca.Authority, error) 
 	if err := mk.CA.put(c, ks); err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
+	if err := keepRootList(c, mk.CA.crl, mk.Now); err != nil {
+		return nil, nil, warden.Wrap(op, err)
+	}
 	if c.Keyset, err = ks.Bytes(); err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}

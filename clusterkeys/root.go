@@ -19,9 +19,19 @@ import (
 const oldRootKeysMax = 1024
 
 // NextCA puts the CA that the request asks for into the record. Under another root, that begins a root rotation, or takes the place of the one that is under
-// way. After an error the record must be dropped. Errors: those of ca.CheckIssuing; CodeUnsupported where an HSM does not answer.
+// way. A request that Amends the record changes only what the record keeps for outsiders.
+// After an error the record must be dropped. Errors: those of ca.CheckIssuing; CodeUnsupported where an HSM does not answer.
 func (k *Keys) NextCA(ctx context.Context, c *api.Cluster, r *api.RotateCARequest, by *api.Actor) error {
 	now := time.Now()
+	if !r.Amends(c) {
+		if err := k.replaceCA(ctx, c, r, by, now); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(keepChain(c, r.RootChain, now), keepRootList(c, r.RootCrl, now))
+}
+
+func (k *Keys) replaceCA(ctx context.Context, c *api.Cluster, r *api.RotateCARequest, by *api.Actor, now time.Time) error {
 	ks, present, err := k.open(c)
 	if err != nil {
 		return err
@@ -33,6 +43,9 @@ func (k *Keys) NextCA(ctx context.Context, c *api.Cluster, r *api.RotateCAReques
 		next, err = signedCA(c, ks, r, now)
 	}
 	if err != nil {
+		return err
+	}
+	if err := checkNodesKnow(k.cfg.Store.View(), c, next); err != nil {
 		return err
 	}
 	if bytes.Equal(next.root, c.RootCert) {
@@ -48,11 +61,13 @@ func (k *Keys) NextCA(ctx context.Context, c *api.Cluster, r *api.RotateCAReques
 	c.RootRotation = &api.RootRotation{
 		Generation: c.IssuingGeneration, StartedNs: now.UnixNano(), DeadlineNs: now.UnixNano() + cmp.Or(r.DeadlineNs, int64(warden.RotationDefault)), OnDeadline: r.OnDeadline,
 		LeavingIssuers: c.RootRotation.GetLeavingIssuers(), ActorKind: by.GetKind(), ActorName: by.GetName(),
+		LeavingChain: slices.Concat(c.RootRotation.GetLeavingChain(), c.RootChain.GetCerts()),
 	}
+	replaced := c.OldIssuers
 	if err := handOver(c, present, next.root, now); err != nil {
 		return err
 	}
-	if c.CrossCert, err = k.crossSign(ctx, c, next, r.CrossCert, now); err != nil {
+	if err := k.crossSign(ctx, c, next, r, replaced, now); err != nil {
 		return err
 	}
 	return next.put(c, ks)
@@ -91,21 +106,32 @@ func handOver(c *api.Cluster, present *ca.Authority, next []byte, now time.Time)
 
 func last(b []byte, n int) []byte { return b[max(0, len(b)-n):] }
 
-// crossSign returns the next issuing CA as the record's root signs it: the certificate that the operator brought, or a new one. It returns none where the root
-// cannot sign. Only programs outside the cluster need it, and a root whose key is lost must be replaceable.
-func (k *Keys) crossSign(ctx context.Context, c *api.Cluster, next *CA, brought []byte, now time.Time) ([]byte, error) {
-	if len(brought) > 0 {
-		return brought, ca.CheckIssuing(c.Id, c.RootCert, brought, next.issuingKey, now)
+// crossSign puts into the record what its root signs last: the next issuing CA, and the list that
+// revokes the replaced ones. The operator has brought both, or they are signed here. If the root
+// cannot sign, the record gets neither. Only programs outside the cluster need them, and a root
+// whose key is lost must be replaceable.
+func (k *Keys) crossSign(ctx context.Context, c *api.Cluster, next *CA, r *api.RotateCARequest, replaced []*api.IssuedCertificate, now time.Time) error {
+	if len(r.CrossCert) > 0 {
+		c.CrossCert = r.CrossCert
+		return cmp.Or(ca.CheckIssuing(c.Id, c.RootCert, r.CrossCert, next.issuingKey, now), keepCrossList(c, r.CrossCrl, replaced, now))
 	}
-	var cross []byte
 	key, err := rootKey(ctx, c)
 	if err == nil {
-		cross, err = ca.CrossSign(c.RootCert, key, c.Id, next.issuing, now)
+		c.CrossCert, err = ca.CrossSign(c.RootCert, key, c.Id, next.issuing, now)
 	}
 	if err != nil {
 		k.cfg.Logger.Info("the old root does not cross-sign the new issuing CA", "reason", err)
+		return nil
 	}
-	return cross, nil
+	if len(c.OldIssuers) > 0 { // the next root has the same key, and its list names them
+		return nil
+	}
+	list, err := ca.NewStoredCRL(c.RootCert, key, revokedIssuers(replaced, now), now)
+	if err != nil {
+		k.cfg.Logger.Info("the old root signs no last revocation list", "reason", err)
+		return nil
+	}
+	return keepCrossList(c, list, replaced, now)
 }
 
 // EndRotation returns the operations that end the root rotation of the view. The old roots leave, and with them their distrusted issuers and the join tokens
@@ -117,7 +143,7 @@ func EndRotation(v *store.View, now time.Time) []*api.Operation {
 	}
 	c.DistrustedIssuers = c.DistrustedIssuers[c.RootRotation.LeavingIssuers*sha256.Size:]
 	c.DistrustedKeys = last(c.DistrustedKeys, len(c.DistrustedIssuers))
-	c.RootRotation.LeavingIssuers, c.RootRotation.EndedNs = 0, now.UnixNano()
+	c.RootRotation.LeavingIssuers, c.RootRotation.LeavingChain, c.RootRotation.EndedNs = 0, nil, now.UnixNano()
 	ops := []*api.Operation{store.Put(c, c.Meta.Version)}
 	return append(ops, store.RevokeTokens(v, now.UnixNano(), func(t *api.Token) bool { return c.OldRoot(t.RootHash) != nil })...)
 }

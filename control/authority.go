@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
 	"warden/store"
@@ -49,13 +51,20 @@ func (s *call) rotateCA(ctx context.Context, r *api.RotateCARequest) (*api.Chang
 	case max(len(r.Data), len(r.RootCert), len(r.IssuingCert), len(r.CrossCert)) > warden.CertBytesMax:
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "a certificate, key or URI has more than %d bytes", warden.CertBytesMax)
 	}
-	return s.changeCluster(ctx, "rotate CA", func(c *api.Cluster) (bool, error) {
+	action := "rotate CA"
+	if r.Amends(s.cfg.Store.View().Cluster()) {
+		action = "store the root's revocation list or chain"
+	}
+	return s.changeCluster(ctx, action, func(c *api.Cluster) (bool, error) {
 		v, sameRoot := s.cfg.Store.View(), bytes.Equal(r.RootCert, c.RootCert)
 		switch old := rootBound(v); {
 		case c.ApplyVersion < warden.RootsVersion:
 			return false, upgradeFirst(op, "older managers cannot change the root")
-		case s.request.effect(v) != nil, sameRoot && bytes.Equal(r.IssuingCert, c.IssuingCert):
+		case s.request.effect(v) != nil, r.Amends(c) && r.RootChain == nil && len(r.RootCrl) == 0:
 			return false, nil
+		case r.Amends(c):
+			err := s.cfg.Cluster.NextCA(ctx, c, r, s.actor)
+			return !proto.Equal(c, v.Cluster()), err
 		case len(old) > 0 && !sameRoot:
 			return false, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "these nodes run a version of Warden that cannot change its root: %s", some(old)), "upgrade or remove them first")
 		}
@@ -87,6 +96,9 @@ func (r report) authority(v *store.View, now time.Time) {
 		r.Unwell = append(r.Unwell, "a removed manager knows the key of the issuing CA: "+c.HowToRotateIssuing())
 	} else if c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE && v.ManagerEvicted() > c.GetRotatedIndex() {
 		r.Unwell = append(r.Unwell, "the cluster has yet to replace the keys that a removed manager knows")
+	}
+	if trouble := c.RootCRLTrouble(now); trouble != "" { // a note, because many clusters have no program that reads the list
+		r.Notes = append(r.Notes, trouble)
 	}
 	if rotation, nodes := c.GetRootRotation(), v.Nodes(); rotation.UnderWay() {
 		r.Notes = append(r.Notes, fmt.Sprintf("the root CA is being replaced, and %d of %d nodes have yet to follow: see `wardenctl swarm ca --status`",

@@ -217,7 +217,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	}
 	joins := &join.Server{Admit: m.admission.Admit, Token: m.admission.Token, Limiter: limiter, Logger: m.logger.With("part", "join")}
 	m.doors = door.New(door.Config{
-		Certificate: m.cfg.Certificate,
+		Certificate: m.keys.ForAllVersions(m.cfg.Certificate),
 		Handovers:   m.cfg.Handovers,
 		Trust:       m.peers.Trust,
 		Pinned:      keeper.pinned,

@@ -18,6 +18,7 @@ func caCommand(c *cli) *cobra.Command {
 		Use:   "ca",
 		Short: "Print the root certificate, or rotate the root or the issuing CA",
 		Long: `Print the root certificate of the cluster in PEM format. During a rotation, the old root follows it.
+If the root is an intermediate CA, the CAs above it come last: OpenSSL needs them.
 
 --rotate replaces the root. Every node gets a new certificate for a new key; sessions and tasks continue. Both roots are trusted until all nodes have
 followed, or until the deadline. Then the old root leaves, and with it the join tokens that name it. Other flags say where the new root key is:
@@ -28,6 +29,7 @@ followed, or until the deadline. Then the old root leaves, and with it the join 
   --root-kms URI [--ca-cert FILE]  a key in an HSM, which is created if it does not exist
 
 --root-in FILE brings the present root key back from its file. Alone, it keeps that root and signs a new issuing CA. Beside --root-out, it cross-signs.
+An offline root key also signs its revocation list each time: see "wardenctl swarm ca crl --help".
 
 --rotate-issuing creates a new issuing CA under the same root. Every node then gets a new certificate, and join tokens stay valid. A certificate of the
 old issuing CA is accepted only with a key that the cluster has on record, so a stolen key of the old CA cannot create nodes.`,
@@ -71,7 +73,7 @@ old issuing CA is accepted only with a key that the cluster has on record, so a 
 	flags.BoolVar(&issuing, "rotate-issuing", false, "create a new issuing CA; every node then gets a new certificate")
 	flags.BoolVar(&status, "status", false, "show the CA, its rotation, and the state and last error of each node")
 	flags.BoolVar(&cross, "cross-signed", false, "print the issuing CA as the previous root has signed it, for programs that trust only that root")
-	flags.StringVar(&r.caCert, "ca-cert", "", "`FILE` with the certificate of the new root")
+	flags.StringVar(&r.caCert, "ca-cert", "", "`FILE` with the certificate of the new root, and those of any CAs above it")
 	flags.StringVar(&r.caKey, "ca-key", "", "`FILE` with the key of --ca-cert")
 	flags.StringVar(&r.rootIn, "root-in", "", "`FILE` with the present root key, as --root-out wrote it")
 	flags.BoolVar(&r.store, "store-root-key", false, "keep the new root key in the replicated state, although the present one is elsewhere")
@@ -86,17 +88,6 @@ old issuing CA is accepted only with a key that the cluster has on record, so a 
 
 func (c *cli) writePEM(kind string, der []byte) error {
 	return writeFailed(pem.Encode(c.stdout, &pem.Block{Type: kind, Bytes: der}))
-}
-
-// writeRoots prints the roots that the cluster trusts, the present one first.
-func (c *cli) writeRoots(now *api.Cluster) error {
-	err := c.writePEM("CERTIFICATE", now.GetRootCert())
-	for _, old := range now.GetOldRoots() {
-		if old.GetLeftNs() == 0 && err == nil {
-			err = c.writePEM("CERTIFICATE", old.GetCert())
-		}
-	}
-	return err
 }
 
 func (c *cli) writeCross(now *api.Cluster) error {

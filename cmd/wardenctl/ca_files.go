@@ -42,7 +42,11 @@ func (k *keyFiles) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&k.rootOut, "root-out", "", "write the new root key to this new `FILE`, sealed with a passphrase; the cluster never has it")
 	flags.StringVar(&k.kms, "root-kms", "", "keep the new root key in the HSM at this PKCS #11 `URI`; each manager needs warden-kms")
-	flags.StringVar(&k.passphraseFile, "passphrase-file", "", "`FILE` with the passphrase of key files (default: standard input, which a terminal does not show)")
+	k.addPassphrase(cmd)
+}
+
+func (k *keyFiles) addPassphrase(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&k.passphraseFile, "passphrase-file", "", "`FILE` with the passphrase of key files (default: standard input, which a terminal does not show)")
 }
 
 // passphrase returns a copy that the caller wipes. A terminal asks for each one.
@@ -151,6 +155,7 @@ func writeNew(path string, data []byte) error {
 
 // init creates a cluster whose root key is where the flags say.
 func (k *keyFiles) init(ctx context.Context, d *daemon, r *api.InitRequest) (reply *api.InitReply, err error) {
+	keepsList := false
 	if r.RootKms = k.kms; k.rootOut+k.kms != "" {
 		info, err := d.local.Info(ctx, &api.InfoRequest{})
 		if err != nil {
@@ -159,6 +164,7 @@ func (k *keyFiles) init(ctx context.Context, d *daemon, r *api.InitRequest) (rep
 		if info.GetApplyVersion() < warden.RootsVersion {
 			return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that always keeps the root key in the replicated state"), "restart it with the version of this wardenctl")
 		}
+		keepsList = info.GetApplyVersion() >= warden.OutsidersVersion
 	}
 	if k.rootOut == "" {
 		return d.local.Init(ctx, r)
@@ -170,6 +176,9 @@ func (k *keyFiles) init(ctx context.Context, d *daemon, r *api.InitRequest) (rep
 			return err
 		}
 		r.RootCert, r.IssuingCert = root, issuing
+		if r.RootCrl, err = ca.NewStoredCRL(root, rootKey, nil, time.Now()); err != nil {
+			return err
+		}
 		if r.IssuingKey, err = ca.MarshalKey(key); err != nil {
 			return err
 		}
@@ -177,5 +186,8 @@ func (k *keyFiles) init(ctx context.Context, d *daemon, r *api.InitRequest) (rep
 		reply, err = d.local.Init(ctx, r)
 		return err
 	})
+	if err == nil && keepsList {
+		k.c.noteListEnd(r.RootCrl)
+	}
 	return reply, err
 }

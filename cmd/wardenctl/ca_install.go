@@ -55,7 +55,9 @@ func caInstallCommand(c *cli) *cobra.Command {
 		Short: "Install the issuing CA that the CA of your organisation has signed",
 		Long: `Install the certificate for the request of "wardenctl swarm ca csr". The files contain it and the certificate of the CA that has signed it, in any order.
 That CA becomes the root of the cluster by a rotation, as with "wardenctl swarm ca --rotate". If it is the root already, you can leave it out.
-Certificates further up the chain are checked, but the cluster does not trust them.`,
+
+If that CA is an intermediate CA, add all CAs above it. The cluster does not trust them, but it refuses a chain that they forbid, and "wardenctl swarm ca"
+prints them. To add them later, run the command again with the same issuing CA.`,
 		Example: "  wardenctl swarm ca install issuing.pem our-ca.pem",
 		Args:    takes(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -74,6 +76,8 @@ Certificates further up the chain are checked, but the cluster does not trust th
 							"give both the issuing CA and the CA that has signed it")
 					}
 					chain = append(chain, root)
+				} else {
+					r.request.RootChain = rootChain(chain[2:])
 				}
 				r.request.Place, r.request.IssuingCert, r.request.RootCert = api.RootPlace_ROOT_PLACE_ORGANISATION, chain[0].Raw, chain[1].Raw
 				if bytes.Equal(chain[1].Raw, before.GetRootCert()) && before.GetRootPlace() == api.RootPlace_ROOT_PLACE_FILE { // it has signed on another host

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -91,6 +92,7 @@ func (r *rotation) readCA(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	all := slices.Clone(certs)
 	if r.caKey != "" {
 		key, err := r.files.readKey(ctx, r.caKey)
 		if err != nil {
@@ -106,15 +108,17 @@ func (r *rotation) readCA(ctx context.Context) error {
 	} else if certs, err = ca.SortChain(certs, time.Now()); err != nil {
 		return warden.Wrap(r.caCert, err)
 	}
-	r.request.RootCert = certs[0].Raw
+	r.request.RootCert, r.request.RootChain = certs[0].Raw, rootChain(ca.Above(certs[0], all))
 	_, err = ca.ParseRoot(certs[0].Raw, time.Now())
 	return warden.Wrap(r.caCert, err)
 }
 
 // offline signs the cluster's next issuing CA here: with a new root, or else with the present one. present is the key of that one, or nil.
 func (r *rotation) offline(ctx context.Context, d *daemon, before *api.Cluster, present crypto.Signer) error {
-	if root, err := x509.ParseCertificate(before.GetRootCert()); err == nil && present != nil && !ca.SameKey(root.PublicKey, present.Public()) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the key in %s is not that of the cluster's root", r.rootIn), "the right file has the certificate that `wardenctl swarm ca` prints")
+	if present != nil {
+		if err := checkRootKey(before, present, r.rootIn); err != nil {
+			return err
+		}
 	}
 	now, err := d.requestIssuing(ctx)
 	if err != nil {
@@ -130,10 +134,15 @@ func (r *rotation) offline(ctx context.Context, d *daemon, before *api.Cluster, 
 		if q.IssuingCert, err = ca.SignIssuing(root, key, now.GetId(), now.GetIssuingGeneration()+1, csr.Public, time.Now()); err != nil {
 			return err
 		}
-		if present != nil && r.files.rootOut != "" {
-			if q.CrossCert, err = ca.CrossSign(now.GetRootCert(), present, now.GetId(), q.IssuingCert, time.Now()); err != nil {
-				r.c.warn("%v", err)
+		if r.files.rootOut == "" {
+			q.RootCrl, err = signRootList(now, key, true)
+		} else if q.RootCrl, err = ca.NewStoredCRL(root, key, nil, time.Now()); err == nil && present != nil {
+			if q.CrossCert, err = ca.CrossSign(now.GetRootCert(), present, now.GetId(), q.IssuingCert, time.Now()); err == nil {
+				q.CrossCrl, err = signRootList(now, present, true)
 			}
+		}
+		if err != nil { // only programs outside the cluster need these, and the issuing CA may be exposed
+			r.c.warn("%v", err)
 		}
 		return r.send(ctx, d)
 	}
@@ -163,11 +172,19 @@ func (r *rotation) run(cmd *cobra.Command, change func(ctx context.Context, d *d
 			return err
 		}
 		now, err := d.cluster(ctx)
-		switch root := r.request.RootCert; {
-		case err != nil:
+		if err != nil {
 			return err
-		case len(root) > 0 && !bytes.Equal(root, now.GetRootCert()):
+		}
+		root := r.request.RootCert
+		if len(root) > 0 && !bytes.Equal(root, now.GetRootCert()) {
 			return errSuperseded
+		}
+		r.c.warnOfChain(now)
+		r.c.noteRootList(now, len(r.request.RootCrl) > 0)
+		switch {
+		case r.request.Amends(before) && !proto.Equal(before.GetRootChain(), now.GetRootChain()):
+			_, err := fmt.Fprintln(r.c.stdout, "The root and the issuing CA stay. The cluster has stored the chain of the root.")
+			return writeFailed(err)
 		case len(root) > 0 && bytes.Equal(root, before.GetRootCert()):
 			fmt.Fprint(r.c.stdout, "The root stays. ")
 			return r.c.writeIssuing(now)
@@ -184,6 +201,6 @@ func (r *rotation) run(cmd *cobra.Command, change func(ctx context.Context, d *d
 		if err := r.await(ctx, d, now.GetRootRotation()); err != nil {
 			return err
 		}
-		return r.c.writePEM("CERTIFICATE", now.GetRootCert())
+		return r.c.writeCertificates(append([][]byte{now.GetRootCert()}, now.GetRootChain().GetCerts()...))
 	})(cmd, nil)
 }

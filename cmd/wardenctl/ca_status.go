@@ -58,6 +58,9 @@ func (c *cli) writeCAStatus(ctx context.Context, d *daemon, now *api.Cluster) er
 	line("Root:", about(now.GetRootCert()))
 	line("", fmt.Sprintf("sha256:%x", sha256.Sum256(now.GetRootCert())))
 	line("Root key:", now.RootKeyPlace())
+	if now.GetRootPlace() == api.RootPlace_ROOT_PLACE_FILE {
+		line("Root CRL:", cmp.Or(now.RootCRLTrouble(time.Now()), listEnd(now.GetRootCrl())))
+	}
 	line("Issuing CA:", about(now.GetIssuingCert()))
 	if now.GetIssuingExposed() {
 		line("", "a removed manager knows its key: "+now.HowToRotateIssuing())

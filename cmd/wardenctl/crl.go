@@ -2,7 +2,9 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto"
 	"encoding/pem"
 	"errors"
 	"io"
@@ -13,46 +15,111 @@ import (
 	"warden/api"
 )
 
+// crlFlags say which revocation lists `swarm ca crl` prints, and how.
+type crlFlags struct{ root, der, cross bool }
+
 func crlCommand(c *cli) *cobra.Command {
-	var root, der bool
+	var show crlFlags
+	var rootIn string
+	files := keyFiles{c: c}
 	cmd := &cobra.Command{
 		Use:   "crl",
 		Short: "Print the certificate revocation lists for programs outside the cluster",
 		Long: `Print the certificate revocation lists of the cluster in PEM format: the issuing CA's, with the certificates of removed nodes, and the root CA's, with
 issuing CAs that were replaced. They are for programs outside the cluster that accept certificates of its nodes; Warden itself refuses a removed node at once.
+During a root rotation, the last list of the old root follows.
 
-A list is good for a day. Fetch it more often, or have managers serve it: "warden run --crl".`,
-		Example: "  wardenctl swarm ca crl > warden.crl\n  wardenctl swarm ca crl --der --root > root.crl",
-		Args:    takes(0, 0),
-		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
-			if err := d.needs(ctx, warden.ServingVersion, "revocation lists"); err != nil {
+A list is good for a day. Fetch it more often, or have managers serve it: "warden run --crl".
+
+The list of an offline root is good for a year. Each command that has the root key signs it, and the cluster stores it. --root-in renews only that list.
+"wardenctl swarm ca --status" shows when it ends, and "wardenctl status" reminds you 30 days before.`,
+		Example: `  wardenctl swarm ca crl > warden.crl
+  wardenctl swarm ca crl --der --root > root.crl
+  wardenctl swarm ca crl --root-in root-key.pem > warden.crl`,
+		Args: takes(0, 0),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			defer files.wipe()
+			if err := files.prepare(cmd); err != nil {
 				return err
 			}
-			for _, of := range []bool{false, true} {
-				if (root || der) && of != root {
-					continue
-				}
-				list, err := d.revocationList(ctx, of)
-				if of && !root && warden.CodeOf(api.FromError(err)) == warden.CodeUnsupported {
-					c.warn("the root CA's list is missing: %v", api.FromError(err))
-					continue
-				}
-				if err != nil {
+			var key crypto.Signer
+			if rootIn != "" {
+				if key, err = files.readKey(cmd.Context(), rootIn); err != nil {
 					return err
 				}
-				if !der {
-					list = pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: list})
-				}
-				if _, err := c.stdout.Write(list); err != nil {
-					return writeFailed(err)
-				}
+			} else if cmd.Flags().Changed("passphrase-file") {
+				return usage(cmd, "--passphrase-file needs --root-in")
 			}
-			return nil
-		}),
+			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
+				if err := d.needs(ctx, warden.ServingVersion, "revocation lists"); err != nil {
+					return err
+				}
+				if key != nil {
+					if err := d.renewRootList(ctx, key, rootIn); err != nil {
+						return err
+					}
+				}
+				return c.writeLists(ctx, d, show, key != nil)
+			})(cmd, args)
+		},
 	}
-	cmd.Flags().BoolVar(&root, "root", false, "only the root CA's list")
-	cmd.Flags().BoolVar(&der, "der", false, "one list in DER: the issuing CA's, or with --root the root CA's")
+	flags := cmd.Flags()
+	flags.BoolVar(&show.root, "root", false, "only the root CA's list")
+	flags.BoolVar(&show.der, "der", false, "one list in DER: the issuing CA's, or with --root the root CA's")
+	flags.BoolVar(&show.cross, "cross-signed", false, "the last list of the previous root in place of the root CA's, for programs that trust only that root")
+	flags.StringVar(&rootIn, "root-in", "", "first sign a new list of the root CA with the offline root key in this `FILE`")
+	files.addPassphrase(cmd)
+	cmd.MarkFlagsMutuallyExclusive("cross-signed", "root-in")
 	return cmd
+}
+
+// writeLists prints the lists that the flags ask for. signed: this command has signed the root's.
+func (c *cli) writeLists(ctx context.Context, d *daemon, show crlFlags, signed bool) error {
+	now, err := d.cluster(ctx)
+	if err != nil {
+		return err
+	}
+	var lists [][]byte
+	if !show.root {
+		list, err := d.revocationList(ctx, false)
+		if err != nil {
+			return err
+		}
+		lists = append(lists, list)
+	}
+	switch last := now.GetCrossCrl(); {
+	case show.der && !show.root:
+		if signed {
+			c.noteRootList(now, signed)
+		}
+	case show.cross && len(last) == 0:
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "no earlier root has signed a list beside the present issuing CA"), "give programs outside the cluster the present root: `wardenctl swarm ca`")
+	case show.cross:
+		lists = append(lists, last)
+	default:
+		list, err := d.revocationList(ctx, true)
+		switch refusal := api.FromError(err); {
+		case err == nil:
+			lists = append(lists, list)
+			c.noteRootList(now, signed)
+		case show.root || warden.CodeOf(refusal) != warden.CodeUnsupported:
+			return err
+		default:
+			c.warn("the root CA's list is missing: %v; %s", refusal, cmp.Or(warden.HintOf(refusal), "sign the list where the root key is"))
+		}
+		if len(last) > 0 && !show.root && now.GetRootRotation().UnderWay() { // `swarm ca` prints the old root, too
+			lists = append(lists, last)
+		}
+	}
+	for _, list := range lists {
+		if !show.der {
+			list = pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: list})
+		}
+		if _, err := c.stdout.Write(list); err != nil {
+			return writeFailed(err)
+		}
+	}
+	return nil
 }
 
 // revocationList returns a list in DER.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"warden/test/outsider"
 	"warden/test/softhsm"
 	"warden/test/testcluster"
 )
@@ -75,6 +76,24 @@ func wantReplaced(t *testing.T, at *testcluster.Host) {
 	}
 }
 
+// chainOf returns the certificates of the host.
+func chainOf(t *testing.T, h *testcluster.Host) string {
+	t.Helper()
+	chain, err := os.ReadFile(chainFile(h))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(chain)
+}
+
+// documented returns what the manual tells programs outside the cluster to trust.
+func documented(at *testcluster.Host) outsider.Trust {
+	return outsider.Trust{Roots: at.Ctl("swarm", "ca"), Lists: at.Ctl("swarm", "ca", "crl")}
+}
+
+// revoked is what GnuTLS and OpenSSL say of a leaf whose issuing CA is revoked.
+var revoked = []string{"is revoked", "unable to get certificate CRL"}
+
 func TestOfflineRoot(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -88,9 +107,8 @@ func TestOfflineRoot(t *testing.T) {
 	wantRefusal(t, m, "say where the new one is to be", "swarm", "ca", "--rotate")
 	wantRefusal(t, m, "exists already", "swarm", "ca", "--rotate", "--root-out", file, words)
 	wantRefusal(t, m, "passphrase", "swarm", "ca", "--rotate", "--root-in", file, "--passphrase-file", d.write("wrong", "other words"))
-	if lists := m.Ctl("swarm", "ca", "crl"); strings.Count(lists, "BEGIN X509 CRL") != 1 {
-		t.Errorf("swarm ca crl = %s, want the issuing CA's list", lists)
-	}
+	first := chainOf(t, m) // of the issuing CA that the removed manager knows
+	documented(m).Accepts(t, first)
 
 	if said := c.removeManager(t, m, "m2"); !strings.Contains(said, "--root-in FILE") {
 		t.Errorf("node rm does not name the command:\n%s", said)
@@ -99,9 +117,19 @@ func TestOfflineRoot(t *testing.T) {
 	m.Ctl("swarm", "ca", "--rotate", "--root-in", file, words)
 	awaitUnder(t, m, root, m)
 	wantReplaced(t, m)
+	second := chainOf(t, m)
+	documented(m).Accepts(t, second)
+	documented(m).Refuses(t, first, revoked...)
+	before := m.Ctl("swarm", "ca", "crl", "--root")
+	if list, said, _ := m.Try("swarm", "ca", "crl", "--root", "--root-in", file, words); list == before || list != m.Ctl("swarm", "ca", "crl", "--root") || !strings.Contains(said, "good until") {
+		t.Errorf("swarm ca crl --root-in = %s%s, want a new list that the cluster keeps, and its end", list, said)
+	}
+	documented(m).Refuses(t, first, revoked...)
 
 	m.Ctl("swarm", "ca", "--rotate", "--root-in", file, "--root-out", d.path("next.pem"), words)
 	awaitUnder(t, m, d.openssl("x509 -in next.pem"), m)
+	documented(m).Accepts(t, chainOf(t, m))
+	outsider.Trust{Roots: root, Lists: m.Ctl("swarm", "ca", "crl", "--cross-signed")}.Refuses(t, second, revoked...)
 	d.openssl("verify -CAfile " + d.write("old.pem", root) + " -untrusted " + d.write("cross.pem", m.Ctl("swarm", "ca", "--cross-signed")) + " " + chainFile(m))
 	wantRefusal(t, m, "is not that of the cluster's root", "swarm", "ca", "--rotate", "--root-in", file, words)
 	awaitUnder(t, m, m.Ctl("swarm", "ca", "--rotate", "--store-root-key"), m) // as if the file were lost
@@ -113,11 +141,19 @@ func TestOwnCA(t *testing.T) {
 	d := newDesk(t)
 	c, m, w := newPair(t)
 	d.write("first.pem", m.Ctl("swarm", "ca"))
+	documented(m).Accepts(t, chainOf(t, w))
 	d.openssl("genrsa -traditional -aes128 -passout pass:words -out own.key 2048")
 	own := d.openssl("req -x509 -key own.key -passin pass:words -subj /CN=Own -days 2900000")
 	m.CtlIn("words", "swarm", "ca", "--rotate", "--ca-key", d.path("own.key"), "--ca-cert", d.write("own.pem", "\ufeffOur CA:\r\n"+strings.ReplaceAll(own, "\n", "\r\n")))
 	awaitUnder(t, m, own, m, w)
 	m.Ctl("swarm", "ca", "crl") // this root may sign none
+	acceptsBoth := func() {
+		t.Helper()
+		trust := outsider.Trust{Roots: m.Ctl("swarm", "ca")}
+		trust.Accepts(t, chainOf(t, m))
+		trust.Accepts(t, chainOf(t, w))
+	}
+	acceptsBoth()
 	d.openssl("verify -CAfile first.pem -untrusted " + d.write("cross.pem", m.Ctl("swarm", "ca", "--cross-signed")) + " " + chainFile(w))
 	if out, _, _ := m.Try("status"); strings.Contains(out, "lasts longer") {
 		t.Errorf("status warns of a root that ends in 8,000 years:\n%s", out)
@@ -132,10 +168,13 @@ func TestOwnCA(t *testing.T) {
 	wantRefusal(t, m, "-copy_extensions copy", "swarm", "ca", "install", sign(""), d.path("org.pem"))
 	issuing := sign("-copy_extensions copy -days 20")
 	wantRefusal(t, m, "give both", "swarm", "ca", "install", issuing)
+	d.openssl("req -x509 -key top.key -out short.pem -subj /CN=Top -days 900 -addext basicConstraints=critical,CA:TRUE,pathlen:1")
+	wantRefusal(t, m, `"Top" forbids`, "swarm", "ca", "install", d.path("short.pem"), issuing, d.path("org.pem"))
 	m.Ctl("swarm", "ca", "install", d.path("top.pem"), issuing, d.path("org.pem"))
 	org := d.openssl("x509 -in org.pem")
 	awaitUnder(t, m, org, m, w)
 	d.openssl("verify -CAfile top.pem -untrusted " + chainFile(w) + " " + chainFile(w))
+	acceptsBoth()
 	awaitOutput(t, m, "the issuing CA: its certificate is valid until", "status")
 
 	c.removeManager(t, m, "m2")
@@ -158,7 +197,7 @@ func TestRootInHSM(t *testing.T) {
 	}
 	root := m.Ctl("swarm", "ca", "--rotate", "--root-kms", uri("second"))
 	awaitUnder(t, m, root, m)
-	m.Ctl("swarm", "ca", "crl", "--root")
+	documented(m).Accepts(t, chainOf(t, m))
 	if out := m.Ctl("swarm", "ca", "--status"); !strings.Contains(out, "object=second") || strings.Contains(out, softhsm.PIN) {
 		t.Errorf("swarm ca --status = %s, want the key without its PIN", out)
 	}

@@ -1,0 +1,66 @@
+package admission_test
+
+import (
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"warden"
+	"warden/admission"
+	"warden/api"
+	"warden/ca"
+	"warden/clusterkeys"
+	"warden/join"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+func check[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// A worker that died before its first session renews to the profile that it joined with: the newest
+// one that its version accepts.
+func TestRenewalBeforeTheFirstSession(t *testing.T) {
+	record, _, err := clusterkeys.NewRecord(warden.NewID(), clusterkeys.Maker{Now: time.Now(), LeafTTL: warden.LeafTTLDefault})
+	if err != nil {
+		t.Fatal(err)
+	}
+	record.Meta = &api.Meta{Version: 1}
+	s, self, logger := storetest.New(t, store.Wrap(record), store.Wrap(storetest.Zone(warden.DefaultZone))), warden.NewID(), slog.New(slog.DiscardHandler)
+	keys := clusterkeys.New(clusterkeys.Config{NodeID: self, Store: s, Logger: logger})
+	r := admission.New(admission.Config{NodeID: self, Store: s, Keys: keys, Propose: s.Propose, CatchUp: func(context.Context) error { return nil }, Logger: logger})
+
+	orgKey, next := check[crypto.Signer](ca.NewKey()), api.Clone(s.View().Cluster())
+	org := &x509.Certificate{Subject: pkix.Name{CommonName: "Org"}, NotAfter: time.Now().AddDate(1, 0, 0), IsCA: true, BasicConstraintsValid: true}
+	rotation := &api.RotateCARequest{RootCert: check(x509.CreateCertificate(rand.Reader, org, org, orgKey.Public(), orgKey)), Data: check(ca.MarshalKey(orgKey))}
+	if err := keys.NextCA(t.Context(), next, rotation, nil); err != nil {
+		t.Fatal(err)
+	}
+	storetest.Propose(t, s, store.Put(next, next.Meta.Version))
+	token := storetest.Token(api.Role_ROLE_WORKER)
+	storetest.Propose(t, s, append(clusterkeys.EndRotation(s.View(), time.Now()), store.Put(token, 0))...)
+
+	for _, version := range []uint32{warden.ServingVersion - 1, warden.ServingVersion, warden.OutsidersVersion} {
+		csr := check(ca.ParseCSR(check(ca.NewCSR(check(ca.NewKey())))))
+		grant := check(r.Admit(t.Context(), join.Admission{TokenID: token.Id, Parsed: csr, KeyHash: csr.KeyHash, Hostname: "w", IP: netip.MustParseAddr("192.0.2.1"), ApplyVersion: version}))
+		renewed := check(r.Renew(t.Context(), grant.NodeId, csr.KeyHash, check(ca.NewCSR(check(ca.NewKey()))), "it has expired"))
+		for when, der := range map[string][]byte{"join": grant.Chain[0], "renewal": renewed.Chain[0]} {
+			leaf := check(x509.ParseCertificate(der))
+			serves, named := slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth), len(leaf.DNSNames) > 0
+			if serves != (version >= warden.ServingVersion) || named != (version >= warden.OutsidersVersion) {
+				t.Errorf("the %s of a worker of version %d: serverAuth = %t, DNS name = %t", when, version, serves, named)
+			}
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package ca
+
+import (
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"slices"
+	"strings"
+
+	"warden"
+)
+
+// Under a root that Warden did not make, the issuing CA permits only DNS names below "invalid".
+// GnuTLS takes the common name of a server certificate for a DNS name unless the certificate has a
+// real one, and so it refuses a leaf whose common name is a node ID. No constraint admits all node
+// IDs and keeps the hosts of the organisation out. So the leaf gets a DNS name that is permitted.
+
+// reservedDomain never exists (RFC 6761 §6.4).
+const reservedDomain = "invalid"
+
+func dnsName(clusterID, nodeID string) string {
+	return nodeID + "." + clusterID + "." + reservedDomain
+}
+
+// WeighDNSName judges Request.DNSName for the leaves below the CAs of one path. The name is needed
+// if GnuTLS refuses leaves without it, and allowed if the constraints of all CAs permit it.
+func WeighDNSName(clusterID string, cas []*x509.Certificate) (needed, allowed bool) {
+	covers := func(constraint string) bool {
+		domain := strings.ToLower(strings.TrimPrefix(constraint, "."))
+		return domain == "" || domain == reservedDomain || domain == clusterID+"."+reservedDomain
+	}
+	allowed = true
+	for _, c := range cas {
+		permitted, excluded := c.PermittedDNSDomains, c.ExcludedDNSDomains
+		needed = needed || len(permitted) > 0 || slices.Contains(excluded, "")
+		if len(permitted) > 0 && !slices.ContainsFunc(permitted, covers) || slices.ContainsFunc(excluded, covers) {
+			allowed = false
+		}
+	}
+	return needed, allowed
+}
+
+// WithoutDNSName returns a second leaf for the key, identity and validity of a leaf that this
+// authority has issued. The second leaf has no DNS name, so nodes of all versions accept it.
+// Errors: CodeInvalid if the leaf is not from this authority. Cost: one signature, two checks.
+func (a *Authority) WithoutDNSName(leaf *x509.Certificate) ([]byte, error) {
+	const op = "issuing a leaf without its DNS name"
+	if _, err := profile(leaf); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if !signedBy(leaf, a.issuing) {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "another issuing CA has signed the leaf")
+	}
+	plain := *leaf
+	plain.SerialNumber, plain.DNSNames = newSerial(), nil
+	plain.ExtraExtensions = slices.DeleteFunc(slices.Clone(leaf.Extensions), func(e pkix.Extension) bool { return !e.Id.Equal(ZoneOID) })
+	der, err := x509.CreateCertificate(rand.Reader, &plain, a.issuing, leaf.PublicKey, a.key)
+	return der, warden.Recode(warden.CodeInternal, op, err)
+}

@@ -1,0 +1,72 @@
+package clusterkeys
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/secrets"
+	"warden/store"
+)
+
+// keepChain checks the CA of the record against the CAs above its root, and puts those into the
+// record. If the operator gives none, the ones in the record stay. Errors: those of ca.ParseAbove
+// and ca.Authority.CheckAbove.
+func keepChain(c *api.Cluster, given *api.RootChain, now time.Time) error {
+	if len(given.GetCerts()) == 0 && c.RootChain != nil {
+		given = c.RootChain
+	}
+	if given == nil {
+		return nil
+	}
+	above, err := ca.ParseAbove(given.Certs)
+	if err != nil {
+		return err
+	}
+	ks, err := secrets.ParseKeyset(c.Keyset)
+	if err != nil {
+		return err
+	}
+	key, err := openKey(ks, c.Id, c.SealedIssuingKey, purposeIssuing)
+	if err != nil {
+		return err
+	}
+	authority, err := ca.New(c.Id, c.RootCert, c.IssuingCert, key)
+	if err != nil {
+		return err
+	}
+	if c.ApplyVersion >= warden.OutsidersVersion {
+		c.RootChain = given
+	}
+	return authority.CheckAbove(above, now)
+}
+
+// checkNodesKnow refuses a CA whose name constraints some nodes take for an unhandled extension:
+// those nodes would be cut off. Errors: CodeUnsupported.
+func checkNodesKnow(v *store.View, c *api.Cluster, next *CA) error {
+	cas, err := ca.ParseChain([][]byte{next.issuing, next.root})
+	if err != nil || !slices.ContainsFunc(cas, ca.HasOtherConstraints) {
+		return err
+	}
+	var old []string
+	for _, n := range v.Nodes() {
+		if n.GetDescription().GetApplyVersion() < warden.OutsidersVersion {
+			old = append(old, n.Hostname)
+		}
+	}
+	if len(old) == 0 && c.ApplyVersion >= warden.OutsidersVersion {
+		return nil
+	}
+	slices.Sort(old)
+	const named = 5
+	if len(old) > named {
+		old = append(old[:named], "and others")
+	} else if len(old) == 0 {
+		old = []string{"a manager"}
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the CA has a critical constraint on directory names or other rare names, and these nodes are not known to support it: %s", strings.Join(old, ", ")),
+		"upgrade and start them first, or remove them")
+}

@@ -1,0 +1,82 @@
+package clusterkeys
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"slices"
+	"sync"
+
+	"warden/api"
+	"warden/ca"
+)
+
+// LeavesNeedDNSName reports whether new leaves get the DNS name of ca.Request: GnuTLS needs it under
+// the root or the cross-signed issuing CA, and the CAs allow it. Under an intermediate CA whose
+// chain the record lacks, leaves get none: a CA further up may forbid the name, and OpenSSL would
+// then refuse the leaves. Pure.
+func LeavesNeedDNSName(c *api.Cluster) bool {
+	path, err := ca.ParseChain([][]byte{c.IssuingCert, c.RootCert})
+	if err != nil || c.RootChain == nil && !ca.SelfSigned(path[1]) {
+		return false
+	}
+	above, err := ca.ParseAbove(c.RootChain.GetCerts())
+	if err != nil {
+		return false
+	}
+	needed, allowed := ca.WeighDNSName(c.Id, append(path, above...))
+	if !needed && len(c.CrossCert) > 0 && len(c.OldRoots) > 0 {
+		cross, err := ca.ParseChain([][]byte{c.CrossCert, c.OldRoots[len(c.OldRoots)-1].Cert})
+		crossNeeded, crossAllowed := ca.WeighDNSName(c.Id, cross)
+		needed = err == nil && crossNeeded && crossAllowed
+	}
+	return needed && allowed
+}
+
+// ForAllVersions returns a function like own, which returns the certificate of this manager, for the
+// manager's port. Workers before warden.OutsidersVersion refuse a leaf with a DNS name, and such a
+// host may join at any time. So the port presents a second leaf that lacks only that name.
+//
+// If the issuing CA of the leaf was replaced before the second leaf was made, the port presents the
+// leaf itself, until the manager has renewed it.
+func (k *Keys) ForAllVersions(own func() *tls.Certificate) func() *tls.Certificate {
+	var (
+		mu    sync.Mutex // guards leaf and shown, and is held while one leaf is signed
+		leaf  []byte
+		shown []byte // in the place of leaf
+	)
+	return func() *tls.Certificate {
+		cert := own()
+		if cert == nil || len(cert.Certificate) == 0 {
+			return cert
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if !bytes.Equal(leaf, cert.Certificate[0]) {
+			plain, err := k.withoutDNSName(cert.Certificate[0])
+			if err != nil {
+				return cert
+			}
+			leaf, shown = cert.Certificate[0], plain
+		}
+		if bytes.Equal(leaf, shown) {
+			return cert
+		}
+		second := *cert
+		second.Leaf, second.Certificate = nil, slices.Concat([][]byte{shown}, cert.Certificate[1:])
+		return &second
+	}
+}
+
+// withoutDNSName returns the leaf itself if it has no DNS name.
+func (k *Keys) withoutDNSName(der []byte) ([]byte, error) {
+	leaf, err := x509.ParseCertificate(der)
+	if err != nil || len(leaf.DNSNames) == 0 {
+		return der, err
+	}
+	authority, err := k.Authority(k.cfg.Store.View().Cluster())
+	if err != nil {
+		return nil, err
+	}
+	return authority.WithoutDNSName(leaf)
+}

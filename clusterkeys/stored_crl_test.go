@@ -1,0 +1,93 @@
+package clusterkeys
+
+import (
+	"crypto"
+	"crypto/x509"
+	"strings"
+	"testing"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/test/outsider"
+)
+
+// offlineRoot moves the cluster under a root of Warden's whose key it does not get.
+func (c *cluster) offlineRoot() *orgCA {
+	t := c.t
+	key := must[crypto.Signer](t)(ca.NewKey())
+	o := &orgCA{key: key, cert: must[*x509.Certificate](t)(x509.ParseCertificate(must[[]byte](t)(ca.SignRoot(c.id, key, time.Now()))))}
+	c.rotate(c.signedBy(o, api.RootPlace_ROOT_PLACE_FILE), "")
+	c.end()
+	return o
+}
+
+// listOf is the request of `swarm ca crl --root-in`.
+func (c *cluster) listOf(o *orgCA, at time.Time) *api.RotateCARequest {
+	list := must[[]byte](c.t)(ca.NewStoredCRL(o.cert.Raw, o.key, revokedIssuers(c.record().OldIssuers, at), at))
+	return &api.RotateCARequest{Place: api.RootPlace_ROOT_PLACE_FILE, RootCert: c.record().RootCert, RootCrl: list}
+}
+
+func (c *cluster) list(root bool) []byte {
+	return must[[]byte](c.t)(c.keys.RevocationList(c.t.Context(), root))
+}
+
+func TestStoredRootList(t *testing.T) {
+	c, day := newCluster(t), 24*time.Hour
+	trouble := func(later time.Duration, want string) {
+		t.Helper()
+		got := c.record().RootCRLTrouble(time.Now().Add(later))
+		if (got == "") != (want == "") || !strings.Contains(got, want) || got != "" && !strings.Contains(got, "crl --root-in FILE") {
+			t.Errorf("RootCRLTrouble(in %s) = %q, want %q with the command", later, got, want)
+		}
+	}
+	trouble(0, "")
+	root := c.offlineRoot()
+	trouble(0, "has signed no revocation list")
+	first, removed := c.listOf(root, time.Now()), c.nodePEM()
+	c.rotate(first, "")
+	trouble(334*day, "")
+	trouble(336*day, "expires at")
+	trouble(366*day, "expired at")
+	trouble(-day, "not valid before")
+
+	c.rotate(c.signedBy(root, api.RootPlace_ROOT_PLACE_FILE), "") // on another host, so without a list
+	trouble(0, "lacks an issuing CA")
+	c.rotate(first, warden.CodeConflict)
+	c.rotate(c.listOf(newOrgCA(t, "Other", nil, nil, nil), time.Now()), warden.CodeInvalid)
+	c.rotate(c.listOf(root, time.Now().Add(day)), warden.CodeClock)
+	c.rotate(c.listOf(root, time.Now()), "")
+	trouble(0, "")
+	trust := c.outsider()
+	trust.Lists = pemOf("X509 CRL", c.list(false), c.list(true))
+	trust.Accepts(t, c.nodePEM())
+	trust.Refuses(t, removed, "is revoked", "unable to get certificate CRL")
+
+	if c.rotate(&api.RotateCARequest{}, ""); len(c.record().RootCrl) > 0 {
+		t.Error("the next root has inherited the list of the offline root")
+	}
+}
+
+// Programs that trust only the previous root accept the nodes, and no issuing CA of that root.
+func TestLastListOfAnOldRoot(t *testing.T) {
+	c := newCluster(t)
+	old, removed := c.record().RootCert, c.nodePEM()
+	c.rotate(&api.RotateCARequest{}, "")
+	trust := outsider.Trust{Roots: pemOf("CERTIFICATE", old), Lists: pemOf("X509 CRL", c.list(false), c.record().CrossCrl)}
+	trust.Accepts(t, pemOf("CERTIFICATE", c.nodeChain(ca.RoleWorker)[0], c.record().CrossCert))
+	trust.Refuses(t, removed, "is revoked", "unable to get certificate CRL")
+}
+
+// The record gets no field that older managers do not know.
+func TestOutsidersWaitForTheVersion(t *testing.T) {
+	c := newCluster(t)
+	root := c.offlineRoot()
+	for _, r := range []*api.RotateCARequest{c.listOf(root, time.Now()), newOrgCA(t, "Low", newOrgCA(t, "Top", nil, nil, nil), nil, nil).withKey(t)} {
+		record := api.Clone(c.record())
+		record.ApplyVersion, record.RootChain, record.CrossCrl = warden.OutsidersVersion-1, nil, nil
+		if err := c.keys.NextCA(t.Context(), record, r, tester); err != nil || record.RootChain != nil || len(record.RootCrl)+len(record.CrossCrl) > 0 {
+			t.Errorf("NextCA() = %v, with the chain %v and %d bytes of lists; want none", err, record.RootChain, len(record.RootCrl)+len(record.CrossCrl))
+		}
+	}
+}
