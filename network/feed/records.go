@@ -34,7 +34,7 @@ func peerOf(n *api.Node, blocks []*api.AddressBlock) *api.NetworkPeer {
 		return nil
 	}
 	p := &api.NetworkPeer{NodeId: n.GetId(), Number: n.GetNetwork().GetNumber(), Address: n.GetNetwork().GetAddress(), Keys: n.GetNetwork().GetKeys(), Ips: append(realIPs(n), n.GetAddedIps()...),
-		SaidIps: n.GetDescription().GetNetwork().GetIps()}
+		SaidIps: n.GetDescription().GetNetwork().GetIps(), Zone: n.GetZone()}
 	for _, b := range blocks {
 		p.Blocks = append(p.Blocks, b.GetPrefix())
 	}
@@ -71,8 +71,12 @@ func taskOf(t *api.Task) *api.TaskEndpoint {
 	if t.GetAddress() == "" || !t.Holds() {
 		return nil
 	}
-	return &api.TaskEndpoint{TaskId: t.GetId(), ServiceId: t.GetServiceId(), Address: t.GetAddress(),
+	e := &api.TaskEndpoint{TaskId: t.GetId(), ServiceId: t.GetServiceId(), Address: t.GetAddress(),
 		Ready: t.Serves() && t.GetDesiredState() == api.TaskState_TASK_RUNNING}
+	if status := t.GetStatus(); e.Ready && len(status.GetSilent()) > 0 {
+		e.Silent, e.Checked = status.GetSilent(), status.GetHealth() != api.Health_HEALTH_UNSPECIFIED
+	}
+	return e
 }
 
 // networkOf returns what a node needs to know of a network itself; nil for nil. Its zones, labels and subnet are for operators. Pure.

@@ -20,8 +20,9 @@ const partTime = 300 * time.Millisecond
 // while the last pass ran.
 type cutter struct {
 	netns   string
-	mu      sync.Mutex // guards what follows
-	next    *sweep     // nil: nothing to do
+	isStale func(f connection, host map[uint32]bool) bool // Host.isStale
+	mu      sync.Mutex                                    // guards what follows
+	next    *sweep                                        // nil: nothing to do
 	isAtIt  bool
 	passes  sync.WaitGroup
 	lastErr error
@@ -34,21 +35,28 @@ type sweep struct {
 	// is answered while it is cut would hang.
 	parting map[uint32]bool
 	overdue map[string]bool // calls that end if they still have no answer, so that the caller's next try gets another task; by connection.name
+	// udp has the UDP flows checked against the rules. A datagram that was under way can bring a
+	// stale flow back, so a pass that is no repetition and has found one is repeated after partTime.
+	udp, isRepetition bool
+	isStale           func(connection) bool // with udp: set when the pass begins
 }
 
 // cut has a pass made soon. It keeps none of the maps.
 func (c *cutter) cut(p sweep) {
-	if len(p.gone)+len(p.parting)+len(p.overdue) == 0 {
+	if len(p.gone)+len(p.parting)+len(p.overdue) == 0 && !p.udp {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.next == nil {
-		c.next = &sweep{map[uint32]bool{}, map[uint32]bool{}, map[string]bool{}}
+		c.next = &sweep{gone: map[uint32]bool{}, parting: map[uint32]bool{}, overdue: map[string]bool{}, isRepetition: true}
 	}
 	maps.Copy(c.next.gone, p.gone)
 	maps.Copy(c.next.parting, p.parting)
 	maps.Copy(c.next.overdue, p.overdue)
+	if p.udp {
+		c.next.udp, c.next.isRepetition = true, c.next.isRepetition && p.isRepetition
+	}
 	if !c.isAtIt {
 		c.isAtIt = true
 		c.passes.Go(c.run)
@@ -66,22 +74,39 @@ func (c *cutter) run() {
 			return
 		}
 		c.mu.Unlock()
-		err := inside(c.netns, func() error {
-			cuts, waiting, err := p.read()
-			if len(waiting) > 0 {
-				c.passes.Go(func() {
-					time.Sleep(partTime)
-					c.cut(sweep{overdue: waiting})
-				})
-			}
-			return errors.Join(err, send(cuts))
-		})
+		err := inside(c.netns, func() error { return c.pass(*p) })
 		c.mu.Lock()
 		c.lastErr = err
 		c.mu.Unlock()
 	}
 }
 
+// pass goes through the table of the thread's network namespace once, and plans the pass that has to follow.
+func (c *cutter) pass(p sweep) error {
+	var unlisted error
+	later := sweep{isRepetition: true}
+	if p.udp {
+		var host map[uint32]bool
+		host, unlisted = hostAddresses()
+		p.isStale = func(f connection) bool {
+			is := unlisted == nil && c.isStale(f, host)
+			later.udp = later.udp || is && !p.isRepetition
+			return is
+		}
+	}
+	cuts, waiting, err := p.read()
+	err = errors.Join(unlisted, err, send(cuts))
+	later.udp = later.udp || p.udp && err != nil && !p.isRepetition
+	if later.overdue = waiting; len(waiting) > 0 || later.udp {
+		c.passes.Go(func() { // ends after partTime
+			time.Sleep(partTime)
+			c.cut(later)
+		})
+	}
+	return err
+}
+
+// wait returns when no pass runs or is planned. The caller must not hold Host.mu.
 func (c *cutter) wait() { c.passes.Wait() }
 
 // cutsAtOnce is how many connections one message to the kernel ends.
@@ -100,6 +125,7 @@ func (p sweep) read() (cuts []*batch, waiting map[string]bool, err error) {
 		case p.gone[c.to], !c.answered && len(p.overdue) > 0 && p.overdue[c.name()]:
 		case p.gone[c.from]:
 			tuple = nl.CTA_TUPLE_ORIG
+		case p.udp && c.protocol == unix.IPPROTO_UDP && p.isStale(c):
 		default:
 			if !c.answered && p.parting[c.to] {
 				waiting[c.name()] = true
@@ -142,9 +168,14 @@ func send(cuts []*batch) error {
 
 // connection is one in the kernel's table.
 type connection struct {
-	from, to uint32 // who opened it, and who answers
-	answered bool
-	message  []byte // the attributes that the kernel tells of it; good until each returns
+	from, to                               uint32 // who opened it, and who answers
+	called                                 uint32 // the address that the opener sends to
+	seenAs                                 uint32 // the address that the answers go to
+	fromPort, toPort, calledPort, seenPort uint32
+	protocol                               byte
+	mark                                   uint32
+	answered                               bool
+	message                                []byte // the attributes that the kernel tells of it; good until each returns
 }
 
 // name finds the connection again in a later pass.
@@ -166,11 +197,15 @@ func connections(each func(connection)) error {
 		for kind, tuple := range attributes(c.message) {
 			switch kind {
 			case nl.CTA_TUPLE_ORIG:
-				c.from = sourceOf(tuple)
+				d := directionOf(tuple)
+				c.protocol, c.from, c.fromPort, c.called, c.calledPort = d.protocol, d.source, d.sourcePort, d.destination, d.destinationPort
 			case nl.CTA_TUPLE_REPLY:
-				c.to = sourceOf(tuple)
+				d := directionOf(tuple)
+				c.to, c.toPort, c.seenAs, c.seenPort = d.source, d.sourcePort, d.destination, d.destinationPort
+			case nl.CTA_MARK:
+				c.mark = bigEndian(tuple)
 			case nl.CTA_STATUS:
-				c.answered = len(tuple) == 4 && binary.BigEndian.Uint32(tuple)&statusAnswered != 0
+				c.answered = bigEndian(tuple)&statusAnswered != 0
 			}
 		}
 		if c.from != 0 && c.to != 0 {
@@ -180,19 +215,39 @@ func connections(each func(connection)) error {
 	})
 }
 
-// sourceOf returns the sender of the packets of one direction; 0: it has no address of IPv4.
-func sourceOf(tuple []byte) uint32 {
-	for kind, ip := range attributes(tuple) {
-		if kind != nl.CTA_TUPLE_IP {
-			continue
-		}
-		for kind, address := range attributes(ip) {
-			if kind == nl.CTA_IP_V4_SRC && len(address) == 4 {
-				return binary.BigEndian.Uint32(address)
+// ends are the sender and the receiver of the packets of one direction. An address that is not IPv4 is 0.
+type ends struct {
+	protocol                                         byte
+	source, sourcePort, destination, destinationPort uint32
+}
+
+// directionOf reads a tuple of the kernel.
+func directionOf(tuple []byte) (e ends) {
+	for part, list := range attributes(tuple) {
+		for kind, content := range attributes(list) {
+			switch n := bigEndian(content); [2]uint16{part, kind} {
+			case [2]uint16{nl.CTA_TUPLE_IP, nl.CTA_IP_V4_SRC}:
+				e.source = n
+			case [2]uint16{nl.CTA_TUPLE_IP, nl.CTA_IP_V4_DST}:
+				e.destination = n
+			case [2]uint16{nl.CTA_TUPLE_PROTO, nl.CTA_PROTO_NUM}:
+				e.protocol = byte(n)
+			case [2]uint16{nl.CTA_TUPLE_PROTO, nl.CTA_PROTO_SRC_PORT}:
+				e.sourcePort = n
+			case [2]uint16{nl.CTA_TUPLE_PROTO, nl.CTA_PROTO_DST_PORT}:
+				e.destinationPort = n
 			}
 		}
 	}
-	return 0
+	return e
+}
+
+// bigEndian reads a number of up to four bytes.
+func bigEndian(b []byte) (n uint32) {
+	for _, digit := range b {
+		n = n<<8 | uint32(digit)
+	}
+	return n
 }
 
 // Openers returns how many connections each address has opened, of those of IPv4 in the kernel's table of this thread's network namespace.

@@ -28,6 +28,10 @@ const (
 	setHostPorts           // services of this node that tasks may call
 	setTaken               // published ports that programs of this host have
 	setClosed              // devices between which the host forwarded nothing before Warden
+	setHostMode            // published ports with mode host that lead to a task of this node
+	setOwnIPs              // the addresses in setNodes that this node has
+	setZoneNodes           // the addresses in setNodes that other nodes of this zone have
+	setNodeGateways        // address of another node on the real network -> its own address in the pools
 	setsCount
 )
 
@@ -78,6 +82,10 @@ var sets = [setsCount]set{
 	setHostPorts:    {name: "host_ports", key: []kind{kindProtocol, kindPort}},
 	setTaken:        {name: "taken", key: []kind{kindProtocol, kindPort}},
 	setClosed:       {name: "closed", key: []kind{kindIndex}},
+	setHostMode:     {name: "host_mode", key: []kind{kindProtocol, kindPort}},
+	setOwnIPs:       {name: "own_ips", key: []kind{kindAddress}},
+	setZoneNodes:    {name: "zone_nodes", key: []kind{kindAddress}},
+	setNodeGateways: {name: "node_gateways", key: []kind{kindAddress}, value: []kind{kindAddress}},
 }
 
 // A key and a value have as many parts as their set says; the others are 0.

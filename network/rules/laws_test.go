@@ -70,6 +70,7 @@ func TestChangesAddUp(t *testing.T) {
 		return &api.TaskEndpoint{
 			TaskId: fmt.Sprint("t", n), Address: to4(0x0ac00100 + uint32(n)).String(),
 			ServiceId: fmt.Sprint("s", rapid.IntRange(1, 3).Draw(t, "its service")), Ready: rapid.Bool().Draw(t, "ready"),
+			Silent: rapid.SliceOfN(rapid.Just(&api.HostPort{Protocol: api.Protocol_PROTOCOL_TCP, Port: 81}), 0, 1).Draw(t, "silent"), Checked: rapid.Bool().Draw(t, "checked"),
 		}
 	}
 	service := func(t *rapid.T) *api.ServiceEndpoint {

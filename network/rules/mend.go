@@ -95,6 +95,7 @@ func (h *Host) Remove() error {
 	h.clear()
 	h.own = settings{}
 	err := errors.Join(h.unforward(closed), h.filter.remove(), h.filter.closeNeighbours())
+	h.cutter.cut(sweep{udp: true}) // the NAT of another firewall would keep these flows on their way to tasks
 	all, listed := h.rt.LinkList()
 	err = errors.Join(err, listed)
 	for _, link := range all {

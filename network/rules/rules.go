@@ -83,7 +83,7 @@ type settings struct {
 func New(cfg Config) (*Host, error) {
 	h := &Host{cfg: cfg, filter: newFilter(cfg.Netns, cfg.NoEgress)}
 	h.clear()
-	h.cutter.netns = cfg.Netns
+	h.cutter.netns, h.cutter.isStale = cfg.Netns, h.isStale
 	err := inside(cfg.Netns, func() (err error) {
 		h.rt, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		return err
@@ -104,9 +104,9 @@ func (h *Host) Close() error {
 	h.guard = nil
 	h.mu.Unlock()
 	g.end()
+	h.cutter.wait()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.cutter.wait()
 	h.filter.firewalld.stop()
 	h.filter.close()
 	if h.rt != nil {
@@ -245,6 +245,7 @@ func prefixes(all []string) []netip.Prefix {
 // commit tells the kernel what changed: at first, and where it does not have what it should, all.
 func (h *Host) commit() error {
 	var err error
+	redirects := h.elements.redirects()
 	if !h.isLoaded {
 		err = h.load()
 	} else {
@@ -253,7 +254,7 @@ func (h *Host) commit() error {
 		}
 		err = errors.Join(err, h.update())
 	}
-	h.cutter.cut(sweep{gone: h.cluster.gone, parting: h.cluster.parting})
+	h.cutter.cut(sweep{gone: h.cluster.gone, parting: h.cluster.parting, udp: redirects})
 	clear(h.cluster.gone)
 	clear(h.cluster.parting)
 	return err
@@ -284,6 +285,7 @@ func (h *Host) loadFilter() error {
 	err := h.filter.load(h.own.bytes(), h.elements)
 	if err == nil {
 		h.filter.openNeighbours()
+		h.cutter.cut(sweep{udp: true}) // flows may have begun while the rules were missing or different
 	}
 	if h.filter.isBlind != wasBlind { // the way back to each node is another one
 		h.routes.del(route{tableBack, everywhere})

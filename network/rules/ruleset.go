@@ -78,11 +78,19 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(iif(tasks), passed(), setMark()),
 		}},
 		{hook("services", nftables.ChainTypeNAT, pre, dstnat-1), []exprs{ // before the rules of Docker for the same port
-			rule(exprs{daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),                 // ip daddr vmap @virtual
-			rule(from(setInternal), back()),                                                // ip saddr @internal return
-			rule(notIif(tasks), called(), in(setTaken), back()),                            // iifname != "wdt*" meta l4proto . th dport @taken return
-			rule(isHost(false), called(), find(setPorts, unix.NFT_REG_VERDICT)),            // fib daddr type local meta l4proto . th dport vmap @ports
-			rule(iif(tasks), to(setNodes), called(), find(setPorts, unix.NFT_REG_VERDICT)), // iifname "wdt*" ip daddr @nodes meta l4proto . th dport vmap @ports
+			rule(exprs{daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),      // ip daddr vmap @virtual
+			rule(from(setInternal), back()),                                     // ip saddr @internal return
+			rule(notIif(tasks), called(), in(setTaken), back()),                 // iifname != "wdt*" meta l4proto . th dport @taken return
+			rule(isHost(false), called(), find(setPorts, unix.NFT_REG_VERDICT)), // fib daddr type local meta l4proto . th dport vmap @ports
+			// The rest is for tasks that call a node: see nodeCalls.
+			rule(notIif(tasks), back()),                                         // iifname != "wdt*" return
+			rule(isHost(false), back()),                                         // fib daddr type local return
+			rule(to(setOwnIPs), called(), find(setPorts, unix.NFT_REG_VERDICT)), // ip daddr @own_ips meta l4proto . th dport vmap @ports
+			// ip daddr @zone_nodes meta l4proto . th dport != @host_mode meta l4proto . th dport vmap @ports
+			rule(to(setZoneNodes), called(), notIn(setHostMode), called(), find(setPorts, unix.NFT_REG_VERDICT)),
+			// meta l4proto { tcp, udp } dnat to ip daddr map @node_gateways
+			rule(protocol(unix.IPPROTO_TCP), toGateway()),
+			rule(protocol(unix.IPPROTO_UDP), toGateway()),
 		}},
 		{hook("services_host", nftables.ChainTypeNAT, out, dstnat-1), []exprs{
 			rule(exprs{daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),
@@ -101,7 +109,9 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(iif(tunnels), protocol(unix.IPPROTO_ICMP), from(setGateways), accept()), // iifname "wdf*" meta l4proto icmp ip saddr @gateways accept
 			rule(iif(tasks), called(), in(setHostPorts), accept()),                       // iifname "wdt*" meta l4proto . th dport @host_ports accept
 			rule(iif(tasks), notOpen(), goTo("refuse")),                                  // iifname "wdt*" ct state != { established, related } goto refuse
-			rule(iif(ours), notOpen(), drop()),                                           // iifname "wd*" ct state != { established, related } drop
+			// iifname "wdf*" ip saddr != @gateways ct state != { established, related } goto refuse: a task of another node calls a port that is not published
+			rule(iif(tunnels), notFrom(setGateways), notOpen(), goTo("refuse")),
+			rule(iif(ours), notOpen(), drop()), // iifname "wd*" ct state != { established, related } drop
 		}},
 		{hook("output", nftables.ChainTypeFilter, out, filter), []exprs{
 			rule(oif(tunnels), udpPort(passPort), fromProgram(), drop()), // oifname "wdf*" udp dport 7790 meta skuid != 4294967295 drop
@@ -122,6 +132,8 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(ctMark(markPort), accept()), // ct mark 0xd6 accept
 			// iifname "wdf*" oifname "wdt*" ip saddr @gateways ip daddr . meta l4proto . th dport @published accept
 			rule(iif(tunnels), oif(tasks), from(setGateways), target(), in(setPublished), accept()),
+			// iifname "wdt*" oifname "wdf*" ct status dnat ip daddr @gateways ip saddr != @internal accept: a task calls a port of another node
+			rule(iif(tasks), oif(tunnels), ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0), to(setGateways), notFrom(setInternal), accept()),
 			rule(iif(tasks), jump("sender")),         // iifname "wdt*" jump sender
 			rule(oif(tasks), goTo("receiver")),       // oifname "wdt*" goto receiver
 			rule(iif(tasks), oif(tunnels), accept()), // iifname "wdt*" oifname "wdf*" accept
@@ -208,6 +220,11 @@ func portChain(k int) chain {
 			exprs{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: r4, RegProtoMin: r5}}))
 	}
 	return c
+}
+
+// toGateway sends a call to another node's address on the real network to its address in the pools.
+func toGateway() exprs {
+	return rule(exprs{daddr(r0)}, find(setNodeGateways, r4), exprs{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: r4}})
 }
 
 // draws returns among how many places each try draws. A try that draws an empty place is followed by the next one.

@@ -14,18 +14,21 @@ import (
 // cluster is what the elements are made from: the state as it was last applied, in the form that a change needs, and the tasks of this
 // node. A change costs what its entries cost.
 type cluster struct {
-	e        *elements
-	routes   *routes
-	numbers  map[string]uint32           // by network: what stands for it in sets
-	last     uint32                      // the highest of them so far
-	internal map[string]bool             // by network that is known
-	services map[network.Entry]*backends // that are called in some way, or have ready tasks
-	tasks    map[string]map[string]task  // by scope and ID
-	known    map[uint32]int              // in how many scopes an address is
-	gone     map[uint32]bool             // addresses that are in none any more, and may still have connections
-	parting  map[uint32]bool             // addresses of tasks that were ready, and are to get no new connections
-	locals   map[string]*local           // tasks of this node, by ID
-	ports    string                      // the scope of published ports
+	e         *elements
+	routes    *routes
+	numbers   map[string]uint32           // by network: what stands for it in sets
+	last      uint32                      // the highest of them so far
+	internal  map[string]bool             // by network that is known
+	services  map[network.Entry]*backends // that are called in some way, or have ready tasks
+	tasks     map[string]map[string]task  // by scope and ID
+	known     map[uint32]knownTask        // by address
+	answering map[key]*port               // the published ports that lead to a task
+	virtuals  map[uint32]string           // the service of each virtual IP
+	nodes     *nodeCalls
+	gone      map[uint32]bool   // addresses that are in none any more, and may still have connections
+	parting   map[uint32]bool   // addresses of tasks that were ready, and are to get no new connections
+	locals    map[string]*local // tasks of this node, by ID
+	ports     string            // the scope of published ports
 }
 
 // task is a task of any node, as one scope has it.
@@ -33,6 +36,18 @@ type task struct {
 	service string
 	address uint32
 	ready   bool
+	silent  []key // protocols and ports to which no published port leads, because the task does not listen there
+}
+
+func (t task) equal(o task) bool {
+	return t.service == o.service && t.address == o.address && t.ready == o.ready && slices.Equal(t.silent, o.silent)
+}
+
+// knownTask is a task as the scope has it that named it last.
+type knownTask struct {
+	service string
+	ready   bool
+	scopes  int // in how many scopes the task is
 }
 
 // local is a task of this node, and which elements it has because of the state.
@@ -45,59 +60,20 @@ type local struct {
 	published []key
 }
 
-// backends are the ready tasks of a service in one scope, and how they are called there.
-type backends struct {
-	virtual uint32
-	ports   []*api.PortConfig
-	all     places // ready tasks
-	here    places // … of this node, for ports that only the task's own node answers
-}
-
 func newCluster(e *elements, r *routes) *cluster {
 	return &cluster{
 		e: e, routes: r, numbers: map[string]uint32{}, internal: map[string]bool{}, services: map[network.Entry]*backends{},
-		tasks: map[string]map[string]task{}, known: map[uint32]int{}, gone: map[uint32]bool{}, parting: map[uint32]bool{}, locals: map[string]*local{},
+		tasks: map[string]map[string]task{}, known: map[uint32]knownTask{}, gone: map[uint32]bool{}, parting: map[uint32]bool{}, locals: map[string]*local{},
+		answering: map[key]*port{}, virtuals: map[uint32]string{}, nodes: newNodeCalls(e),
 	}
-}
-
-// places are tasks in a row without gaps, so that one can be drawn.
-type places struct {
-	addresses []uint32
-	index     map[uint32]int
-}
-
-// add returns the place that changed, or -1.
-func (p *places) add(a uint32) int {
-	if _, ok := p.index[a]; ok {
-		return -1
-	}
-	if p.index == nil {
-		p.index = map[uint32]int{}
-	}
-	p.index[a] = len(p.addresses)
-	p.addresses = append(p.addresses, a)
-	return len(p.addresses) - 1
-}
-
-// remove moves the last task to the place that gets free. It returns the place that changed, or -1.
-func (p *places) remove(a uint32) int {
-	i, ok := p.index[a]
-	if !ok {
-		return -1
-	}
-	last := len(p.addresses) - 1
-	p.addresses[i] = p.addresses[last]
-	p.index[p.addresses[i]] = i
-	p.addresses = p.addresses[:last]
-	delete(p.index, a)
-	return i
 }
 
 // apply brings the elements in line with the entries that changed. What goes comes first, so that what comes may have its keys.
 func (c *cluster) apply(s *network.State, d network.Delta) {
+	c.nodes.apply(s, d.Peers)
 	for _, e := range d.Tasks {
 		old, had := c.tasks[e.Scope][e.ID]
-		if next, is := taskOf(s, e); had && (!is || next != old) {
+		if next, is := taskOf(s, e); had && (!is || !next.equal(old)) {
 			c.removeTask(e, old)
 		}
 	}
@@ -127,13 +103,19 @@ func (c *cluster) apply(s *network.State, d network.Delta) {
 }
 
 func taskOf(s *network.State, e network.Entry) (task, bool) {
-	if scope := s.Scopes[e.Scope]; scope != nil {
-		if t := scope.Tasks[e.ID]; t != nil {
-			a, ok := parse4(t.GetAddress())
-			return task{t.GetServiceId(), a, t.GetReady()}, ok
+	scope := s.Scopes[e.Scope]
+	if scope == nil || scope.Tasks[e.ID] == nil {
+		return task{}, false
+	}
+	in := scope.Tasks[e.ID]
+	a, ok := parse4(in.GetAddress())
+	t := task{service: in.GetServiceId(), address: a, ready: in.GetReady()}
+	if !in.GetChecked() && !isNetwork(e.Scope) {
+		for _, p := range in.GetSilent() {
+			t.silent = append(t.silent, key{protocolNumber(p.GetProtocol()), p.GetPort()})
 		}
 	}
-	return task{}, false
+	return t, ok
 }
 
 // callsOf returns how a service is called in a scope: by a virtual IP in a network, by published ports in the scope of these.
@@ -142,7 +124,7 @@ func callsOf(s *network.State, e network.Entry) (virtual uint32, ports []*api.Po
 	if scope == nil || scope.Services[e.ID] == nil {
 		return 0, nil
 	}
-	if !isNetwork(e.Scope) {
+	if e.Scope == network.PortsScope(s.Settings.GetZone()) {
 		return 0, scope.Services[e.ID].GetPorts()
 	}
 	virtual, _ = parse4(scope.Services[e.ID].GetVirtualIp())
@@ -159,6 +141,14 @@ func (c *cluster) backends(e network.Entry) *backends {
 	return c.services[e]
 }
 
+// portsOf returns the ports that a service publishes in the zone of this node.
+func (c *cluster) portsOf(service string) []*api.PortConfig {
+	if b := c.services[network.Entry{Scope: c.ports, ID: service}]; b != nil {
+		return b.ports
+	}
+	return nil
+}
+
 // forget drops what is known of a service that has no ready task and is not called.
 func (c *cluster) forget(e network.Entry, b *backends) {
 	if b.virtual == 0 && b.ports == nil && len(b.all.addresses) == 0 {
@@ -171,18 +161,14 @@ func (c *cluster) addTask(e network.Entry, t task) {
 		c.tasks[e.Scope] = map[string]task{}
 	}
 	c.tasks[e.Scope][e.ID] = t
-	c.known[t.address]++
+	c.known[t.address] = knownTask{t.service, t.ready, c.known[t.address].scopes + 1}
 	delete(c.gone, t.address)
 	if n := c.numbers[e.Scope]; n != 0 {
 		c.e.put(setMembers, key{n, t.address}, value{})
 	}
 	if t.ready {
 		delete(c.parting, t.address)
-		b := c.backends(network.Entry{Scope: e.Scope, ID: t.service})
-		c.place(b, &b.all, b.all.add(t.address))
-		if c.locals[e.ID] != nil {
-			c.place(b, &b.here, b.here.add(t.address))
-		}
+		c.enter(c.backends(network.Entry{Scope: e.Scope, ID: t.service}), t, c.locals[e.ID] != nil)
 	}
 	if l := c.locals[e.ID]; l != nil && l.netns == "" {
 		c.learn(l, e.Scope, t.service)
@@ -200,7 +186,9 @@ func (c *cluster) learn(l *local, scope, service string) {
 
 func (c *cluster) removeTask(e network.Entry, t task) {
 	delete(c.tasks[e.Scope], e.ID)
-	if c.known[t.address]--; c.known[t.address] == 0 {
+	k := c.known[t.address]
+	k.scopes--
+	if c.known[t.address] = k; k.scopes == 0 {
 		delete(c.known, t.address)
 		c.gone[t.address] = true
 	}
@@ -212,62 +200,32 @@ func (c *cluster) removeTask(e network.Entry, t task) {
 	}
 	service := network.Entry{Scope: e.Scope, ID: t.service}
 	if b := c.services[service]; b != nil && t.ready {
-		c.place(b, &b.all, b.all.remove(t.address))
-		c.place(b, &b.here, b.here.remove(t.address))
+		c.leave(b, t.address)
 		c.forget(service, b)
-	}
-}
-
-// place writes the task at place i, or takes the place away if it is behind the last one, and says how many there are.
-func (c *cluster) place(b *backends, p *places, i int) {
-	if i < 0 {
-		return
-	}
-	if b.virtual != 0 && p == &b.all {
-		c.put(setVirtualTasks, setVirtual, key{b.virtual}, 1, p, i, 0)
-	}
-	for _, port := range b.ports {
-		if (port.GetMode() == api.PublishMode_PUBLISH_HOST) == (p == &b.here) {
-			c.put(setPortTasks, setPorts, published(port), 2, p, i, port.GetTarget())
-		}
-	}
-}
-
-// put is place for one way of calling a service. The place's number follows the first parts of the key.
-func (c *cluster) put(tasks, counts int, k key, parts int, p *places, i int, target uint32) {
-	n := len(p.addresses)
-	at := func(i int) key { k := k; k[parts] = uint32(i); return k }
-	if i < n {
-		c.e.put(tasks, at(i), value{p.addresses[i], target})
-	}
-	c.e.del(tasks, at(n))
-	if n == 0 {
-		c.e.del(counts, k) // callers are refused
-	} else {
-		c.e.put(counts, k, value{uint32(sizeOf(n))})
 	}
 }
 
 // call changes how a service is called.
 func (c *cluster) call(e network.Entry, b *backends, virtual uint32, ports []*api.PortConfig) {
-	for _, p := range []*places{&b.all, &b.here} { // as if all tasks went, and came again
-		was := p.addresses
-		for i := len(was) - 1; i >= 0; i-- {
-			p.addresses = was[:i]
-			c.place(b, p, i)
+	for i, address := range slices.Backward(b.all.addresses) { // as if all tasks went, and came again
+		c.closePorts(b, address)
+		if b.virtual != 0 {
+			c.place(setVirtualTasks, setVirtual, key{b.virtual}, b.all.addresses[:i], nil, i)
 		}
-		p.addresses = was
 	}
 	if b.virtual != 0 {
 		c.routes.del(route{tableNodes, single(b.virtual)})
+		delete(c.virtuals, b.virtual)
 	}
 	if virtual != 0 { // for callers while no task is ready: see the match nowhere
 		c.routes.put(route{tableNodes, single(virtual)}, hop{device: passing})
+		c.virtuals[virtual] = e.ID
 	}
 	b.virtual, b.ports = virtual, ports
-	for _, p := range []*places{&b.all, &b.here} {
-		for i := range p.addresses {
-			c.place(b, p, i)
+	for i, address := range b.all.addresses {
+		c.openPorts(b, address)
+		if virtual != 0 {
+			c.place(setVirtualTasks, setVirtual, key{virtual}, b.all.addresses, nil, i)
 		}
 	}
 	c.forget(e, b)
@@ -280,20 +238,11 @@ func (c *cluster) call(e network.Entry, b *backends, virtual uint32, ports []*ap
 	}
 }
 
-func published(p *api.PortConfig) key { return key{protocolNumber(p.GetProtocol()), p.GetPublished()} }
-
 func protocolNumber(p api.Protocol) uint32 {
 	if p == api.Protocol_PROTOCOL_UDP {
 		return unix.IPPROTO_UDP
 	}
 	return unix.IPPROTO_TCP
-}
-
-// same tells whether a service is called in this way already.
-func (b *backends) same(virtual uint32, ports []*api.PortConfig) bool {
-	return virtual == b.virtual && slices.EqualFunc(ports, b.ports, func(p, q *api.PortConfig) bool {
-		return published(p) == published(q) && p.GetTarget() == q.GetTarget() && p.GetMode() == q.GetMode()
-	})
 }
 
 // network gives a network that came a number, and takes it from one that went.
@@ -334,9 +283,7 @@ func (c *cluster) attach(l *local) {
 	c.join(l)
 	for scope, tasks := range c.tasks {
 		if t := tasks[l.TaskID]; t.ready {
-			b := c.backends(network.Entry{Scope: scope, ID: t.service})
-			c.place(b, &b.all, b.all.add(t.address)) // detach has taken it out, if it is attached again
-			c.place(b, &b.here, b.here.add(t.address))
+			c.enter(c.backends(network.Entry{Scope: scope, ID: t.service}), t, true)
 		}
 	}
 }
@@ -347,8 +294,7 @@ func (c *cluster) detach(l *local) {
 		if t := tasks[l.TaskID]; t.ready {
 			service := network.Entry{Scope: scope, ID: t.service}
 			b := c.backends(service)
-			c.place(b, &b.all, b.all.remove(t.address))
-			c.place(b, &b.here, b.here.remove(t.address))
+			c.leave(b, t.address)
 			c.forget(service, b)
 		}
 	}
@@ -396,12 +342,11 @@ func (c *cluster) publish(l *local) {
 		c.e.del(setPublished, k)
 	}
 	l.published = nil
-	b := c.services[network.Entry{Scope: c.ports, ID: l.Service}]
-	if b == nil || l.internal {
+	if l.internal {
 		return
 	}
-	for _, p := range b.ports {
-		if p.GetMode() != api.PublishMode_PUBLISH_HOST {
+	for _, p := range c.portsOf(l.Service) {
+		if !isHostMode(p) {
 			k := key{l.address, protocolNumber(p.GetProtocol()), p.GetTarget()}
 			l.published = append(l.published, k)
 			c.e.put(setPublished, k, value{})

@@ -388,6 +388,10 @@ func TestZones(t *testing.T) {
 			_, err := s.Call("tcp", "db:80")
 			return err
 		})
+		testcluster.Await(t, limit, func() error { // the published port of the other zone
+			_, err := s.Call("tcp", hosts[2].IP+":81")
+			return err
+		})
 		for _, address := range []string{"vault", found} {
 			if a, err := s.Call("tcp", address+":80"); err == nil {
 				t.Errorf("web reaches vault: %+v", a)

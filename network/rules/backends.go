@@ -1,0 +1,162 @@
+package rules
+
+import (
+	"slices"
+
+	"warden/api"
+)
+
+// backends are the ready tasks of a service in one scope, and how they are called there.
+type backends struct {
+	virtual uint32
+	ports   []*api.PortConfig
+	all     places           // the ready tasks
+	here    map[uint32]bool  // the ready tasks of this node, by address
+	silent  map[uint32][]key // task.silent of the ready tasks that have such ports, by address
+}
+
+// port holds the tasks that answer at a published port. They can be of two services for a moment,
+// when both services publish the port with mode host and one of them has yet to leave this node.
+type port struct {
+	places
+	targets map[uint32]uint32 // the port of each task, by address
+}
+
+// places are tasks in a row without gaps, so that one can be drawn.
+type places struct {
+	addresses []uint32
+	index     map[uint32]int
+}
+
+// add returns the place that changed, or -1.
+func (p *places) add(a uint32) int {
+	if _, ok := p.index[a]; ok {
+		return -1
+	}
+	if p.index == nil {
+		p.index = map[uint32]int{}
+	}
+	p.index[a] = len(p.addresses)
+	p.addresses = append(p.addresses, a)
+	return len(p.addresses) - 1
+}
+
+// remove moves the last task to the place that gets free. It returns the place that changed, or -1.
+func (p *places) remove(a uint32) int {
+	i, ok := p.index[a]
+	if !ok {
+		return -1
+	}
+	last := len(p.addresses) - 1
+	p.addresses[i] = p.addresses[last]
+	p.index[p.addresses[i]] = i
+	p.addresses = p.addresses[:last]
+	delete(p.index, a)
+	return i
+}
+
+// enter makes a ready task a backend of its service. isHere says that it is a task of this node.
+func (c *cluster) enter(b *backends, t task, isHere bool) {
+	if isHere {
+		put(&b.here, t.address, true)
+	}
+	if len(t.silent) > 0 {
+		put(&b.silent, t.address, t.silent)
+	}
+	if i := b.all.add(t.address); i >= 0 && b.virtual != 0 {
+		c.place(setVirtualTasks, setVirtual, key{b.virtual}, b.all.addresses, nil, i)
+	}
+	c.openPorts(b, t.address)
+}
+
+// leave undoes enter.
+func (c *cluster) leave(b *backends, address uint32) {
+	i := b.all.remove(address)
+	if i < 0 {
+		return
+	}
+	if b.virtual != 0 {
+		c.place(setVirtualTasks, setVirtual, key{b.virtual}, b.all.addresses, nil, i)
+	}
+	c.closePorts(b, address)
+	delete(b.here, address)
+	delete(b.silent, address)
+}
+
+// put adds an entry to a map, and makes the map if it is nil.
+func put[V any](m *map[uint32]V, k uint32, v V) {
+	if *m == nil {
+		*m = map[uint32]V{}
+	}
+	(*m)[k] = v
+}
+
+// openPorts leads the published ports of a service to one of its ready tasks. It leaves out the
+// ports on which the task does not listen, and the ports with mode host of a task of another node.
+func (c *cluster) openPorts(b *backends, address uint32) {
+	for _, config := range b.ports {
+		if isHostMode(config) && !b.here[address] || slices.Contains(b.silent[address], targetOf(config)) {
+			continue
+		}
+		k := published(config)
+		p := c.answering[k]
+		if p == nil {
+			p = &port{targets: map[uint32]uint32{}}
+			c.answering[k] = p
+		}
+		if isHostMode(config) {
+			c.e.put(setHostMode, k, value{})
+		}
+		if i := p.add(address); i >= 0 {
+			p.targets[address] = config.GetTarget()
+			c.place(setPortTasks, setPorts, k, p.addresses, p.targets, i)
+		}
+	}
+}
+
+// closePorts undoes openPorts.
+func (c *cluster) closePorts(b *backends, address uint32) {
+	for _, config := range b.ports {
+		k := published(config)
+		p := c.answering[k]
+		if p == nil {
+			continue
+		}
+		if i := p.remove(address); i >= 0 {
+			delete(p.targets, address)
+			c.place(setPortTasks, setPorts, k, p.addresses, p.targets, i)
+		}
+		if len(p.addresses) == 0 {
+			delete(c.answering, k)
+			c.e.del(setHostMode, k)
+		}
+	}
+}
+
+// place writes place i of a row into the map tasks, takes away the place behind the last one, and
+// writes the size of the row into the map sizes. k is the virtual IP or the published port.
+func (c *cluster) place(tasks, sizes int, k key, row []uint32, targets map[uint32]uint32, i int) {
+	at := func(i int) key { k := k; k[len(sets[sizes].key)] = uint32(i); return k }
+	if i < len(row) {
+		c.e.put(tasks, at(i), value{row[i], targets[row[i]]})
+	}
+	c.e.del(tasks, at(len(row)))
+	if len(row) == 0 {
+		c.e.del(sizes, k) // callers are refused
+	} else {
+		c.e.put(sizes, k, value{uint32(sizeOf(len(row)))})
+	}
+}
+
+func isHostMode(p *api.PortConfig) bool { return p.GetMode() == api.PublishMode_PUBLISH_HOST }
+
+func published(p *api.PortConfig) key { return key{protocolNumber(p.GetProtocol()), p.GetPublished()} }
+
+func targetOf(p *api.PortConfig) key { return key{protocolNumber(p.GetProtocol()), p.GetTarget()} }
+
+// same tells whether a service is called in this way already.
+func (b *backends) same(virtual uint32, ports []*api.PortConfig) bool {
+	return virtual == b.virtual && slices.EqualFunc(ports, b.ports, func(p, q *api.PortConfig) bool {
+		return published(p) == published(q) && p.GetTarget() == q.GetTarget() && p.GetMode() == q.GetMode()
+	})
+}

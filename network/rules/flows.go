@@ -1,0 +1,113 @@
+package rules
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+	"warden/api"
+)
+
+// The kernel chooses the destination of a flow once, for its first packet. A TCP client that is
+// refused opens another connection. A UDP client keeps its socket, and each datagram keeps the
+// kernel's entry alive, even an entry that leads to no task. So whenever the rules for UDP change,
+// the cutter ends the flows that contradict the rules. The next datagram begins a new flow.
+
+// redirects reports whether the changes that the kernel has yet to get can make a UDP flow stale.
+// A task that ends or stops being ready is no such change: the cutter is told its address.
+func (e *elements) redirects() bool {
+	for r, before := range e.changed {
+		v, is := e.has[r.set][r.key]
+		switch r.set {
+		case setPortTasks, setTaken, setHostMode:
+			if r.key[0] == unix.IPPROTO_UDP && (is != before.is || v != before.value) {
+				return true
+			}
+		case setVirtual, setSources, setOwnIPs, setZoneNodes, setNodeGateways:
+			if is != before.is || r.set == setNodeGateways && v != before.value {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// hostAddresses returns the IPv4 addresses of the thread's network namespace.
+func hostAddresses() (map[uint32]bool, error) {
+	all, err := netlink.AddrList(nil, netlink.FAMILY_V4)
+	if err = ignore(err, netlink.ErrDumpInterrupted); err != nil {
+		return nil, fmt.Errorf("listing the host's addresses: %w", err)
+	}
+	host := map[uint32]bool{}
+	for _, a := range all {
+		if ip, ok := netip.AddrFromSlice(a.IP); ok {
+			host[of4(ip.Unmap())] = true
+		}
+	}
+	return host, nil
+}
+
+// isStale reports whether a UDP flow contradicts the rules. host has the addresses of the host.
+// Flows that do not concern a virtual IP, a published port or another node are never stale.
+func (h *Host) isStale(f connection, host map[uint32]bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c, has := h.cluster, h.elements.has
+	if service, ok := c.virtuals[f.called]; ok {
+		return c.known[f.to].service != service
+	}
+	called := key{unix.IPPROTO_UDP, f.calledPort}
+	switch {
+	case f.mark == markPort:
+		return !h.answersHere(f, host) || !c.mayKeep(called, f.to, f.toPort) || h.hidesWrongly(f, host)
+	case h.answersHere(f, host) && c.answering[called] != nil:
+		return true // the flow began before the port led to a task
+	case f.called != f.to && h.inPools(f.to) && (h.inPools(f.from) || h.inPools(f.called)):
+		return has[setNodeGateways][key{f.called}] != value{f.to} // the virtual IP or the node is gone
+	}
+	// A program that had the port may have sent first. The datagrams of its peer then count as answers.
+	back := key{unix.IPPROTO_UDP, f.seenPort}
+	return host[f.seenAs] && !host[f.to] && c.answering[back] != nil && !h.has(setTaken, back) && !c.mayKeep(back, f.from, f.fromPort)
+}
+
+// answersHere reports whether the chains of the services hook look up a flow's port in setPorts.
+func (h *Host) answersHere(f connection, host map[uint32]bool) bool {
+	called := key{unix.IPPROTO_UDP, f.calledPort}
+	switch {
+	case !h.has(setSelf, key{f.from, f.from}):
+		return host[f.called] && !h.has(setTaken, called)
+	case h.has(setInternal, key{f.from}):
+		return false
+	}
+	return host[f.called] || h.has(setOwnIPs, key{f.called}) || h.has(setZoneNodes, key{f.called}) && !h.has(setHostMode, called)
+}
+
+// mayKeep reports whether a flow to a published port may stay with a task. A task that is about to
+// stop keeps its flows, as it keeps its TCP connections.
+func (c *cluster) mayKeep(at key, address, target uint32) bool {
+	if p := c.answering[at]; p != nil && p.targets[address] == target {
+		return true
+	}
+	t, isKnown := c.known[address]
+	return isKnown && !t.ready && slices.ContainsFunc(c.portsOf(t.service), func(p *api.PortConfig) bool {
+		return published(p) == at && p.GetTarget() == target
+	})
+}
+
+// hidesWrongly reports whether the sender of a flow to a published port has become a node, or has
+// ceased to be one. A node's datagrams travel under this node's address, and those of a client
+// under the client's own. The datagrams of a flow with the wrong address are dropped on their way.
+func (h *Host) hidesWrongly(f connection, host map[uint32]bool) bool {
+	return !host[f.from] && !h.inPools(f.from) && h.has(setSources, key{f.from}) != (f.seenAs == h.own.address)
+}
+
+func (h *Host) has(set int, k key) bool {
+	_, ok := h.elements.has[set][k]
+	return ok
+}
+
+func (h *Host) inPools(address uint32) bool {
+	return slices.ContainsFunc(h.routes.pools, func(p netip.Prefix) bool { return p.Contains(to4(address)) })
+}

@@ -1,0 +1,101 @@
+package rules
+
+import (
+	"slices"
+
+	"warden/api"
+	"warden/network"
+)
+
+// A task reaches the published ports of other nodes, and no other program there.
+//
+// All nodes of a zone give the same answer at an ingress port, so the task's own node answers in
+// place of another node of its zone. Every other call goes through the tunnel, to the called node's
+// address in the pools. That node hands the call to a task if it publishes the port, and refuses it
+// otherwise. Over the real network, the called node could not tell the task from a program of the
+// task's host, and a program that has taken a published port would answer.
+
+// nodeCalls keeps the sets that say where the call of a task to the address of a node goes.
+type nodeCalls struct {
+	e       *elements
+	peers   map[string]*api.NetworkPeer   // by node ID
+	holders map[uint32][]*api.NetworkPeer // by address on the real network
+}
+
+func newNodeCalls(e *elements) *nodeCalls {
+	return &nodeCalls{e: e, peers: map[string]*api.NetworkPeer{}, holders: map[uint32][]*api.NetworkPeer{}}
+}
+
+// apply brings the sets in line with the peers that changed.
+func (n *nodeCalls) apply(s *network.State, changed []network.Entry) {
+	touched := map[uint32]bool{}
+	for _, e := range changed {
+		old, next := n.peers[e.ID], s.Peers().Peers[e.ID]
+		for _, ip := range addresses4(old.GetIps()) {
+			n.holders[ip] = slices.DeleteFunc(n.holders[ip], func(p *api.NetworkPeer) bool { return p == old })
+			touched[ip] = true
+		}
+		for _, ip := range addresses4(next.GetIps()) {
+			if !slices.Contains(n.holders[ip], next) {
+				n.holders[ip] = append(n.holders[ip], next)
+			}
+			touched[ip] = true
+		}
+		if n.peers[e.ID] = next; next == nil {
+			delete(n.peers, e.ID)
+		}
+	}
+	for ip := range touched {
+		n.write(ip, s.Settings)
+	}
+}
+
+// write makes the elements of one address.
+func (n *nodeCalls) write(ip uint32, own *api.NetworkSettings) {
+	for _, set := range []int{setOwnIPs, setZoneNodes, setNodeGateways} {
+		n.e.del(set, key{ip})
+	}
+	holders := n.holders[ip]
+	if len(holders) == 0 {
+		delete(n.holders, ip)
+		return
+	}
+	if slices.ContainsFunc(holders, func(p *api.NetworkPeer) bool { return p.GetNumber() == own.GetNumber() }) {
+		n.e.put(setOwnIPs, key{ip}, value{})
+		return
+	}
+	if p := calledAt(ip, holders); p != nil {
+		holders = []*api.NetworkPeer{p}
+		if address, ok := parse4(p.GetAddress()); ok {
+			n.e.put(setNodeGateways, key{ip}, value{address})
+		}
+	}
+	if slices.ContainsFunc(holders, func(p *api.NetworkPeer) bool { return p.GetZone() == own.GetZone() || p.GetZone() == "" }) {
+		n.e.put(setZoneNodes, key{ip}, value{})
+	}
+}
+
+// calledAt returns the node that a call to an address means. A host that has joined again leaves an
+// older record with its address, so the newest node that has the address on a device counts. For the
+// address of a NAT with several nodes behind it, calledAt returns nil.
+func calledAt(ip uint32, holders []*api.NetworkPeer) (called *api.NetworkPeer) {
+	if len(holders) == 1 {
+		return holders[0]
+	}
+	for _, p := range holders {
+		if p.GetNumber() > called.GetNumber() && slices.Contains(addresses4(p.GetSaidIps()), ip) {
+			called = p
+		}
+	}
+	return called
+}
+
+// addresses4 reads the IPv4 addresses among texts.
+func addresses4(texts []string) (ips []uint32) {
+	for _, text := range texts {
+		if ip, ok := parse4(text); ok {
+			ips = append(ips, ip)
+		}
+	}
+	return ips
+}
