@@ -44,8 +44,14 @@ func (t *task) feel(h executor.Health) {
 	t.retell()
 }
 
-// serves reports whether the task takes connections. Called with Agent.mu held.
-func (t *task) serves() bool { return t.ready && api.Health(t.health.State).Serves() }
+// serves reports whether the network may lead connections to the task. A health check decides alone;
+// without one, the ports on which the task listens decide. Called with Agent.mu held.
+func (t *task) serves() bool {
+	if t.health.State == executor.HealthUnchecked {
+		return t.listening.GetReady()
+	}
+	return t.listening != nil && t.health.State == executor.HealthHealthy
+}
 
 // problem says what is wrong with a task that runs. Called with Agent.mu held.
 func (t *task) problem() string {
@@ -57,7 +63,7 @@ func (t *task) problem() string {
 	case t.stale != "":
 		return t.stale
 	}
-	return t.silence
+	return t.silence()
 }
 
 func (t *task) illness() string { return reportable("unhealthy: " + t.health.Failure) }
@@ -73,6 +79,8 @@ func (t *task) retell() {
 	status.Ready = t.serves() && state == api.TaskState_TASK_RUNNING
 	if state == api.TaskState_TASK_STARTING {
 		status.Message = "waiting for its health check to succeed"
+	} else {
+		status.Silent = t.listening.GetSilent()
 	}
 	if !proto.Equal(status, t.status) {
 		t.status = status

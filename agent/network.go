@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"net/netip"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/executor"
 )
 
 // Network connects the tasks of this node. The client of the network process implements it (package network/plane). Safe for concurrent use. Errors
@@ -286,7 +286,7 @@ func (a *Agent) attachAgain(t *task) {
 	}
 	t.attached, t.plane = true, a.planes
 	life, record, exec := a.life, t.record, t.exec
-	if t.ready { // the record may be from before that, and the status of an adopted task, too
+	if t.listening.GetReady() { // the record may be from before that, and the status of an adopted task, too
 		record = api.Shallow(record)
 		record.Status = api.Shallow(t.status)
 		record.Status.Ready = true
@@ -354,23 +354,21 @@ func (t *task) drain(ctx context.Context, ended <-chan struct{}) {
 	}
 }
 
-// setReady stores whether the task listens, and if not, why, and reports a change. Called with mu held.
+// setReady stores what the network says about the ports of the task, and reports a change. Called with mu held.
 func (t *task) setReady(r *api.TaskReady) {
-	t.ready, t.silence = r.GetReady(), reportable(silence(r.GetSilent()))
+	t.listening = r
 	t.retell()
 }
 
-// silence says that nothing listens on these published ports of a task; "" without ports.
-func silence(ports []*api.HostPort) string {
-	var all []string
-	for _, p := range ports {
-		all = append(all, p.Text())
-	}
-	switch len(all) {
-	case 0:
+// silence says on which published ports of the task nothing listens; "" if there is no such port.
+// Called with mu held.
+func (t *task) silence() string {
+	if len(t.listening.GetSilent()) == 0 {
 		return ""
-	case 1:
-		return fmt.Sprintf("nothing listens on port %s, or only on 127.0.0.1", all[0])
 	}
-	return fmt.Sprintf("nothing listens on ports %s, or only on 127.0.0.1", strings.Join(all, ", "))
+	text := api.SilenceText(t.listening.GetSilent())
+	if t.listening.GetAwaited() && t.health.State == executor.HealthUnchecked {
+		text += "; the task gets no connections until it listens on the same ports as the other tasks of its service"
+	}
+	return reportable(text)
 }

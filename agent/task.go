@@ -35,14 +35,13 @@ type task struct {
 	status             *api.TaskStatus // replaced, never changed
 	stopping, dropping bool            // the channels above are closed
 	grace              time.Duration
-	living             bool   // a goroutine runs live
-	settled            bool   // since it came, the manager has named all tasks of this node
-	attached           bool   // it was, or is being, connected to the network
-	plane              uint64 // Agent.planes when it was
-	ready              bool   // it listens, as the network last said
-	silence            string // on which published ports nothing listens, as it last said
-	refreshes          uint32 // of the record whose versions of secrets and configs it has
-	stale              string // why it does not have those of its record yet
+	living             bool           // a goroutine runs live
+	settled            bool           // since it came, the manager has named all tasks of this node
+	attached           bool           // it was, or is being, connected to the network
+	plane              uint64         // Agent.planes when it was
+	listening          *api.TaskReady // what the network last said about its ports; nil: the network has never named it
+	refreshes          uint32         // of the record whose versions of secrets and configs it has
+	stale              string         // why it does not have those of its record yet
 	health             executor.Health
 	isIll              bool // ill is closed
 	cut                *Cut // it was told to end for this
@@ -307,6 +306,9 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	}
 	t.status = &api.TaskStatus{State: state, Message: reportable(message), Error: reportable(problem), ExitCode: int32(exit.Code), TimeNs: at.UnixNano(), Refreshes: t.refreshes,
 		Ready: t.serves() && state == api.TaskState_TASK_RUNNING, Health: api.Health(t.health.State)}
+	if state == api.TaskState_TASK_RUNNING {
+		t.status.Silent = t.listening.GetSilent()
+	}
 	t.a.tell(t)
 	if state.Ended() {
 		t.a.wake()

@@ -49,6 +49,7 @@ func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.S
 	to := d.service(callee, true)
 	if len(services) == 1 {
 		d.published(callee)
+		d.silentPorts(callee, to)
 		for _, t := range onePerNode(to) {
 			d.node(v.Node(t.NodeId))
 			d.ask(t.NodeId, &api.CheckNetworkRequest{TaskId: t.Id})
@@ -165,7 +166,7 @@ func (d *diagnosis) service(s *api.Service, called bool) (tasks []*api.Task) {
 		}
 		d.find(nil, "no-task", see, "no task of service %s runs%s", name, why)
 	case called && ready == 0:
-		d.find(nil, "not-ready", "a task is ready when it listens on all published ports of its service. Listening on 127.0.0.1 does not count", "no task of service %s is ready%s", name, deaf)
+		d.find(nil, "not-ready", "a task without a health check is ready when it listens on a published port of its service. Listening on 127.0.0.1 does not count", "no task of service %s is ready%s", name, deaf)
 	}
 	return tasks
 }

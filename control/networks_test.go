@@ -203,7 +203,9 @@ func TestDiagnoseNetwork(t *testing.T) {
 	open := serving(storetest.Service("open", "default"), own, nil, b)
 	open[0].(*api.Service).Ports = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Published: 80, Target: 80, Mode: api.PublishMode_PUBLISH_INGRESS}}
 	records = append(append(records, open...), six)
-	w := newWorld(t, records...)
+	half := serving(storetest.Service("half", "default"), own, []*api.Network{front}, b)
+	half[1].(*api.Task).Status.Silent = []*api.HostPort{{Protocol: api.Protocol_PROTOCOL_TCP, Port: 443}}
+	w := newWorld(t, append(records, half...)...)
 	storetest.Propose(t, w.store, describe(w.self, "me"))
 	w.cluster.check = func(nodeID string, r *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
 		w.cluster.called(w.store.View().Node(nodeID).Hostname + ">" + r.Address)
@@ -223,6 +225,7 @@ func TestDiagnoseNetwork(t *testing.T) {
 		{"", []string{"old-node old", "trouble lost"}, "a> b> lost> me> six>"},
 		{"open", []string{"no-ipv4 six"}, "b>"},
 		{"web", nil, "a> b>"},
+		{"half", []string{"silent-port"}, "b>"},
 		{"web db", []string{"firewall a"}, "a>10.192.2.12 b>10.192.2.12"},
 		{"db web", nil, "b>10.192.1.13 b>10.192.2.13"},
 		{"db lone", []string{"no-shared-network"}, ""},

@@ -140,7 +140,7 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 	s := r.GetStatus()
 	return &api.TaskReport{TaskId: r.GetTaskId(), Status: &api.TaskStatus{State: s.GetState(), Message: warden.Cut(s.GetMessage(), reportTextMax),
 		Error: warden.Cut(s.GetError(), reportTextMax), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(),
-		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth())}}
+		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent())}}
 }
 
 // known returns a health that exists. A task with another one is not known to be well.
@@ -246,7 +246,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 			}
 		}
 		s.told[r.GetTaskId()] = r
-		news = append(news, r)
+		news = append(news, storable(v, r))
 	}
 	return news
 }
@@ -262,7 +262,7 @@ func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	}
 	if s.GetState() == last.GetState() {
 		runs := s.GetState() == api.TaskState_TASK_RUNNING || s.GetState() == api.TaskState_TASK_STARTING
-		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || s.GetRefreshes() > last.GetRefreshes())
+		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || !sameSilence(s, last) || s.GetRefreshes() > last.GetRefreshes())
 	}
 	return s.GetState() > last.GetState()
 }
@@ -274,7 +274,7 @@ func (s *session) repeat() {
 	defer s.mu.Unlock()
 	clear(s.flips)
 	for id, report := range s.told {
-		switch task := v.Task(id); {
+		switch task, report := v.Task(id), storable(v, report); {
 		case task == nil, task.GetStatus().GetState().Ended():
 			delete(s.told, id)
 		case isNews(report.GetStatus(), task.GetStatus()):

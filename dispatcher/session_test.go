@@ -182,11 +182,13 @@ func newManager(t *testing.T, objects ...*api.Object) *manager {
 	m := &manager{t: t, nodeID: strings.Repeat("n", warden.IDLength)}
 	now := time.Now()
 	m.peer = dispatcher.Peer{NodeID: m.nodeID, Zone: "default", NotBefore: now, NotAfter: now.Add(warden.LeafTTLDefault)}
+	if !slices.ContainsFunc(objects, func(o *api.Object) bool { return o.GetCluster() != nil }) {
+		objects = append(objects, store.Wrap(&api.Cluster{Id: warden.NewID(), LeafTtlNs: int64(warden.LeafTTLDefault)}))
+	}
 	m.store = storetest.New(t, append(objects,
 		store.Wrap(&api.Node{Id: m.nodeID, Hostname: "n", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, LeafRole: api.Role_ROLE_WORKER,
 			Zone: "default", LeafZone: "default", KeyHash: make([]byte, 32), Availability: api.Availability_AVAILABILITY_ACTIVE,
 			Description: &api.NodeDescription{Hostname: "n", ApplyVersion: warden.ApplyVersion}}),
-		store.Wrap(&api.Cluster{Id: warden.NewID(), LeafTtlNs: int64(warden.LeafTTLDefault)}),
 		store.Wrap(&api.Zone{Id: warden.NewID(), Name: "default"}))...)
 	m.Dispatcher = dispatcher.New(dispatcher.Config{
 		NodeID: warden.NewID(), Store: m.store, Logger: slog.New(slog.NewTextHandler(&m.log, nil)),

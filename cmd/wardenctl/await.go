@@ -126,6 +126,9 @@ func (a *awaiting) service(ctx context.Context, d *daemon, id, name, was string)
 				if now.total == 0 && s.GetSpec().GetMode().Global() {
 					a.c.warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %s`", name, name)
 				}
+				if len(now.silent) > 0 {
+					a.c.warn("service %s runs, but %s", name, api.SilenceText(now.silent))
+				}
 				return nil
 			case now.over && settled:
 				return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%s", now), fmt.Sprintf("the service was %s, but its tasks have ended and are not restarted: see `wardenctl service logs %s`", was, name))}
@@ -225,18 +228,19 @@ type watch struct {
 // outlook is how far a service is at one look.
 type outlook struct {
 	total     int
-	uncounted bool          // the leader may have yet to count the nodes of a global service
-	job       bool          // tasks are up when they have done their work
-	monitor   time.Duration // others when they have run for so long
-	running   int           // the wanted task runs, or has done its work
-	up        int           // … and has run for long enough
-	slots     []place       // those that have a task, by number
-	verifying time.Duration // until what runs has run for long enough; 0: nothing is waited for but that
-	stuck     bool          // tasks wait for a node, or their next start, and nothing else is under way
-	failing   bool          // some wait after failures
-	deaf      bool          // nothing listens on a published port of some that run, and nothing else is under way
-	over      bool          // tasks ended and are not started again, and nothing else is under way
-	since     time.Duration // how long nothing has changed
+	uncounted bool            // the leader may have yet to count the nodes of a global service
+	job       bool            // tasks are up when they have done their work
+	monitor   time.Duration   // others when they have run for so long
+	running   int             // the wanted task runs, or has done its work
+	up        int             // … and has run for long enough
+	slots     []place         // those that have a task, by number
+	verifying time.Duration   // until what runs has run for long enough; 0: nothing is waited for but that
+	stuck     bool            // tasks wait for a node, or their next start, and nothing else is under way
+	failing   bool            // some wait after failures
+	deaf      bool            // nothing listens on a published port of some that run, and nothing else is under way
+	silent    []*api.HostPort // nothing listens on these ports of a task that takes connections all the same
+	over      bool            // tasks ended and are not started again, and nothing else is under way
+	since     time.Duration   // how long nothing has changed
 }
 
 // converged reports whether all tasks are up.
@@ -301,6 +305,9 @@ func (w *watch) look(s *api.Service, tasks []*api.Line, now time.Time) outlook {
 			left := o.monitor - now.Sub(w.seen[t.GetId()])
 			ill := !t.GetStatus().GetHealth().Serves()
 			serves := !ill && (t.GetAddress() == "" || t.GetStatus().GetReady()) // lists leave the network out of a task's spec
+			if serves && worksWithSilentPorts(s, t) {
+				p.reason, o.silent = "", t.GetStatus().GetSilent()
+			}
 			p.up = left <= 0 && serves && p.reason == ""
 			o.verifying = max(o.verifying, left)
 			deaf = deaf || p.reason != "" && !ill

@@ -399,8 +399,11 @@ func (k *keeper) open() error {
 	return err
 }
 
-// watchReady has tasks looked at again whose service publishes other ports.
+// watchReady tells the watcher of the tasks that changed, and has tasks looked at again whose service publishes other ports.
 func (k *keeper) watchReady(d network.Delta) {
+	for _, e := range d.Tasks {
+		k.made.ready.Know(e.ID, k.state.Ports().Tasks[e.ID])
+	}
 	for _, e := range d.Services {
 		if e.Scope != network.PortsScope(k.state.Settings.GetZone()) {
 			continue

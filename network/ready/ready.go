@@ -1,6 +1,14 @@
-// Package ready finds out when a task is ready to take connections: when it listens on all published ports of its service. A task without
-// published ports is ready when it listens on any port, or after 5 s, since it may only call others. Ports that only the task itself can reach, such as
-// those on 127.0.0.1, do not count. The package reads the kernel's tables and makes no connection.
+// Package ready finds out when a task is ready to take connections, and on which published ports it
+// does not listen. The package reads the kernel's tables and makes no connection. Ports that only
+// the task itself can reach, such as those on 127.0.0.1, do not count.
+//
+//   - A task that listens on all published ports of its service is ready at once.
+//   - A task that listens on some of them is ready 2 s later. For a task in a network, any other
+//     port is enough, too, because other tasks can call it there.
+//   - However, a task waits for a port on which all ready tasks of its service listen. Its program
+//     is expected to open that port, and an update must not replace the tasks that answer there.
+//   - A task without published ports is ready when it listens on any port, or after 5 s, since it
+//     may only call others.
 //
 // A ready task stays ready, as in Docker when a service has no health check. If a server stops listening for a moment, for example to reload its
 // configuration, it still gets connections, and refuses them.
@@ -28,7 +36,8 @@ import (
 // Times of looking at a task.
 const (
 	silentMax = 5 * time.Second       // a task without published ports is ready after this time
-	pauseMin  = 20 * time.Millisecond // between two looks; it grows with the task's age
+	partTime  = 2 * time.Second       // a task that listens has this time to open its other ports
+	pauseMin  = 20 * time.Millisecond // between two looks; it grows with the time in which the task has opened no port
 	pauseMax  = 5 * time.Second
 )
 
@@ -36,34 +45,40 @@ const (
 type Watcher struct {
 	report func(*api.TaskReady)
 
+	siblings siblings
+
 	turn sync.Mutex // held while looking at a task
 
 	mu    sync.Mutex // guards tasks, and ports and done of each
 	tasks map[string]*watched
 }
 
-// watched is a task that is not ready, or was not when it was last looked at.
+// watched is a task that Watch was called for.
 type watched struct {
-	id       string
-	wasReady bool // before its service published more ports, or before a restart of this process: it stays so
-	done     bool // it is ready, with all ports
-	address  netip.Addr
-	ports    []*api.PortConfig
-	tables   tables
-	end      context.CancelFunc
-	ended    chan struct{}
+	id        string
+	service   string
+	inNetwork bool // other tasks can call it at ports that are not published
+	done      bool // it is ready and listens on all ports, so nobody looks at it
+	address   netip.Addr
+	ports     []*api.PortConfig
+	tables    tables
+	end       context.CancelFunc
+	ended     chan struct{}
 }
 
-// New returns a watcher that calls report for each task when it is ready. For a task that is not ready after 5 s, it reports the ports on which nothing
-// listens, and again when these change. It does the same for a ready task whose service publishes more ports. Watch and Stop wait for a running call of
-// report. So report must not call the watcher, and must not take a lock that a caller of Watch or Stop holds.
+// New returns a watcher that calls report when a task becomes ready, and when the published ports
+// change on which it does not listen. A task that is not ready is first reported after 5 s. Watch
+// and Stop wait for a running call of report. So report must not call the watcher, and must not take
+// a lock that a caller of Watch or Stop holds.
 func New(report func(*api.TaskReady)) *Watcher {
 	return &Watcher{report: report, tasks: map[string]*watched{}}
 }
 
-// Watch watches the task until it is ready. It reports a task that is ready already, for example after a restart of this process, before it returns.
-// ports are the published ports of the service; call Watch again when they change. netns is a path that opens the task's network namespace. The path is
-// needed only during the call; the namespace stays open until the task is ready or Stop is called.
+// Watch watches the task until it listens on all ports. It reports a task that is ready already,
+// for example after a restart of this process, before it returns. ports are the published ports of
+// the service; call Watch again when they change. netns is a path that opens the task's network
+// namespace. The path is needed only during the call; the namespace stays open until the watching
+// ends or Stop is called.
 func (w *Watcher) Watch(task *api.Task, ports []*api.PortConfig, netns string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -85,22 +100,29 @@ func (w *Watcher) Watch(task *api.Task, ports []*api.PortConfig, netns string) e
 		<-was.ended
 	}
 	ctx, end := context.WithCancel(context.Background())
-	t := &watched{id: task.GetId(), wasReady: was != nil || task.GetStatus().GetReady(), address: address, ports: ports, tables: tables, end: end, ended: make(chan struct{})}
+	t := &watched{id: task.GetId(), service: task.GetServiceId(), inNetwork: len(task.GetSpec().NetworkIDs()) > 0,
+		address: address, ports: ports, tables: tables, end: end, ended: make(chan struct{})}
 	w.tasks[t.id] = t
-	if ready, _ := t.isReady(ports, 0); ready {
-		w.report(&api.TaskReady{TaskId: t.id, Ready: true})
-		t.done = true
+	p := newProgress(t.id, was != nil || task.GetStatus().GetReady())
+	if first := p.next(t.sight(ports), false, 0); first != nil {
+		w.report(first)
+	}
+	if t.done = p.isComplete(); t.done {
 		tables.close()
 		close(t.ended)
 		return nil
 	}
-	go func() { // ends when the task is ready, or with Stop
+	go func() { // ends when the task listens on all ports, or with Stop
 		defer close(t.ended)
 		defer tables.close()
-		w.wait(ctx, t)
+		w.wait(ctx, t, p)
 	}()
 	return nil
 }
+
+// Know tells the watcher how the managers see a task of a service with published ports, on any node.
+// endpoint is nil for a task that is gone or publishes no port; it must not be changed afterwards.
+func (w *Watcher) Know(taskID string, endpoint *api.TaskEndpoint) { w.siblings.put(taskID, endpoint) }
 
 func samePorts(a, b []*api.PortConfig) bool {
 	return slices.EqualFunc(a, b, func(a, b *api.PortConfig) bool { return proto.Equal(a, b) })
@@ -131,56 +153,59 @@ func (w *Watcher) Close() {
 	}
 }
 
-// wait returns when the task is ready, which it reports, or when ctx ends.
-func (w *Watcher) wait(ctx context.Context, t *watched) {
-	told := &api.TaskReady{TaskId: t.id, Ready: t.wasReady}
+// wait reports what changes until the task is ready and listens on all ports, or until ctx ends.
+func (w *Watcher) wait(ctx context.Context, t *watched, p *progress) {
 	for began := time.Now(); ; {
 		w.mu.Lock()
 		ports := t.ports
 		w.mu.Unlock()
 		age := time.Since(began)
-		ready, silent := w.look(t, ports, age)
-		w.mu.Lock()
-		t.done = ready && samePorts(ports, t.ports)
-		done := t.done
-		w.mu.Unlock()
+		seen := w.look(t, ports)
+		news := p.next(seen, w.siblings.listenOnAny(t.service, seen.silent), age)
 		if ctx.Err() != nil {
 			return
 		}
-		now := &api.TaskReady{TaskId: t.id, Ready: done || t.wasReady, Silent: silent}
-		if done || !ready && (t.wasReady || age >= silentMax) && !proto.Equal(now, told) {
-			w.report(now)
-			told = now
+		if news != nil {
+			w.report(news)
 		}
+		w.mu.Lock()
+		t.done = p.isComplete() && samePorts(ports, t.ports)
+		done := t.done
+		w.mu.Unlock()
 		if done {
 			return
 		}
 		select {
-		case <-time.After(min(max(age/10, pauseMin), pauseMax)):
+		case <-time.After(min(max((age-p.changed)/10, pauseMin), pauseMax)):
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// look calls isReady for one task at a time. Then it waits for three times as long as that took.
-func (w *Watcher) look(t *watched, ports []*api.PortConfig, age time.Duration) (ready bool, silent []*api.HostPort) {
+// look calls sight for one task at a time. Then it waits for three times as long as that took.
+func (w *Watcher) look(t *watched, ports []*api.PortConfig) sight {
 	w.turn.Lock()
 	defer w.turn.Unlock()
 	began := time.Now()
 	defer func() { time.Sleep(3 * time.Since(began)) }()
-	return t.isReady(ports, age)
+	return t.sight(ports)
 }
 
-// isReady reports whether a task of this age is ready, and on which of its ports nothing listens.
-func (t *watched) isReady(ports []*api.PortConfig, age time.Duration) (ready bool, silent []*api.HostPort) {
+// sight reads where the task listens.
+func (t *watched) sight(ports []*api.PortConfig) (s sight) {
 	if !t.tables.readable || len(ports) == 0 {
-		return age >= silentMax || t.tables.readable && t.tables.any(), nil
+		return sight{listens: t.tables.readable && t.tables.any()}
 	}
 	for _, p := range ports {
-		if !t.tables.listens(p.GetProtocol(), netip.AddrPortFrom(t.address, uint16(p.GetTarget()))) {
-			silent = append(silent, &api.HostPort{Protocol: p.GetProtocol(), Port: p.GetTarget()})
+		target := &api.HostPort{Protocol: p.GetProtocol(), Port: p.GetTarget()}
+		switch {
+		case t.tables.listens(p.GetProtocol(), netip.AddrPortFrom(t.address, uint16(p.GetTarget()))):
+			s.listens = true
+		case !target.In(s.silent): // two published ports can have one target
+			s.silent = append(s.silent, target)
 		}
 	}
-	return len(silent) == 0, silent
+	s.listens = s.listens || t.inNetwork && t.tables.any()
+	return s
 }

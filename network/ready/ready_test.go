@@ -144,6 +144,7 @@ func TestWatch(t *testing.T) {
 		{Protocol: api.Protocol_PROTOCOL_TCP, Target: 80}, {Protocol: api.Protocol_PROTOCOL_UDP, Target: 53}, {Protocol: api.Protocol_PROTOCOL_TCP, Target: 443},
 	}
 	task := &api.Task{Id: "web", Address: "10.192.0.2"}
+	w.Know("older", &api.TaskEndpoint{Ready: true}) // it listens on all three, so the others wait for all three
 	if err := w.Watch(task, ports, path); err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +183,7 @@ func TestSilent(t *testing.T) {
 		ready := false
 		w := New(func(r *api.TaskReady) { ready = r.GetReady() })
 		began := time.Now()
-		if w.wait(t.Context(), &watched{ports: []*api.PortConfig{{Target: 80}}}); !ready {
+		if w.wait(t.Context(), &watched{ports: []*api.PortConfig{{Target: 80}}}, newProgress("", false)); !ready {
 			t.Fatal("not ready")
 		}
 		if d := time.Since(began); d < silentMax || d > silentMax+time.Second {
@@ -289,8 +290,8 @@ func TestQuietWaitsForHandshakes(t *testing.T) {
 	}
 }
 
-// TestSilentPorts: what is not ready after some time is reported with the ports on which nothing listens; a task that was ready stays so when its
-// service publishes another port, and that port is reported at once.
+// TestSilentPorts: a task that listens on one of its ports is ready, and is reported with the other
+// ports. A task that was ready stays so when its service publishes another port.
 func TestSilentPorts(t *testing.T) {
 	path := newNamespace(t)
 	reports := make(chan string, 10)
@@ -324,7 +325,7 @@ func TestSilentPorts(t *testing.T) {
 	open(t, path, "tcp", ":80")
 	open(t, path, "tcp", "127.0.0.1:443")
 	watch(http, https)
-	want("false 443/tcp")
+	want("true 443/tcp")
 	watch(http)
 	want("true")
 	watch(http, dns)

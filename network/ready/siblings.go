@@ -1,0 +1,63 @@
+package ready
+
+import (
+	"slices"
+	"sync"
+
+	"warden/api"
+)
+
+// siblings knows on which ports the ready tasks of each service listen, on all nodes. The zero value
+// knows no task. Safe for concurrent use.
+type siblings struct {
+	mu     sync.Mutex                   // guards what follows
+	tasks  map[string]*api.TaskEndpoint // the ready tasks, by ID
+	counts map[countOf]int
+}
+
+// countOf names the ready tasks of a service that do not listen on a port; without a port, all of them.
+type countOf struct {
+	service  string
+	protocol api.Protocol
+	port     uint32
+}
+
+// put replaces what is known of a task.
+func (s *siblings) put(id string, t *api.TaskEndpoint) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.tasks == nil {
+		s.tasks, s.counts = map[string]*api.TaskEndpoint{}, map[countOf]int{}
+	}
+	if old := s.tasks[id]; old != nil {
+		s.count(old, -1)
+		delete(s.tasks, id)
+	}
+	if t.GetReady() {
+		s.count(t, 1)
+		s.tasks[id] = t
+	}
+}
+
+func (s *siblings) count(t *api.TaskEndpoint, n int) {
+	add := func(p *api.HostPort) {
+		of := countOf{t.GetServiceId(), p.GetProtocol(), p.GetPort()}
+		if s.counts[of] += n; s.counts[of] == 0 {
+			delete(s.counts, of)
+		}
+	}
+	add(nil)
+	for _, p := range t.GetSilent() {
+		add(p)
+	}
+}
+
+// listenOnAny reports whether the service has ready tasks, and all of them listen on one of the
+// ports. A port that only some tasks open, such as that of an elected leader, does not count.
+func (s *siblings) listenOnAny(service string, ports []*api.HostPort) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.counts[countOf{service: service}] > 0 && slices.ContainsFunc(ports, func(p *api.HostPort) bool {
+		return s.counts[countOf{service, p.GetProtocol(), p.GetPort()}] == 0
+	})
+}
