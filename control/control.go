@@ -57,6 +57,9 @@ type Config struct {
 	Explain           func(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict         // which nodes would take a task; nil: unknown
 	CommonVersion     func() uint32                                                                                             // the newest apply version that all managers know; nil: unknown
 	Logger            *slog.Logger
+
+	// Obstacle returns what keeps this manager from leading or following, if the node knows; nil: it never does.
+	Obstacle func() error
 }
 
 // Server answers calls. Safe for concurrent use.

@@ -42,8 +42,10 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	states, err := s.nodeStates(ctx, v)
 	if err != nil {
 		r.Unwell = append(r.Unwell, "no leader answers: "+err.Error())
-		r.Notes = append(r.Notes, "if all managers have new addresses, give one of them to `wardenctl swarm reconnect`",
-			"if a majority of the managers is lost for good, stop this daemon and run `warden recover`")
+		if s.cfg.Obstacle == nil || s.cfg.Obstacle() == nil { // Otherwise the daemon names the cause, and these guesses would mislead.
+			r.Notes = append(r.Notes, "if all managers have new addresses, give one of them to `wardenctl swarm reconnect`",
+				"if a majority of the managers is lost for good, stop this daemon and run `warden recover`")
+		}
 		r.Notes = append(r.Notes, fmt.Sprintf("only the leader knows which nodes are up; everything else here is this manager's copy of the state, at index %d", r.AppliedIndex))
 	}
 	r.Nodes = states

@@ -87,6 +87,8 @@ type Daemon struct {
 	failed chan error      // what ends the daemon
 	counts counts
 
+	attempts attempts // to open a session
+
 	dir       stateDir
 	addresses addresses
 
@@ -241,11 +243,12 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 	return manager.Config{
 		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Listen: d.cfg.Listen,
 		Root: i.ownRoot, Handovers: i.keyHandovers, Sealer: sealer, Certificate: i.certificate,
-		Known:   func() *api.ManagerList { l, _ := i.known(); return l },
-		Lock:    func() *api.ManagerLock { return d.lockStatus(i) },
-		Address: func(inForce string) string { return d.addresses.now(i, inForce) },
-		Facts:   d.facts,
-		Logger:  d.logger,
+		Known:    func() *api.ManagerList { l, _ := i.known(); return l },
+		Lock:     func() *api.ManagerLock { return d.lockStatus(i) },
+		Address:  func(inForce string) string { return d.addresses.now(i, inForce) },
+		Facts:    d.facts,
+		Obstacle: d.obstacle,
+		Logger:   d.logger,
 	}
 }
 
@@ -316,6 +319,7 @@ func (d *Daemon) startAgent() {
 	if guard != nil {
 		guard()
 	}
+	d.attempts.ended() // What an earlier identity was told does not count.
 	i, offline := d.identity, d.openOffline()
 	id, _ := i.now()
 	var network agent.Network

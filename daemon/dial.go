@@ -51,13 +51,20 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 			if !stale { // A loose match does not count as contact with the cluster. The session counts: it brings a new list of managers.
 				i.heard()
 			}
-			return conn, info.NodeId, nil
+			session, err := awaitGreeting(ctx, conn, info.Address)
+			if err != nil { // The other managers judge by the same record.
+				d.attempts.ended(err)
+				return nil, "", err
+			}
+			d.attempts.ended()
+			return session, info.NodeId, nil
 		}
 		errs = append(errs, err)
 		if ctx.Err() != nil {
 			break
 		}
 	}
+	d.attempts.ended(errs...)
 	if len(errs) == 0 {
 		return nil, "", warden.Errorf(warden.CodeUnavailable, "dialling a manager", "no manager is known")
 	}

@@ -170,6 +170,9 @@ func afterLeaving(i *identity, kf *autolock.KeyFile, m *manager.Manager, told bo
 // Info says what the daemon is. It never fails.
 func (l *local) Info(_ context.Context, r *api.InfoRequest) (*api.InfoReply, error) {
 	info := l.d.info()
+	for _, err := range l.d.troubles() {
+		info.Troubles = append(info.Troubles, api.Detail(err))
+	}
 	if r.GetFacts() {
 		info.Facts = l.d.facts()
 	}

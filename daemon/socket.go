@@ -134,7 +134,8 @@ func (d *Daemon) socketServer() *grpc.Server {
 			if err != nil {
 				return nil, api.Error(err)
 			}
-			return m.Handler(c, ctx, dec, nil)
+			reply, err := m.Handler(c, ctx, dec, nil)
+			return reply, d.explain(err)
 		}
 	}
 	desc.Streams = append([]grpc.StreamDesc(nil), desc.Streams...)
@@ -144,7 +145,7 @@ func (d *Daemon) socketServer() *grpc.Server {
 			if err != nil {
 				return api.Error(err)
 			}
-			return m.Handler(c, stream)
+			return d.explain(m.Handler(c, stream))
 		}
 	}
 	s.RegisterService(&desc, nil)

@@ -68,6 +68,8 @@ type Report struct {
 	lock   *api.ManagerLock
 	alarms []*api.Alarm
 	next   chan struct{}
+
+	writeFailure string // why the manager cannot write its log; empty while it can
 }
 
 // newTable returns a table for a manager that does not lead yet.
@@ -102,7 +104,9 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		lock: &api.ManagerLock{NodeId: from, LockState: req.LockState, UnlockKeyId: req.UnlockKeyId, DekGeneration: req.DekGeneration}}
 	if len(req.Tasks) > 0 && req.LockState == "" { // a report of tasks only
 		r.lock, r.alarms = t.managers[from].lock, t.managers[from].alarms // nil where it has not reported yet
+		r.writeFailure = t.managers[from].writeFailure
 	} else {
+		r.writeFailure = warden.Cut(req.WriteFailure, 512)
 		t.hear(from, now)
 	}
 	t.managers[from] = r

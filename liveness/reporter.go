@@ -3,6 +3,7 @@ package liveness
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"time"
 
 	"warden"
@@ -91,6 +92,9 @@ func (r *Reporter) sync(ctx context.Context) error {
 	}
 	if r.cfg.Outlived != nil {
 		req.Outlived = r.cfg.Outlived()
+	}
+	if err := r.cfg.Store.WriteFailure(); err != nil {
+		req.WriteFailure = strings.ToValidUTF8(err.Error(), "")
 	}
 	reply, err := r.cfg.Send(ctx, req)
 	if err != nil {

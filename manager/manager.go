@@ -58,6 +58,8 @@ type Config struct {
 	Lock    func() *api.ManagerLock // how this node's own keys are sealed
 	Facts   func() *api.Facts       // of the daemon, for Status; nil: none
 	Logger  *slog.Logger
+	// Obstacle returns what keeps this manager from leading or following, if the node knows; nil: it never does.
+	Obstacle func() error
 
 	clock func() liveness.Reading // nil: the host's. In tests another
 }
@@ -193,6 +195,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.control = control.New(control.Config{
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: image.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
+		Obstacle: cfg.Obstacle,
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
 	m.cancel = cancel

@@ -83,7 +83,7 @@ func start(cfg Config, stores *Stores) (*Store, error) {
 	s := &Store{cfg: cfg, logger: cfg.Logger, machine: newMachine(stores.Require, cfg.Logger), done: make(chan struct{}), stopped: make(chan struct{}), nudge: make(chan struct{}, 1), witness: newWitness(cfg.Transport), beats: make(chan struct{}, 1)}
 	behind := *stores
 	stores = &behind
-	stores.Logs = newLogCache(&timedLogs{stores.Logs, &s.counts.appends})
+	stores.Logs = newLogCache(watchedLogs{&timedLogs{stores.Logs, &s.counts.appends}, &s.writeFailure})
 	s.stores = stores
 	var err error
 	s.raft, err = raft.NewRaft(raftConfig(cfg), s.machine, stores.Logs, stores.Stable, stores.Snapshots, s.witness)

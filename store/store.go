@@ -92,7 +92,8 @@ type Store struct {
 	leaderMu   sync.Mutex // guards leaderSubs
 	leaderSubs []chan struct{}
 
-	counts counts
+	counts       counts
+	writeFailure atomic.Pointer[error] // see WriteFailure
 }
 
 // applyQueueTimeout bounds how long a proposal waits to get into raft's queue.

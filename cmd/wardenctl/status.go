@@ -131,6 +131,9 @@ func (h *health) unwell(now time.Time) []string {
 	if len(reasons) > 0 && h.info.GetMessage() != "" {
 		reasons[0] += ": " + h.info.GetMessage()
 	}
+	for _, trouble := range h.info.GetTroubles() {
+		reasons = append(reasons, trouble.GetText())
+	}
 	if h.clusterErr != nil {
 		reasons = append(reasons, "the cluster's status is unknown: "+h.clusterErr.Error())
 	}
@@ -163,6 +166,8 @@ func (h *health) verdict(now time.Time) error {
 	case "running":
 		if h.info.GetNeedsApproval() {
 			hint = "on a manager, run `wardenctl node approve " + h.info.GetNodeId() + "`"
+		} else if troubles := h.info.GetTroubles(); len(troubles) > 0 {
+			hint = troubles[0].GetHint()
 		} else if h.info.GetSessionManager() == "" && h.info.GetRole() == api.Role_ROLE_WORKER {
 			hint = "start a manager; if all managers have new addresses, give this node one of them with `wardenctl swarm reconnect`"
 		}

@@ -1,0 +1,140 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"warden"
+)
+
+// greetingMax is how long a node waits for the first byte of a manager. A manager that refuses
+// the node may first catch up with the leader for a second.
+const greetingMax = 3 * time.Second
+
+// refusal says that a manager has proved who it is, and has then closed the connection without a
+// word. A manager gives no reason, but the way in which it closes narrows the reason down.
+type refusal struct {
+	address string
+	// alert is set if the manager has refused the certificate within the handshake. It refuses a
+	// key that is not the recorded one only after the handshake, and sends no alert then.
+	alert bool
+}
+
+func (r refusal) Error() string {
+	if r.alert {
+		return "the manager at " + r.address + " refuses this node's certificate"
+	}
+	return "the manager at " + r.address + " closed the connection after the handshake"
+}
+
+// greeted is a connection whose first byte has been read ahead.
+type greeted struct {
+	net.Conn
+	from io.Reader
+}
+
+func (c greeted) Read(p []byte) (int, error) { return c.from.Read(p) }
+
+// awaitGreeting returns the connection once the manager has let this node in. In TLS 1.3 a client
+// learns that only from its first read. A manager that is just slow gets the benefit of the doubt.
+// Errors: a refusal; conn is closed then.
+func awaitGreeting(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, greetingMax)
+	interrupted := make(chan struct{})
+	context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Now()); close(interrupted) })
+	first := make([]byte, 1)
+	n, err := conn.Read(first)
+	cancel()
+	<-interrupted
+	if n == 0 && !errors.Is(err, os.ErrDeadlineExceeded) {
+		conn.Close()
+		return nil, warden.Recode(warden.CodeUnavailable, "opening a session", refusal{address, isAlert(err)})
+	}
+	_ = conn.SetReadDeadline(time.Time{}) // If this fails, so does the next read.
+	return greeted{conn, io.MultiReader(bytes.NewReader(first[:n]), conn)}, nil
+}
+
+// isAlert reports whether the other side has sent a TLS alert. crypto/tls has no type for that.
+func isAlert(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error"
+}
+
+// attempts remembers how this node's last attempts to open a session ended. Its zero value is
+// ready. Safe for concurrent use.
+type attempts struct {
+	mu       sync.Mutex // guards the rest
+	failures []error    // of the last attempt, one for each manager that was dialled
+	refusals int        // consecutive attempts that ended in a refusal
+}
+
+// ended notes the failures of an attempt. An attempt that succeeded has none.
+func (a *attempts) ended(failures ...error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.failures = failures
+	if _, refused := errors.AsType[refusal](errors.Join(failures...)); refused {
+		a.refusals++
+	} else {
+		a.refusals = 0
+	}
+}
+
+// refused returns why the managers keep refusing this node, or nil. One refusal means little: a
+// manager that stops closes its connections in the same way.
+func (a *attempts) refused(nodeID string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.refusals < 2 {
+		return nil
+	}
+	const stale = "this node's state directory comes from an old disk image or backup, or the managers were restored from a backup"
+	rejoin := "run `wardenctl swarm leave --force` here and join again with a new token. " +
+		"Unless this node also runs on another host, remove its record with `wardenctl node rm --force " + nodeID + "` on a manager. " +
+		"If nothing was restored or copied, someone else may have this node's key: add --compromised"
+	r, _ := errors.AsType[refusal](errors.Join(a.failures...))
+	if r.alert {
+		return warden.Hint(warden.Errorf(warden.CodeUnauthentic, "", "%w: either the clock of one of them is wrong, or %s", r, stale),
+			"compare the two clocks. If they agree, "+rejoin)
+	}
+	return warden.Hint(warden.Errorf(warden.CodeWrongKey, "", "the manager at %s refuses this node's key, since the cluster has recorded another one: %s", r.address, stale), rejoin)
+}
+
+// unreached returns why the last attempt reached no manager, or nil. The hint is for the manager
+// that has answered, if one has.
+func (a *attempts) unreached() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.failures) == 0 {
+		return nil
+	}
+	hint := "start or unlock a manager, and check that no firewall blocks its port. If all managers have new addresses, give this node one of them with `wardenctl swarm reconnect`"
+	var texts []string
+	for _, err := range a.failures {
+		text := err.Error()
+		switch code := warden.CodeOf(err); {
+		case errors.As(err, new(refusal)):
+			hint = "repeat the command in a few seconds: if the manager keeps refusing this node, the status says why"
+		case isAlert(err):
+			text += " (the manager runs, but takes no nodes while it has no leader)"
+			hint = "run `wardenctl status` on a manager: it says why the managers have no leader"
+		case code == warden.CodeUnavailable || code == warden.CodeTimeout:
+		case code == warden.CodeClock:
+			hint = "correct the clock of this host or of the manager"
+		case code == warden.CodeWrongKey:
+			hint = "the manager may have renewed its key while this node was cut off. This node accepts the new key " + warden.FormatSpan(warden.PinStale) + " after its last contact"
+		default:
+			hint = "this node does not trust the host that answers there. If the managers have moved, name one with `wardenctl swarm reconnect`. " +
+				"If the cluster was replaced, run `wardenctl swarm leave --force` and join again"
+		}
+		texts = append(texts, text)
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "this node reaches no manager", "%s", strings.Join(texts, "; ")), hint)
+}

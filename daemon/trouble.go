@@ -1,0 +1,151 @@
+package daemon
+
+import (
+	"cmp"
+	"crypto/x509"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/manager"
+)
+
+// troubles returns what keeps this node from working, as far as the node itself can tell. Each
+// trouble has a hint, and a cause comes before its effects.
+func (d *Daemon) troubles() []error {
+	d.mu.Lock()
+	i, m, a, k := d.identity, d.manager, d.agent, d.keeper
+	d.mu.Unlock()
+	if i == nil || a == nil {
+		return nil
+	}
+	id, leaf := i.now()
+	var cannotWrite, connection, expired, disk, lock error
+	if m != nil {
+		cannotWrite = d.dir.cannotWrite(m)
+	}
+	if session, _ := a.Session(); session == "" {
+		connection = d.attempts.refused(id.NodeID)
+		if connection == nil && leaf.Role != ca.RoleManager { // A manager's status says more about the other managers.
+			connection = d.attempts.unreached()
+		}
+	}
+	if k != nil && k.trouble() != "" {
+		lock = warden.Hint(warden.Errorf(warden.CodeInternal, "", "%s", k.trouble()), "remove the cause: the manager then continues by itself")
+	}
+	if m != nil || connection == nil && !a.NeedsApproval() { // Otherwise a worker cannot know whether the CA was replaced.
+		expired = expiredCA(i, m, time.Now())
+	}
+	if cannotWrite == nil {
+		disk = d.dir.unwritable()
+	}
+	return slices.DeleteFunc([]error{cannotWrite, connection, expired, disk, lock}, func(err error) bool { return err == nil })
+}
+
+// obstacle returns the trouble that keeps this manager from leading or from following a leader, or
+// nil. While there is one, advice for a lost majority would mislead.
+func (d *Daemon) obstacle() error {
+	d.mu.Lock()
+	i, m := d.identity, d.manager
+	d.mu.Unlock()
+	if i == nil || m == nil {
+		return nil
+	}
+	id, leaf := i.now()
+	err := cmp.Or(d.dir.cannotWrite(m), d.attempts.refused(id.NodeID))
+	if err != nil || m.Store().IsLeader() { // The leader needs no certificate to serve its own socket.
+		return err
+	}
+	now := time.Now()
+	if err := expiredCA(i, m, now); err != nil || m.Store().Leader() == "" || !now.After(leaf.NotAfter) {
+		return err
+	}
+	return warden.Hint(warden.Errorf(warden.CodeExpired, "", "this manager's certificate expired at %s, so the leader refuses its requests", warden.FormatTime(leaf.NotAfter)),
+		"check this host's clock. If the clock is right, the manager renews its certificate within a minute")
+}
+
+// explain puts this manager's obstacle before the error of a call that the obstacle may have caused.
+// The code stays. Both errors are gRPC statuses.
+func (d *Daemon) explain(err error) error {
+	failure := api.FromError(err)
+	switch warden.CodeOf(failure) {
+	case warden.CodeNoLeader, warden.CodeNotLeader, warden.CodeUnavailable, warden.CodeTimeout, warden.CodeInternal:
+		if cause := d.obstacle(); cause != nil {
+			return api.Error(warden.Hint(warden.Wrap(cause.Error(), failure), warden.HintOf(cause)))
+		}
+	}
+	return err
+}
+
+// cannotWrite returns why the manager cannot write its log, or nil.
+func (s stateDir) cannotWrite(m *manager.Manager) error {
+	err := m.Store().WriteFailure()
+	if err == nil {
+		return nil
+	}
+	const op = "this manager cannot write its log"
+	if cause := s.unwritable(); cause != nil {
+		return warden.Wrap(op, cause)
+	}
+	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+		return warden.Wrap(op, s.full())
+	}
+	return warden.Hint(warden.Wrap(op, err), "check the disk of "+s.path+" and the kernel's log. Then restart the daemon")
+}
+
+// unwritable returns why the file system of the state directory takes no writes, or nil.
+func (s stateDir) unwritable() error {
+	var fs unix.Statfs_t
+	switch {
+	case unix.Statfs(s.path, &fs) != nil:
+	case fs.Flags&unix.ST_RDONLY != 0:
+		return warden.Hint(warden.Errorf(warden.CodeInternal, "", "the disk of %s is read-only", s.path),
+			"the kernel's log says why. Repair the file system, mount it for writing, and restart the daemon")
+	case fs.Blocks > 0 && fs.Bavail*uint64(fs.Bsize) < room:
+		return s.full()
+	case fs.Files > 0 && fs.Ffree == 0:
+		return warden.Hint(warden.Errorf(warden.CodeInternal, "", "the disk of %s has no free inodes", s.path), s.makeRoom())
+	}
+	return nil
+}
+
+func (s stateDir) full() error {
+	return warden.Hint(warden.Errorf(warden.CodeInternal, "", "the disk of %s is full", s.path), s.makeRoom())
+}
+
+func (s stateDir) makeRoom() string {
+	return "make room on that disk, but delete nothing in " + s.path + ". The node then continues by itself"
+}
+
+// expiredCA returns an error if this node's certificate has expired together with the issuing CA,
+// so that no renewal can help. m is nil on a worker.
+func expiredCA(i *identity, m *manager.Manager, now time.Time) error {
+	own := i.certificate()
+	if !now.After(own.Leaf.NotAfter) {
+		return nil
+	}
+	issuing, effect := own.Certificate[1], "so this node's certificate was not renewed"
+	hint := "`wardenctl status` on a manager says how to replace the issuing CA"
+	if m != nil && m.Store().View().Cluster() != nil {
+		v := m.Store().View()
+		issuing, effect = v.Cluster().GetIssuingCert(), "so the managers refuse each other's requests, and no node gets tasks"
+		hint = v.Cluster().HowToRotateIssuing()
+		if now.After(i.ownRoot().NotAfter) {
+			hint = "replace the root CA, which has expired too: see `wardenctl swarm ca --help`"
+		}
+		if !m.Store().IsLeader() {
+			hint = "on the leader, " + cmp.Or(v.Node(m.Store().Leader()).GetHostname(), "when there is one") + ", " + hint
+		}
+	}
+	cert, err := x509.ParseCertificate(issuing)
+	if err != nil || !now.After(cert.NotAfter) {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeExpired, "", "the issuing CA expired at %s, %s", warden.FormatTime(cert.NotAfter), effect),
+		"this host's clock says "+warden.FormatTime(now)+". If that is right: "+hint+". Nodes then renew their certificates within a minute")
+}
