@@ -174,8 +174,8 @@ func (s *Store) load() error {
 		s.images[r.Digest] = r
 	}
 	raw, err := os.ReadFile(s.path(namesFile))
-	if err == nil {
-		err = json.Unmarshal(raw, &s.names)
+	if err == nil && json.Unmarshal(raw, &s.names) != nil { // The next pull of each name writes it again.
+		clear(s.names)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return warden.Hint(fmt.Errorf("reading %s: %w", s.path(namesFile), err), "remove the file: it only says by which names images were got")

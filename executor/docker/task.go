@@ -94,7 +94,8 @@ func loadRecord(dir string) (r record, err error) {
 		return r, err
 	}
 	if err := json.Unmarshal(b, &r); err != nil || r.Container == "" {
-		return r, warden.Errorf(warden.CodeCorrupt, "reading the task's record", "%s does not parse", filepath.Join(dir, recordFile))
+		return r, warden.Hint(warden.Errorf(warden.CodeCorrupt, "reading the task's record", "%s does not parse", filepath.Join(dir, recordFile)),
+			"delete the file and start the daemon again: it removes the container, and the service replaces the task")
 	}
 	return r, nil
 }

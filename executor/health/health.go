@@ -92,15 +92,18 @@ func (r record) save(dir string) error {
 func Follow(ctx context.Context, dir string, f func(executor.Health)) error {
 	const op = "checking the task's health"
 	b, err := os.ReadFile(filepath.Join(dir, recordFile))
-	if errors.Is(err, fs.ErrNotExist) {
+	_, socketErr := os.Lstat(filepath.Join(dir, socketFile))
+	noSocket := errors.Is(socketErr, fs.ErrNotExist)
+	if errors.Is(err, fs.ErrNotExist) && noSocket {
 		return nil // it has no health check, or is gone
 	}
-	var r record
-	if err == nil {
-		err = json.Unmarshal(b, &r)
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	var r record
+	if json.Unmarshal(b, &r) != nil || noSocket { // The task would otherwise run unchecked for ever.
+		f(executor.Health{State: executor.HealthUnhealthy, Failure: "a file of the health check on the node is missing or damaged"})
+		return nil
 	}
 	f(r.Known)
 	c := checks{plan: complete(r.Plan), known: r.Known}

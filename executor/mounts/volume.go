@@ -95,6 +95,9 @@ func admit(path string, m taskspec.Mount) error {
 		return err
 	}
 	cluster, zone, _ := strings.Cut(string(owner), "/")
+	if zone == "" { // The advice below would destroy data that may be this zone's own.
+		return warden.Errorf(warden.CodeCorrupt, "", "volume %s of this node has lost the name of its zone: if its data belongs to zone %s, delete the file %s", m.Source, m.Zone, file)
+	}
 	if cluster != m.Cluster {
 		zone += " of another cluster"
 	}

@@ -35,10 +35,10 @@ const (
 // directory reads holes, too.
 func makeBlank(dir string, size int64) (string, error) {
 	path := filepath.Join(dir, fmt.Sprintf("%s-%d", blankFile, size))
-	if _, err := os.Stat(path); err == nil {
-		return path, nil
-	}
 	temp := path + ".new"
+	if whole, err := unpack(path, temp); err == nil { // A file that is missing or cut short is made anew.
+		return path, errors.Join(whole.Close(), os.Remove(temp))
+	}
 	f, err := os.Create(temp)
 	if err != nil {
 		return "", err

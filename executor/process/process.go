@@ -523,7 +523,7 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 	t := &task{e: e, id: id, dir: filepath.Join(e.dir, id), cgroup: e.cgroupOf(id), done: make(chan struct{})}
 	var r record
 	err := readJSON(t.dir, recordFile, &r)
-	for deadline := time.Now().Add(startTime); err != nil && locked(t.dir) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(startTime); errors.Is(err, fs.ErrNotExist) && locked(t.dir) && time.Now().Before(deadline); {
 		if !warden.Sleep(ctx, 10*time.Millisecond) { // a supervisor whose daemon died just now
 			return nil, ctx.Err()
 		}
@@ -531,7 +531,8 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 	}
 	if err != nil {
 		if locked(t.dir) {
-			return nil, warden.Errorf(warden.CodeInternal, "adopting task "+id, "its supervisor runs but has written no record: %w", err)
+			return nil, warden.Hint(warden.Errorf(warden.CodeCorrupt, "adopting task "+id, "its supervisor runs, but %s is missing or damaged: %w", filepath.Join(t.dir, recordFile), err),
+				"end the task with `fuser -k "+filepath.Join(t.dir, lockFile)+"`, or reboot the host. Then start the daemon again: the service replaces the task")
 		}
 		return nil, t.wipe()
 	}

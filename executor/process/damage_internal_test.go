@@ -1,0 +1,56 @@
+package process
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"warden"
+)
+
+// TestBlankCutShort: with a damaged file, tasks would get file systems without a size limit.
+func TestBlankCutShort(t *testing.T) {
+	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
+		t.Skip("there is no mkfs.ext4")
+	}
+	dir := t.TempDir()
+	for _, size := range []int64{0, 100} {
+		path, err := makeBlank(dir, 64<<20)
+		if err == nil {
+			err = os.Truncate(path, size)
+		}
+		if err == nil {
+			_, err = makeBlank(dir, 64<<20)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		whole, err := unpack(path, filepath.Join(t.TempDir(), "copy"))
+		if err != nil {
+			t.Fatalf("unpack after the file was cut to %d bytes = %v", size, err)
+		}
+		whole.Close()
+	}
+}
+
+// TestDamagedRecordOfARunningTask: the daemon cannot take the task over, and says what to do.
+func TestDamagedRecordOfARunningTask(t *testing.T) {
+	e, id := &Executor{dir: t.TempDir()}, warden.NewID()
+	dir := filepath.Join(e.dir, id)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	lock, err := lockDir(dir) // A supervisor holds it for as long as it runs.
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	if err := os.WriteFile(filepath.Join(dir, recordFile), []byte(`{"TaskID":`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := e.Adopt(t.Context()); warden.CodeOf(err) != warden.CodeCorrupt || !strings.Contains(warden.HintOf(err), lock.Name()) {
+		t.Errorf("Adopt() = %v, hint %q; want [corrupt] and how to end the task", err, warden.HintOf(err))
+	}
+}
