@@ -99,6 +99,9 @@ func run(ctx context.Context, version string, logger *slog.Logger, ready func())
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
+	l.(*net.UnixListener).SetUnlinkOnClose(false) // By then the name may be that of a successor's socket.
+	ctx, cancel := whileReachable(ctx, logger)
+	defer cancel()
 	leaveUnit(ctx, logger)
 	k := newKeeper(version, logger)
 	defer k.close()

@@ -257,6 +257,9 @@ func (h *Host) commit() error {
 	h.cutter.cut(sweep{gone: h.cluster.gone, parting: h.cluster.parting, udp: redirects})
 	clear(h.cluster.gone)
 	clear(h.cluster.parting)
+	if err != nil && h.forgetVanished() {
+		return h.commit()
+	}
 	return err
 }
 

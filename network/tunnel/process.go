@@ -190,6 +190,11 @@ func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 		return nil, errors.New("this program does not call tunnel.Main")
 	}
 	dev, err := openTUN(name)
+	if errors.Is(err, unix.EBUSY) { // A process whose socket was deleted has the device. It ends with the device.
+		if err = netlink.LinkDel(&netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}}); err == nil {
+			dev, err = openTUN(name)
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("making the device %s: %w", name, err)
 	}

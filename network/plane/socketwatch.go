@@ -1,0 +1,34 @@
+package plane
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"time"
+
+	"warden"
+)
+
+// socketLook is how often the process looks whether its socket still has a name.
+const socketLook = time.Second
+
+// whileReachable returns a context that ends when the socket file was deleted or replaced. No
+// daemon can reach the process then, and the process would keep its successor from the network.
+func whileReachable(ctx context.Context, logger *slog.Logger) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	own, err := os.Lstat(socketFile)
+	if err != nil {
+		return ctx, cancel
+	}
+	go func() { // ends with ctx
+		for warden.Sleep(ctx, socketLook) {
+			if now, err := os.Lstat(socketFile); errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(own, now) {
+				logger.Warn("the network process ends, because its socket was deleted; the daemon starts another one")
+				cancel()
+			}
+		}
+	}()
+	return ctx, cancel
+}
