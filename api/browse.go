@@ -55,7 +55,7 @@ var filters = map[Kind][]filter{
 		}},
 		{"service", func(l *Line, want string) bool { return strings.HasPrefix(l.Object.GetTask().GetServiceName(), want) }},
 		{"desired-state", func(l *Line, want string) bool {
-			return strings.EqualFold(l.Object.GetTask().GetDesiredState().Word(), want)
+			return strings.EqualFold(l.Object.GetTask().ShownDesiredState().Word(), want)
 		}},
 		{"zone", func(l *Line, want string) bool {
 			return strings.EqualFold(l.Object.GetTask().GetSpec().GetZone(), want)
@@ -134,6 +134,19 @@ func (t *Task) Reason() string {
 		return st.GetMessage()
 	}
 	return ""
+}
+
+// ShownDesiredState returns the desired state as users see it. The record of a task that has ended
+// for good keeps the desired state TASK_RUNNING, because the task still fills its slot. Users see
+// TASK_COMPLETE if such a task has done its work, and otherwise TASK_SHUTDOWN. Pure.
+func (t *Task) ShownDesiredState() TaskState {
+	switch state := t.GetStatus().GetState(); {
+	case t.GetDesiredState() != TaskState_TASK_RUNNING || !state.Ended():
+		return t.GetDesiredState()
+	case state == TaskState_TASK_COMPLETE:
+		return TaskState_TASK_COMPLETE
+	}
+	return TaskState_TASK_SHUTDOWN
 }
 
 // CompareTasks orders tasks as lists do: by service and slot, the newest task of a slot first. A change of a task never moves it. Pure.

@@ -17,7 +17,7 @@ func Task(t *api.Task) Object {
 		Member{"ServiceName", t.GetServiceName()},
 		Member{"Slot", t.GetSlot()},
 		Member{"NodeID", t.GetNodeId()},
-		Member{"DesiredState", t.GetDesiredState().Word()},
+		Member{"DesiredState", t.ShownDesiredState().Word()},
 		Member{"Status", Object{
 			{"Timestamp", Stamp(st.GetTimeNs())},
 			{"State", st.GetState().Word()},
@@ -44,6 +44,9 @@ func Task(t *api.Task) Object {
 	}
 	if t.GetAttempts() > 0 {
 		view = append(view, Member{"Attempts", t.GetAttempts()}, Member{"AttemptsSince", Stamp(t.GetAttemptsSinceNs())})
+	}
+	if at := t.GetMovingSinceNs(); at != 0 {
+		view = append(view, Member{"MovingSince", Stamp(at)})
 	}
 	if l := t.GetLogin(); l != nil {
 		view = append(view, Member{"Login", Object{{"SecretID", l.GetSecretId()}, {"SecretName", l.GetSecretName()}, {"Version", l.GetVersion()}}})

@@ -81,7 +81,7 @@ func (f *listFlags) print(c *cli, l listing) error {
 func (f *listFlags) request(kind api.Kind) (*api.BrowseRequest, error) {
 	wanted, err := parseFilters(f.filters, api.FilterKeys(kind)...)
 	if err == nil && kind == api.Kind_KIND_TASK {
-		err = wanted.oneOf("desired-state", "running", "shutdown")
+		err = wanted.oneOf("desired-state", "running", "shutdown", "complete")
 	}
 	if err == nil && kind == api.Kind_KIND_NODE {
 		err = wanted.oneOf("role", "manager", "worker")

@@ -90,7 +90,7 @@ func taskListing(tasks *lines, flags *listFlags, now time.Time) listing {
 		return row{
 			"ID": flags.id(t.GetId()), "Name": shown, "Image": flags.image(t.GetSpec().GetImage()), "Node": node, "NodeID": t.GetNodeId(),
 			"Service": service, "Slot": fmt.Sprint(t.GetSlot()), "Zone": t.GetSpec().GetZone(),
-			"DesiredState": title(t.GetDesiredState().Word()), "CurrentState": currentState(t, now), "UpToDate": fresh, "Address": t.GetAddress(), "Error": t.Reason(),
+			"DesiredState": title(t.ShownDesiredState().Word()), "CurrentState": currentState(t, now), "UpToDate": fresh, "Address": t.GetAddress(), "Error": t.Reason(),
 		}
 	})
 	return l
