@@ -47,7 +47,7 @@ func (x *tx) updateFollowers(secretID string) {
 // works, as far as known; else that which worked before it stays.
 func (x *tx) beginUpdate(old, next *api.Service) {
 	status := old.GetUpdateStatus()
-	if old != nil && (status == nil || status.GetRebalances() || !status.GetState().Paused() && (status.GetSteady() || x.proven(old))) {
+	if old != nil && (status == nil || status.GetRebalances() || !status.GetState().Paused() && (status.GetSteady() || x.proven(old) || x.fallback(old, next))) {
 		next.Previous = &api.PreviousSpec{Spec: old.GetSpec(), SpecVersion: old.GetSpecVersion()}
 		for _, r := range old.GetSpec().GetTask().Files() {
 			next.Previous.SecretVersions = append(next.Previous.SecretVersions, cmp.Or(r.GetVersion(), x.currentVersion(r.GetSecretId())))
@@ -65,6 +65,28 @@ func (x *tx) proven(s *api.Service) bool {
 	return slices.ContainsFunc(list[*api.Task](x.txn, api.Kind_KIND_TASK, byService, s.GetId()), func(t *api.Task) bool {
 		return t.GetSpecVersion() == s.GetSpecVersion() && t.Serves() && t.GetRunningNs() > 0 && x.now-t.GetRunningNs() >= int64(s.Policy().Monitor())
 	})
+}
+
+// fallback reports whether the update to next may go back to what old asks for, although no task has
+// run that for long. That needs a service without an earlier version that worked, such as a new one.
+// One task that takes connections at its first attempt is then enough. If next asks for a rollback
+// on failure, it is also enough that no task has failed or lacked a node.
+func (x *tx) fallback(old, next *api.Service) bool {
+	if x.version() < warden.FallbackVersion || old.GetPrevious() != nil || old.GetSpec().GetMode().Job() {
+		return false
+	}
+	spec := api.Resolve(old.GetSpec().GetTask(), x.currentVersion)
+	changed, troubled := api.Changes(spec), false
+	for _, t := range list[*api.Task](x.txn, api.Kind_KIND_TASK, byPresent, old.GetId()) {
+		switch {
+		case t.GetDesiredState() != api.TaskState_TASK_RUNNING || changed(t.GetSpec()):
+		case t.GetRestarts() > 0, t.GetStatus().GetReasonClass() != "", t.GetStatus().GetState().Ended() && !api.Finished(spec, t):
+			troubled = true
+		case t.Serves():
+			return true
+		}
+	}
+	return !troubled && next.GetSpec().GetUpdate().GetFailureAction() == api.FailureAction_FAILURE_ACTION_ROLLBACK
 }
 
 // rebalance begins to move tasks of the service to nodes that should have them. It returns the service's version.
