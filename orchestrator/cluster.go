@@ -30,6 +30,8 @@ type cluster struct {
 	slot      func(serviceID string, slot uint64) []*api.Task // nil: whoever asks has all tasks
 	volumes   func(name string) []*api.Volume                 // of all nodes; nil: there are none
 	addresses func(nodeID string) int
+	present   func() []*api.Task // of all services; it may leave out the past ones
+	version   uint32             // of the rules in force
 	hosts     map[string]*host
 	zones     map[string]*api.Zone // see zoneOf
 	groups    map[groupKey]*group
@@ -95,7 +97,7 @@ func newCluster(in Input) *cluster {
 	return &cluster{ids: ids, volumes: func(name string) []*api.Volume { return volumes[name] }, tasks: func(id string) []*api.Task { return byNode[id] }, addresses: in.Addresses, zone: func(name string) *api.Zone { return zones[name] }, strategy: in.Strategy, services: func() []*api.Service { return in.Services }, service: func(id string) *api.Service { return services[id] }, opens: in.Opens,
 		named: func(name string) bool { return names[name] },
 		live:  in.Liveness, record: func(id string) *api.Node { return nodes[id] }, secret: func(id string) *api.Secret { return secrets[id] },
-		exists: in.Versions}
+		exists: in.Versions, present: func() []*api.Task { return in.Tasks }, version: in.ApplyVersion}
 }
 
 // host returns the node; nil where there is none.
@@ -168,7 +170,7 @@ func sameNode(a, b *api.Node) bool {
 		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
 		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() && maps.Equal(d.GetGenericResources(), e.GetGenericResources()) &&
 		abilities(d) == abilities(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble() &&
-		(d.GetApplyVersion() >= warden.ContainersVersion) == (e.GetApplyVersion() >= warden.ContainersVersion)
+		d.GetApplyVersion() == e.GetApplyVersion()
 }
 
 // connects returns the ability to connect tasks where the node has it.
@@ -254,7 +256,8 @@ func (c *cluster) group(t *api.Task) *group {
 	if spec.GetContainer() != nil || spec.GetHealth() != nil || spec.GetResources().GetLimitPids() != 0 || len(spec.GetConfigs())+len(spec.GetMounts()) > 0 {
 		g.Needs |= scheduler.Contain
 	}
-	if spec.Values(0).Container.NodeCapability() != "" {
+	container := spec.Values(0).Container
+	if container.NodeCapability() != "" {
 		g.Needs |= scheduler.Grant
 	}
 	if why := offPolicy(c.zone(spec.GetZone()), spec); why != "" {
@@ -397,10 +400,16 @@ func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 	if ok {
 		return ""
 	}
-	bare := g.Group
-	bare.Constraints = nil
-	if ok, _ := scheduler.Belongs(n.Node, bare); ok && w.meets(n) {
+	if g.admits(n) && w.meets(n) {
 		return ""
 	}
 	return "its node is " + reason
+}
+
+// admits reports whether the group's zone and secrets allow its tasks on the node.
+func (g *group) admits(n *host) bool {
+	bare := g.Group
+	bare.Constraints = nil
+	ok, _ := scheduler.Belongs(n.Node, bare)
+	return ok
 }

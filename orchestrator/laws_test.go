@@ -1,6 +1,7 @@
 package orchestrator_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"warden"
 	"warden/api"
 	"warden/store"
 	"warden/store/storetest"
@@ -17,6 +19,7 @@ import (
 // Whatever happens to a cluster, in whatever order, the commands that come of it pass the rules, there is soon nothing more to
 // do, and every service has what it wants: replicas tasks, fewer only by those that ended for good, each in its own slot and
 // on a node that it may be on. While an update starts new tasks first, a slot may have an old one as well.
+// So it may during a handover, when the old one is on a node that it has to leave.
 func TestReconcileLaws(t *testing.T) {
 	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -112,6 +115,18 @@ func workers(v *store.View) []*api.Node {
 	return slices.DeleteFunc(v.Nodes(), func(n *api.Node) bool { return n.Role != api.Role_ROLE_WORKER })
 }
 
+func startsFirst(p *api.UpdatePolicy) bool {
+	return p.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST
+}
+
+// handsOver reports whether the task serves while its slot has a successor whose time is not over.
+func (b *bed) handsOver(s *api.Service, x *api.Task) bool {
+	return startsFirst(s.Spec.Update) && x.Serves() && slices.ContainsFunc(b.s.View().TasksBySlot(s.Id, x.Slot), func(next *api.Task) bool {
+		since := cmp.Or(next.MovingSinceNs, next.Meta.CreatedNs)
+		return next.Id != x.Id && next.DesiredState == api.TaskState_TASK_RUNNING && b.now.UnixNano()-since < int64(warden.UpdateDeadline)
+	})
+}
+
 func check(t *rapid.T, b *bed) {
 	view := b.s.View()
 	for _, s := range view.Services() {
@@ -120,7 +135,7 @@ func check(t *rapid.T, b *bed) {
 			if x.DesiredState != api.TaskState_TASK_RUNNING {
 				continue
 			}
-			if slots[x.Slot]++; slots[x.Slot] > 2 || slots[x.Slot] == 2 && s.Policy().GetOrder() != api.UpdateOrder_UPDATE_ORDER_START_FIRST {
+			if slots[x.Slot]++; slots[x.Slot] > 2 || slots[x.Slot] == 2 && !startsFirst(s.Policy()) && !startsFirst(s.Spec.Update) {
 				t.Fatalf("service %s: %d tasks in slot %d", s.Spec.Name, slots[x.Slot], x.Slot)
 			}
 			if x.Status.State.Ended() {
@@ -130,9 +145,12 @@ func check(t *rapid.T, b *bed) {
 				continue
 			}
 			n := view.Node(x.NodeId)
-			if n == nil || n.Zone != x.Spec.Zone || n.Availability == api.Availability_AVAILABILITY_DRAIN || b.live[n.Id] == api.Liveness_LIVENESS_DOWN ||
-				len(x.Spec.Constraints) > 0 && n.Labels["a"] == "b" {
+			if n == nil || n.Zone != x.Spec.Zone || b.live[n.Id] == api.Liveness_LIVENESS_DOWN {
 				t.Fatalf("task %v may not be on %v", x, n)
+			}
+			leaves := n.Availability == api.Availability_AVAILABILITY_DRAIN || n.Leaves() || len(x.Spec.Constraints) > 0 && n.Labels["a"] == "b"
+			if leaves && !b.handsOver(s, x) {
+				t.Fatalf("task %v has to leave %v", x, n)
 			}
 		}
 		if len(slots) != int(s.Spec.Replicas) {

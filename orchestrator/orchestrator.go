@@ -19,6 +19,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"warden"
@@ -54,6 +55,7 @@ type Orchestrator struct {
 	waiting  map[string]uint64       // IDs of the tasks that wait for a node, and the versions that were seen
 	rolling  map[string]bool         // IDs of services whose older tasks are being replaced
 	global   map[string]bool         // IDs of services that have a task on each node
+	short    map[string]bool         // IDs of services whose update has tasks without a node
 	wakes    map[string]int64        // by service ID: when to look at it again, in command time
 	starts   int64                   // when the next back-off is over, in command time; 0: none waits for that
 	refusals int                     // passes in a row of which something was refused
@@ -71,7 +73,7 @@ func New(cfg Config) *Orchestrator {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	return &Orchestrator{cfg: cfg, failures: make(failures), nodes: make(map[string]*api.Node), live: make(map[string]api.Liveness),
-		waiting: make(map[string]uint64), rolling: make(map[string]bool), global: make(map[string]bool), wakes: make(map[string]int64)}
+		waiting: make(map[string]uint64), rolling: make(map[string]bool), global: make(map[string]bool), short: make(map[string]bool), wakes: make(map[string]int64)}
 }
 
 // Run works until ctx ends, which is how the caller says that this manager leads no more; then it returns nil. Each change of a
@@ -295,6 +297,11 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 	if done {
 		o.remember(steps)
 	}
+	if len(steps) > 0 { // the steps may have changed which slots are vacancies
+		for id := range o.short {
+			o.wakes[id] = now.UnixNano()
+		}
+	}
 	switch {
 	case lost:
 		o.unsure = true
@@ -339,6 +346,7 @@ func (o *Orchestrator) reread(v *store.View) {
 	o.looked = o.cfg.Now()
 	clear(o.rolling)
 	clear(o.global)
+	clear(o.short)
 	clear(o.wakes)
 	clear(o.waiting)
 	for _, t := range v.Tasks() {
@@ -362,7 +370,7 @@ func (o *Orchestrator) record(v *store.View, id string) *api.Node {
 func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 	c := &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) }, record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) api.Liveness { return o.live[id] },
 		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
-		named: func(name string) bool { return v.ServiceByName(name) != nil }}
+		named: func(name string) bool { return v.ServiceByName(name) != nil }, present: sync.OnceValue(v.PresentTasks), addresses: addresses(v), version: v.ApplyVersion()}
 	c.slots = o.slots
 	c.take(o.hosts)
 	defer func() { o.hosts, o.slots = c.hosts, c.slots }()
@@ -376,9 +384,12 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 				todo.service(id)
 			}
 		}
+		for id := range o.short {
+			todo.service(id)
+		}
 		present := v.PresentByService
 		if len(o.waiting) > 0 { // then all are needed anyway
-			tasks = v.PresentTasks()
+			tasks = c.present()
 			present = func(id string) []*api.Task { return ofService(tasks, id) }
 		}
 		for _, id := range slices.Sorted(maps.Keys(todo.services)) {
@@ -389,12 +400,14 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 			delete(o.wakes, id)
 			delete(o.rolling, id)
 			delete(o.global, id)
+			delete(o.short, id)
 		}
 	}
 	r := reconcile(in, c)
 	maps.Copy(o.wakes, r.wakes)
 	maps.Copy(o.rolling, r.rolling)
 	maps.Copy(o.global, r.global)
+	maps.Copy(o.short, r.short)
 	steps := r.steps()
 	o.starts = 0
 	if len(o.waiting) == 0 && len(r.starts) == 0 && len(r.ends) == 0 {
@@ -403,13 +416,15 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 	if todo.all {
 		tasks = in.Tasks
 	} else if tasks == nil {
-		tasks = v.PresentTasks()
+		tasks = c.present()
 	}
-	c.addresses = addresses(v)
 	tasks, made := after(tasks, steps)
 	placed, next := schedule(c, tasks, maps.Keys(o.nodes), now, o.failures)
 	o.starts = next
 	for _, t := range placed {
+		if foundNoNode(t) && o.rolling[t.GetServiceId()] {
+			o.short[t.GetServiceId()] = true
+		}
 		if op := made[t.GetId()]; op != nil {
 			op.GetPut().Object = store.Wrap(t)
 			continue

@@ -27,13 +27,15 @@ type Input struct {
 	Strategy  api.PlacementStrategy // of services that choose none
 	Now       int64                 // command time, Unix nanoseconds
 	NewID     func() string         // for new tasks
+
+	ApplyVersion uint32 // of the rules in force
 }
 
 // Read takes an input from a view, at the given time or that of the last command, whichever is later.
 func Read(v *store.View, liveness func(nodeID string) api.Liveness, now time.Time) Input {
 	in := Input{
 		Services: v.Services(), Tasks: v.Tasks(), Secrets: append(v.Secrets(), v.Configs()...), Versions: versions(v), Zones: v.Zones(), Volumes: v.Volumes(), Opens: opens(v), Liveness: liveness,
-		Now: max(now.UnixNano(), v.Time()), NewID: warden.NewID,
+		Now: max(now.UnixNano(), v.Time()), NewID: warden.NewID, ApplyVersion: v.ApplyVersion(),
 	}
 	in.Addresses, in.Strategy = addresses(v), v.Cluster().GetPlacementStrategy()
 	for _, n := range v.Nodes() {
@@ -74,6 +76,7 @@ type Step []*api.Operation
 //     the slot stays as it is. One that its node stopped at the offline limit is always replaced.
 //   - A task whose node is removed or down is orphaned; one whose node is drained, in another zone or on its way there, without a constraint,
 //     in a zone that one of its secrets may not enter, or has another task with a port that both take is told to stop. Either is replaced at once, whatever the condition.
+//     With the order start-first, a task that an operator's plan moves stays until its successor takes connections, see mayLinger.
 //   - A task that is not what the service wants (changed) is replaced: at once where it does not run, else slot after slot, see roll.
 //     New ones that fail pause that or have the service rolled back, see judge. While it is paused, the service wants what worked before, and what runs stays.
 //     With the order start-first, the old task of a slot stays until the new one takes connections, see pair.
@@ -95,7 +98,7 @@ func Reconcile(in Input) (steps []Step, next int64) {
 
 // reconcile is Reconcile for the services of the input; of nodes and secrets it asks the cluster.
 func reconcile(in Input, c *cluster) *reconciler {
-	r := &reconciler{in: in, cluster: c, wakes: make(map[string]int64), rolling: make(map[string]bool), global: make(map[string]bool)}
+	r := &reconciler{in: in, cluster: c, wakes: make(map[string]int64), rolling: make(map[string]bool), global: make(map[string]bool), short: make(map[string]bool)}
 	tasks := byService(in.Tasks)
 	for _, s := range in.Services {
 		r.service(s, tasks[s.GetId()])
@@ -138,6 +141,7 @@ type reconciler struct {
 	wakes   map[string]int64 // by service ID: when there is more to do
 	rolling map[string]bool  // service IDs: older tasks run still, so that each new one that comes to run matters
 	global  map[string]bool  // service IDs: each node matters
+	short   map[string]bool  // service IDs: an update has tasks without a node, so each change of the cluster matters
 }
 
 func (r *reconciler) steps() []Step { return slices.Concat(r.ends, r.starts, r.deletes) }
@@ -160,6 +164,9 @@ type want struct {
 	broken      bool // a constraint does not parse: no node will do
 
 	free int // how many tasks may begin still; -1: any number
+
+	vacant    map[string]bool // IDs of the tasks whose slots are vacancies, see findVacancies
+	blameless map[string]bool // IDs of waiting tasks that the update does not count as failed
 
 	last    *api.TaskSpec // the spec that was compared last: tasks share them
 	changes bool          // and what came of it
@@ -235,6 +242,7 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	var nodes []string // that have yet to get a task for them
 	slots := r.cluster.slotsOf(tasks)
 	defer clear(slots) // the next service gets their memory
+	r.findVacancies(w, slots)
 	r.judge(w, slots)
 	for i := range slots {
 		r.pair(w, &slots[i])
@@ -395,7 +403,12 @@ func (r *reconciler) keep(w *want, x *slot) {
 			r.replace(w, x, "")
 		}
 	case x.moves != "":
-		fresh := r.replace(w, x, x.moves)
+		var fresh *api.Task
+		if x.older == nil && r.mayLinger(w, old, r.cluster.host(old.GetNodeId())) {
+			fresh = r.handOver(w, x)
+		} else {
+			fresh = r.replace(w, x, x.moves)
+		}
 		fresh.Restarts, fresh.Attempts, fresh.AttemptsSinceNs = old.GetRestarts(), old.GetAttempts(), old.GetAttemptsSinceNs()
 	case x.changed && (state != api.TaskState_TASK_RUNNING || w.paused && r.late(w, old)):
 		why := updated
@@ -454,6 +467,9 @@ func (r *reconciler) wanted(w *want, has *api.TaskSpec) *api.TaskSpec {
 func (r *reconciler) replace(w *want, x *slot, why string) *api.Task {
 	old, fresh := x.current, r.task(w, x.number)
 	fresh.OnlyNode = old.GetOnlyNode()
+	if x.older != nil && r.cluster.moves(w, x.older, r.cluster.host(x.older.GetNodeId())) != "" {
+		fresh.MovingSinceNs = movingSince(old)
+	}
 	if old.Holds() && r.cluster.lost(old) == "" && waitsFor(fresh, old) {
 		fresh.Status.Message = waitForStop
 	}
@@ -548,7 +564,7 @@ func edit(t *api.Task) *api.Task {
 	out := &api.Task{
 		Id: t.GetId(), Meta: t.GetMeta(), ServiceId: t.GetServiceId(), ServiceName: t.GetServiceName(), Slot: t.GetSlot(), NodeId: t.GetNodeId(),
 		DesiredState: t.GetDesiredState(), Spec: t.GetSpec(), SpecVersion: t.GetSpecVersion(), StartAfterNs: t.GetStartAfterNs(), Restarts: t.GetRestarts(), RunningNs: t.GetRunningNs(),
-		OnlyNode: t.GetOnlyNode(), Attempts: t.GetAttempts(), AttemptsSinceNs: t.GetAttemptsSinceNs(),
+		OnlyNode: t.GetOnlyNode(), Attempts: t.GetAttempts(), AttemptsSinceNs: t.GetAttemptsSinceNs(), MovingSinceNs: t.GetMovingSinceNs(),
 		Address: t.GetAddress(), Refreshes: t.GetRefreshes(), Login: t.GetLogin(), States: t.GetStates(),
 		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(), Health: s.GetHealth(), Silent: s.GetSilent()},
 	}

@@ -94,11 +94,12 @@ func (r *reconciler) failedSoon(w *want, t *api.Task) bool {
 }
 
 // late reports whether the task takes no connections though it has had warden.UpdateDeadline for that. An update waits no longer for one.
+// The time begins anew when the task gets a node, because its slot may have been a vacancy before.
 func (r *reconciler) late(w *want, t *api.Task) bool {
-	if t.GetMeta() == nil || t.GetStatus().GetState().Ended() || t.Serves() || rests(t) {
+	if t.GetMeta() == nil || t.GetStatus().GetState().Ended() || t.Serves() || rests(t) || w.blameless[t.GetId()] {
 		return false
 	}
-	at := max(t.GetMeta().GetCreatedNs(), t.GetStartAfterNs()) + int64(warden.UpdateDeadline)
+	at := max(t.GetMeta().GetCreatedNs(), t.GetStartAfterNs(), assignedAt(t)) + int64(warden.UpdateDeadline)
 	if at > r.in.Now {
 		r.wake(w.service, at)
 		return false
@@ -106,20 +107,39 @@ func (r *reconciler) late(w *want, t *api.Task) bool {
 	return true
 }
 
+// assignedAt returns when the task got its node; 0 if it has none, or if its record does not say.
+func assignedAt(t *api.Task) int64 {
+	for _, s := range t.GetStates() {
+		if s.GetState() == api.TaskState_TASK_ASSIGNED {
+			return s.GetTimeNs()
+		}
+	}
+	return 0
+}
+
 // pair decides about a slot with several tasks that are to run: the wanted one is current. One that runs and is older stays beside it where the update starts new
 // tasks first: until the new one takes connections, and of the first ones until they have done so for as long as the update watches them.
+// One that has to leave its node is a matter for linger. If its node can keep it after all, it stays, and a successor that is not ready goes.
 func (r *reconciler) pair(w *want, x *slot) {
 	if len(x.others) == 0 {
 		return
 	}
 	all := append([]*api.Task{x.current}, x.others...)
 	changed := func(t *api.Task) bool { return w.changed(t, r.cluster.host(t.GetNodeId())) || w.gives(t) }
+	moves := func(t *api.Task) string { return r.cluster.moves(w, t, r.cluster.host(t.GetNodeId())) }
+	leaves := func(t *api.Task) bool { return t.Serves() && moves(t) != "" && r.cluster.lost(t) == "" }
+	works := func(t *api.Task) bool { return t.Serves() && moves(t) == "" && !changed(t) }
 	slices.SortFunc(all, func(a, b *api.Task) int {
-		return cmp.Or(compareBool(changed(a), changed(b)), compareBool(a.GetStatus().GetState().Ended(), b.GetStatus().GetState().Ended()), newest(a, b))
+		return cmp.Or(compareBool(changed(a), changed(b)), compareBool(leaves(a), leaves(b)), compareBool(works(b), works(a)),
+			compareBool(a.GetStatus().GetState().Ended(), b.GetStatus().GetState().Ended()), newest(a, b))
 	})
 	x.current, x.others = all[0], nil
 	for _, t := range all[1:] {
-		if x.older == nil && changed(t) && t.Serves() && r.cluster.moves(w, t, r.cluster.host(t.GetNodeId())) == "" && w.startsFirst() && !r.takesOver(w, x.current) {
+		if why := moves(t); why != "" {
+			r.linger(w, x, t, why)
+			continue
+		}
+		if x.older == nil && changed(t) && t.Serves() && w.startsFirst() && !r.takesOver(w, x.current) {
 			x.older = t
 			continue
 		}
@@ -153,7 +173,11 @@ func (r *reconciler) beside(w *want, used []*slot, n int) int {
 		return n
 	}
 	nodes, tasks := r.cluster.others(w)
+	waits := 0               // tasks without a node get the free places before the new ones do
 	for _, x := range used { // what was told to stop makes room
+		if waiting(x.current) && x.current.GetOnlyNode() == "" {
+			waits++
+		}
 		for _, t := range []*api.Task{x.current, x.older} {
 			if t != nil && t.Holds() {
 				tasks = append(tasks, t)
@@ -161,10 +185,10 @@ func (r *reconciler) beside(w *want, used []*slot, n int) int {
 		}
 	}
 	g := r.cluster.wanted(w).Group
-	g.TaskIDs = make([]string, n)
+	g.TaskIDs = make([]string, waits+n)
 	_, unplaced := scheduler.Place(r.cluster.list(slices.Values(nodes), tasks, nil, len(g.Ports) > 0, volumes{}), []scheduler.Group{g})
 	if len(unplaced) > 0 && unplaced[0].Reason.Class == scheduler.ClassMaxPerNode {
-		return n - len(unplaced)
+		return max(0, n-len(unplaced))
 	}
 	return n
 }
@@ -241,8 +265,8 @@ func (c *cluster) previous(s *api.Service) *api.TaskSpec {
 }
 
 // roll replaces running tasks that are not what the service wants, the lowest slots first, each told to stop before the new one is
-// placed (Schedule waits for it). It does so only while fewer slots than the update's parallelism are down, for whatever reason, so that a
-// version that does not come to run takes no more with it. One that takes no connections counts as down, whatever its version, and goes
+// placed (Schedule waits for it). It does so only while fewer slots than the update's parallelism are down, so that a
+// version that does not come to run takes no more with it. Vacancies do not count, see findVacancies. One that takes no connections counts as down, whatever its version, and goes
 // first: so no replacement ends the last task that does. It waits until the first new ones have run for UpdateMonitor, and for the
 // update's delay after the last wanted task came to run. With parallelism 0 all are replaced now. A paused update replaces none, and
 // an update pauses where the zone has come to forbid what the service wants.
@@ -259,7 +283,7 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 			r.rolling[w.service.GetId()] = true
 		}
 		beside = beside || x.older != nil && x.fails == nil
-		if x.fails != nil && !x.up {
+		if x.fails != nil && !x.up || w.vacant[x.current.GetId()] {
 			continue
 		}
 		running := x.current.GetStatus().GetState() == api.TaskState_TASK_RUNNING
@@ -317,6 +341,9 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 	for _, x := range older[:min(room, len(older))] {
 		if begin > 0 && x.current.Serves() {
 			begin--
+			if x.older != nil { // of an earlier update: the newer task that serves takes its place
+				r.drop(w, x.older, updated)
+			}
 			x.older, x.current = x.current, r.task(w, x.number)
 			x.current.OnlyNode = x.older.GetOnlyNode()
 			x.settle(r.in.Now)

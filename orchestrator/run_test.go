@@ -66,7 +66,7 @@ func missNothing(t *testing.T, random *rand.Rand) {
 			services = append(services, r.service(fmt.Sprint("s", step), random.Uint64N(4), func(s *api.Service) {
 				s.Spec.Task.Configs = []*api.SecretReference{followConfig}
 				s.Spec.Task.Secrets, s.Spec.Task.Resources.ReserveNanoCpus = []*api.SecretReference{follow}, random.Int64N(3)*1e9
-				s.Spec.Update = &api.UpdatePolicy{Parallelism: random.Uint32N(3), DelayNs: random.Int64N(2) * int64(20*time.Second)}
+				s.Spec.Update = &api.UpdatePolicy{Parallelism: random.Uint32N(3), DelayNs: random.Int64N(2) * int64(20*time.Second), Order: api.UpdateOrder(random.Int32N(3))}
 			}))
 		case n == 1:
 			r.changeService(one(services), func(s *api.Service) { s.Spec.Replicas = random.Uint64N(5) })

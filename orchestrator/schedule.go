@@ -95,6 +95,9 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 		byID[t.GetId()] = t
 	}
 	placed, unplaced := scheduler.Place(c.list(nodes, tasks, failures.count(now, specs, tasks), takesPorts, volumes), flat(groups))
+	for _, g := range groups { // the cluster keeps the groups for the next call
+		g.TaskIDs = nil
+	}
 	for _, p := range placed {
 		t := edit(byID[p.TaskID])
 		t.NodeId = p.NodeID

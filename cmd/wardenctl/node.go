@@ -170,6 +170,7 @@ func nodeUpdateCommand(c *cli) *cobra.Command {
 		Long: `Change a node's availability, labels, zone or addresses.
 
 A node with availability "pause" keeps its tasks and gets no new ones. With "drain" its tasks move to other nodes.
+A task of a service with --update-order start-first keeps running until its successor is ready, for 10 minutes at most.
 
 With --zone, the node moves to another zone in four steps. Its tasks move to other nodes; it removes all that they had, but volumes and images; it gets its
 certificate for the new zone; and it takes tasks of that zone, unless it is paused or drained. "node ls" shows how far it is. The move waits for a node that

@@ -1,0 +1,78 @@
+package orchestrator
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/scheduler"
+)
+
+// A handover moves a slot to another node without a gap: the old task runs until its successor
+// takes connections. It is for moves that an operator has planned, of services whose updates start
+// new tasks first. The node has to become empty in the end, so a handover lasts for
+// warden.UpdateDeadline at most. Each successor carries the time at which the handover began.
+
+// mayLinger reports whether t, which has to leave its node n, may run until its successor is ready.
+// That holds if the node is drained, moves to another zone or has lost a label. It does not hold if
+// the node is down or removed, or if the task must not have one of its secrets, networks or ports.
+func (r *reconciler) mayLinger(w *want, t *api.Task, n *host) bool {
+	c, spec := r.cluster, w.service.GetSpec()
+	switch {
+	case c.version < warden.HandoverVersion, spec.GetUpdate().GetOrder() != api.UpdateOrder_UPDATE_ORDER_START_FIRST:
+		return false
+	case spec.GetMode().Job(), spec.GetMode().Global(), w.spec.KeepsVolumes(), t.GetSpec().KeepsVolumes():
+		return false
+	case !t.Serves(), n.gone() != "", c.crowded(t) != "":
+		return false
+	}
+	g := c.group(t)
+	if slices.ContainsFunc(g.With, func(a scheduler.Affinity) bool { return slices.Contains(g.Is, a) }) {
+		return false // all its tasks share one node, so no successor finds a node while t runs
+	}
+	return g.broken == "" && g.admits(n)
+}
+
+// handOver gives the slot a new task, and keeps the one that it has as the older one.
+func (r *reconciler) handOver(w *want, x *slot) *api.Task {
+	fresh := r.task(w, x.number)
+	fresh.MovingSinceNs = r.in.Now
+	r.starts = append(r.starts, Step{put(fresh)})
+	x.older, x.current, x.up, x.changed = x.current, fresh, false, false
+	r.awaitSuccessor(w, fresh)
+	return fresh
+}
+
+// linger decides about t, which has to leave its node for the given reason and is not the slot's
+// current task. It keeps t as the older task of the slot, or ends it.
+func (r *reconciler) linger(w *want, x *slot, t *api.Task, why string) {
+	lost := r.cluster.lost(x.current) != "" // the last report of a lost task says nothing
+	if x.older == nil && r.mayLinger(w, t, r.cluster.host(t.GetNodeId())) && (lost || !r.takesOver(w, x.current)) {
+		if r.awaitSuccessor(w, x.current) {
+			x.older = t
+			return
+		}
+		why = fmt.Sprintf("%s, and no other task took over within %v", why, warden.UpdateDeadline)
+	}
+	r.drop(w, t, why)
+}
+
+// awaitSuccessor reports whether the handover to t has time left. If so, the service is looked at
+// again when t comes to run, and when the time is over.
+func (r *reconciler) awaitSuccessor(w *want, t *api.Task) bool {
+	at := movingSince(t) + int64(warden.UpdateDeadline)
+	if at <= r.in.Now {
+		return false
+	}
+	r.rolling[w.service.GetId()] = true
+	r.wake(w.service, at)
+	return true
+}
+
+// movingSince returns when the handover to t began. An update may have made t before the older task
+// had to leave its node: then the time counts from the creation of t.
+func movingSince(t *api.Task) int64 {
+	return cmp.Or(t.GetMovingSinceNs(), t.GetMeta().GetCreatedNs())
+}
