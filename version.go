@@ -17,6 +17,7 @@ const ApplyVersion = 5
 const (
 	HandoverVersion    = 5 // a task that has to leave its node can run until its successor is ready
 	FallbackVersion    = 5 // an update can go back to a version that has not yet run for long
+	GatewayVersion     = 5 // a host entry of a task can stand for its node
 	SilentPortsVersion = 5 // the status of a task names the published ports on which nothing listens
 )
 

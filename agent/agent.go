@@ -88,6 +88,7 @@ type Agent struct {
 	next     *session // a newer one that has not sent a set yet
 
 	hostForbidden bool               // tasks that would share the node's network are refused
+	nodeAddress   string             // at which tasks with their own network reach this node
 	taskPolicy    *api.TaskPolicy    // … and those that it does not allow
 	feeding       *feeding           // nil: no manager sends sets of the network
 	connection    *api.NetworkReport // as the network last said it; replaced, never changed

@@ -276,6 +276,7 @@ func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
 		return err
 	}
 	a.hostForbidden, a.taskPolicy = set.GetHostNetworkForbidden(), set.GetTaskPolicy()
+	a.nodeAddress = set.GetNodeAddress()
 	for _, m := range set.GetPutSecrets() {
 		a.secrets.put(versionID(m.GetSecretId(), m.GetVersion()), m.GetData())
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -322,6 +323,12 @@ func (t *task) spec(record *api.Task) (executor.Spec, error) {
 	s := record.GetSpec()
 	spec := executor.Spec{TaskID: record.GetId(), ServiceName: record.GetServiceName(), Program: s.Values(0).Program}
 	spec.StopGrace = graceOf(record)
+	if s.OwnNetwork() && spec.Container.NamesNode() {
+		if _, err := netip.ParseAddr(t.a.nodeAddress); err != nil {
+			return spec, invalid("it needs the address of its node for %s, and the manager has sent none", taskspec.HostGateway)
+		}
+		spec.Container.Hosts = spec.Container.HostsOn(t.a.nodeAddress)
+	}
 	for i := range spec.Mounts {
 		m := &spec.Mounts[i]
 		if m.Type == taskspec.MountVolume {

@@ -412,6 +412,7 @@ type AssignmentSet struct {
 	HostNetworkForbidden bool                   `protobuf:"varint,9,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"` // the zone forbids the host network: the node rejects tasks that ask for it
 	TaskPolicy           *TaskPolicy            `protobuf:"bytes,10,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`                                 // of the zone: the node rejects tasks that it does not allow
 	OfflineLimitNs       int64                  `protobuf:"varint,11,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`                  // of the zone
+	NodeAddress          string                 `protobuf:"bytes,12,opt,name=node_address,json=nodeAddress,proto3" json:"node_address,omitempty"`                              // the node's own address in the pools, at which its tasks reach it; empty if it has none
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -521,6 +522,13 @@ func (x *AssignmentSet) GetOfflineLimitNs() int64 {
 		return x.OfflineLimitNs
 	}
 	return 0
+}
+
+func (x *AssignmentSet) GetNodeAddress() string {
+	if x != nil {
+		return x.NodeAddress
+	}
+	return ""
 }
 
 type AssignmentAck struct {
@@ -2419,7 +2427,7 @@ const file_node_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
 	"\x05zones\x18\x04 \x03(\tR\x05zones\x12\x16\n" +
-	"\x06config\x18\x05 \x01(\bR\x06config\"\xdb\x03\n" +
+	"\x06config\x18\x05 \x01(\bR\x06config\"\xfe\x03\n" +
 	"\rAssignmentSet\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12,\n" +
@@ -2434,7 +2442,8 @@ const file_node_proto_rawDesc = "" +
 	"\vtask_policy\x18\n" +
 	" \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\v \x01(\x03R\x0eofflineLimitNs\"+\n" +
+	"\x10offline_limit_ns\x18\v \x01(\x03R\x0eofflineLimitNs\x12!\n" +
+	"\fnode_address\x18\f \x01(\tR\vnodeAddress\"+\n" +
 	"\rAssignmentAck\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\"'\n" +
 	"\fWatchRequest\x12\x17\n" +

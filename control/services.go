@@ -255,6 +255,9 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if err := taskspec.Check(t.Values(rules)); err != nil {
 		return warden.Recode(warden.CodeInvalid, op, err)
 	}
+	if rules < warden.GatewayVersion && t.Values(rules).Container.NamesNode() {
+		return upgradeFirst(op, "older managers would give tasks with %s to nodes that do not know it", taskspec.HostGateway)
+	}
 	var has *taskspec.Spec
 	if now != nil {
 		has = new(now.Values(rules))

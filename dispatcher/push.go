@@ -65,6 +65,7 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 	set := next.set(p.sequence+1, !p.complete && !next.more)
 	set.Managers = managers
 	set.HostNetworkForbidden, set.TaskPolicy, set.OfflineLimitNs = zone.GetHostNetworkForbidden(), zone.GetTaskPolicy(), zone.GetOfflineLimitNs()
+	set.NodeAddress = view.Node(p.s.peer.NodeID).GetNetwork().GetAddress()
 	defer func() { d.vault.release(next.addSecrets) }()
 	for i, ver := range next.addSecrets {
 		value, err := d.vault.open(ver)

@@ -42,7 +42,7 @@ type Spec struct {
 }
 
 // Nameserver is the DNS server of tasks with taskspec.NetworkOwn, inside their network namespace. Their /etc/resolv.conf names only this server, with
-// ndots:0 and without a search domain, so that resolvers accept the name of a service as a full name.
+// ndots:0, so that resolvers try the name of a service as a full name before they try any search domain.
 const Nameserver = "127.0.0.11"
 
 // OwnGrace stands for the grace that a task was started with (Spec.StopGrace), or warden.StopGraceDefault without one.

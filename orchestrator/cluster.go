@@ -129,6 +129,9 @@ func (c *cluster) host(id string) *host {
 	if d.GetApplyVersion() >= warden.ContainersVersion {
 		h.Can |= scheduler.Contain
 	}
+	if d.GetApplyVersion() >= warden.GatewayVersion {
+		h.Can |= scheduler.NameNode
+	}
 	if c.hosts == nil {
 		c.hosts = make(map[string]*host)
 	}
@@ -259,6 +262,9 @@ func (c *cluster) group(t *api.Task) *group {
 	container := spec.Values(0).Container
 	if container.NodeCapability() != "" {
 		g.Needs |= scheduler.Grant
+	}
+	if container.NamesNode() {
+		g.Needs |= scheduler.NameNode
 	}
 	if why := offPolicy(c.zone(spec.GetZone()), spec); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassZone, why)

@@ -33,6 +33,7 @@ const (
 	Connect   Needs = 1 << (iota - 1) // give a task a network of its own
 	ShareHost Needs = 1 << (iota - 1) // let a task share its own
 	Contain   Needs = 1 << (iota - 1) // honour what a spec says of the task's container
+	NameNode  Needs = 1 << (iota - 1) // put its own address into the task's /etc/hosts
 )
 
 // needs are the single ones in the order in which nodes are refused for them, each with what follows "cannot".
@@ -46,6 +47,7 @@ var needs = []struct {
 	{Grant, "give tasks capabilities over the node, such as NET_ADMIN: only a Docker Engine does", ClassAbility},
 	{Connect, "connect tasks to networks", ClassNetwork}, {ShareHost, "run tasks on the host network: the zone forbids it", ClassNetwork},
 	{Contain, "confine tasks as the service asks: its warden is older", ClassAbility},
+	{NameNode, "resolve host-gateway: its warden is older", ClassAbility},
 }
 
 // Port is a port of a node that a task takes for itself.

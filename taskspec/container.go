@@ -46,6 +46,25 @@ type Ulimit struct {
 // HostEntry is a line of /etc/hosts.
 type HostEntry struct{ Name, Address string }
 
+// HostGateway is the address of a HostEntry that stands for the node of the task, as in Docker.
+const HostGateway = "host-gateway"
+
+// HostsOn returns the host entries with the given address of the node in place of HostGateway.
+func (c Container) HostsOn(node string) []HostEntry {
+	entries := slices.Clone(c.Hosts)
+	for i := range entries {
+		if entries[i].Address == HostGateway {
+			entries[i].Address = node
+		}
+	}
+	return entries
+}
+
+// NamesNode reports whether a host entry has the address HostGateway.
+func (c Container) NamesNode() bool {
+	return slices.ContainsFunc(c.Hosts, func(h HostEntry) bool { return h.Address == HostGateway })
+}
+
 // Processes and threads that a task may have where its spec does not say.
 const (
 	PidsStrict   = 512
@@ -265,8 +284,8 @@ func checkAskedContainer(c Container, image, network string) error {
 		}
 	}
 	for _, h := range c.Hosts {
-		if _, err := netip.ParseAddr(h.Address); err != nil || !hostPattern.MatchString(h.Name) {
-			return warden.Hint(invalid("the host entry %q is not a name with an IP address", warden.Clip(h.Name+":"+h.Address)), "write NAME:ADDRESS")
+		if _, err := netip.ParseAddr(h.Address); err != nil && h.Address != HostGateway || !hostPattern.MatchString(h.Name) {
+			return warden.Hint(invalid("the host entry %q is not a name with an IP address", warden.Clip(h.Name+":"+h.Address)), "write NAME:ADDRESS, or NAME:"+HostGateway+" for the node of the task")
 		}
 	}
 	return nil

@@ -99,6 +99,7 @@ func TestContainer(t *testing.T) {
 		{"a DNS server with IPv6", "web", "host", taskspec.Container{DNSServers: []string{"fd00::1", "127.0.0.53"}}, taken},
 		{"… for a task that has none", "web", "own", taskspec.Container{DNSServers: []string{"fd00::1"}}, notAsked},
 		{"a DNS server in the task itself", "web", "own", taskspec.Container{DNSServers: []string{"127.0.0.11"}}, notAsked},
+		{"a name for the node", "web", "own", taskspec.Container{Hosts: []taskspec.HostEntry{{"node", taskspec.HostGateway}}}, taken},
 		{"a host without an address", "web", "own", taskspec.Container{Hosts: []taskspec.HostEntry{{"db", "db2"}}}, notAsked},
 	} {
 		s := taskspec.Spec{Program: taskspec.Program{Image: c.image, Network: c.network, Container: c.c}, Placement: &taskspec.Placement{ApplyVersion: 4, RestartKnown: true}}

@@ -62,7 +62,7 @@ func (u *serviceChange) addContainer(c *cli, flags *pflag.FlagSet) {
 		name, help string
 	}{
 		{&k.groups, "group", "further `GROUP` of the program's user"}, {&k.dns, "dns", "`ADDRESS` of a DNS server for names outside the cluster"},
-		{&k.dnsSearch, "dns-search", "search `DOMAIN` for names outside the cluster"}, {&k.dnsOptions, "dns-option", "`OPTION` of resolv.conf"},
+		{&k.dnsSearch, "dns-search", "search `DOMAIN` for names outside the cluster, instead of the node's search domains; \".\" for none"}, {&k.dnsOptions, "dns-option", "`OPTION` of resolv.conf"},
 	} {
 		flags.StringArrayVar(&l.list.add, u.adds(l.name), nil, l.help+" (repeatable)")
 		if !u.create {
@@ -80,10 +80,10 @@ func (u *serviceChange) addContainer(c *cli, flags *pflag.FlagSet) {
 			}
 			return k.addHost(text)
 		}
-		flags.VarP(host, "host", "H", "line of the tasks' /etc/hosts: NAME:ADDRESS (repeatable); unix:///path is the address of the daemon's socket, as for all commands")
+		flags.VarP(host, "host", "H", "line of the tasks' /etc/hosts: NAME:ADDRESS, or NAME:host-gateway for the task's node (repeatable); unix:///path is the address of the daemon's socket, as for all commands")
 		return
 	}
-	flags.Var(host, "host-add", "line of the tasks' /etc/hosts: NAME:ADDRESS (repeatable)")
+	flags.Var(host, "host-add", "line of the tasks' /etc/hosts: NAME:ADDRESS, or NAME:host-gateway for the task's node (repeatable)")
 	flags.StringArrayVar(&k.hostRemove, "host-rm", nil, "remove `NAME`[:ADDRESS] from the tasks' /etc/hosts (repeatable)")
 	flags.StringArrayVar(&k.sysctlRemove, "sysctl-rm", nil, "remove the kernel parameter `NAME` (repeatable)")
 	flags.StringArrayVar(&k.ulimitRemove, "ulimit-rm", nil, "remove the limit `NAME` (repeatable)")

@@ -68,7 +68,7 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 		}),
 	}
 	flagOf(cmd.Flags(), &forbid, "host-network", "allow|forbid", "whether tasks can use the host network (default allow)", parseHostNetwork)
-	cmd.Flags().Var((*hostPorts)(&ports), "host-port", "open this port of the nodes to tasks, such as 53/udp (repeatable)")
+	cmd.Flags().Var((*hostPorts)(&ports), "host-port", "let each task call this port of its own node, such as 53/udp (repeatable)")
 	taskPolicyFlags(cmd.Flags(), &policy.Confinement, &policy.CapabilityAdd, &policy.CapabilityDrop)
 	cmd.Flags().StringArrayVar(&policy.BindMounts, "bind-mount", nil, "allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
 	cmd.Flags().StringArrayVar(&policy.Images, "image", nil, "allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")
@@ -105,7 +105,8 @@ Tasks can mount paths of their nodes only if the zone allows them. Links on a no
 rights of its node, Warden's own state folder and socket and the Docker Engine's socket, is not a part of other paths: it must be allowed by itself.`
 
 const hostNetworkHelp = `--host-network forbid keeps tasks off the host network, which is the network of their node. All other tasks cannot connect to programs on the nodes,
-except at the ports that the zone opens to them.`
+except at the host ports that the zone opens. A task reaches such a port only on its own node, and does so even if all its networks are internal.
+"wardenctl service create --host NAME:host-gateway" gives tasks a name for their node.`
 
 func zoneUpdateCommand(c *cli) *cobra.Command {
 	var (
@@ -157,8 +158,8 @@ Running tasks continue when the zone forbids what they have, but their services 
 		return nil
 	})
 	flagOf(cmd.Flags(), &forbid, "host-network", "allow|forbid", "whether tasks can use the host network", parseHostNetwork)
-	cmd.Flags().Var((*hostPorts)(&request.HostPortsAdd), "host-port-add", "open this port of the nodes to tasks, such as 53/udp (repeatable)")
-	cmd.Flags().Var((*hostPorts)(&request.HostPortsRemove), "host-port-rm", "close this port of the nodes to tasks (repeatable)")
+	cmd.Flags().Var((*hostPorts)(&request.HostPortsAdd), "host-port-add", "let each task call this port of its own node, such as 53/udp (repeatable)")
+	cmd.Flags().Var((*hostPorts)(&request.HostPortsRemove), "host-port-rm", "close this port of their own nodes to tasks (repeatable)")
 	taskPolicyFlags(cmd.Flags(), &request.Confinement, &request.CapabilityAdd, &request.CapabilityDrop)
 	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil, "allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")
 	cmd.Flags().StringArrayVar(&request.BindMountsRemove, "bind-mount-rm", nil, "remove `PATH` from those that tasks may mount (repeatable)")

@@ -215,13 +215,22 @@ func testNetworkNone(t *testing.T, s suite) {
 	}
 }
 
+// ResolvConf returns the lines of /etc/resolv.conf of a task on this machine that has its own network.
+func ResolvConf() []string {
+	lines := []string{"nameserver " + executor.Nameserver}
+	if domains := executor.NodeSearchDomains(); len(domains) > 0 {
+		lines = append(lines, "search "+strings.Join(domains, " "))
+	}
+	return append(lines, "options ndots:0")
+}
+
 // testNetworkOwn: such a task is connected before its first instruction, cannot change that, and keeps it when the daemon has died.
 func testNetworkOwn(t *testing.T, s suite) {
 	n := NewNeighbour(t)
 	task, said := s.netTask(t, taskspec.NetworkOwn, n.Connect)
 	for key, want := range map[string]string{
 		"you are": taskAddress, "devices": "eth0 lo", "port 80": "bound", "loopback": "works", "ping": "allowed", "down": "refused", "abstract": "hidden",
-		"names": "nameserver " + executor.Nameserver + "|options ndots:0", "resolv.conf": "read-only",
+		"names": strings.Join(ResolvConf(), "|"), "resolv.conf": "read-only",
 	} {
 		got := strings.Fields(said[key])
 		if key == "devices" {

@@ -89,6 +89,9 @@ func testContainer(t *testing.T, s suite) {
 		"ulimits": {func(p *executor.Spec) {
 			p.Container.Ulimits = []taskspec.Ulimit{{Name: "nofile", Soft: 200, Hard: 300}, {Name: "core", Soft: 0, Hard: 0}, {Name: "fsize", Soft: 1024, Hard: 2048}}
 		}, "ulimit -Sn; ulimit -Hn; ulimit -c; ulimit -Sf; ulimit -Hf", "200\n300\n0\n2\n4\n"},
+		"name of the node": {func(p *executor.Spec) {
+			p.Network, p.Container.Hosts = taskspec.NetworkHost, []taskspec.HostEntry{{Name: "node", Address: taskspec.HostGateway}}
+		}, "tail -n 1 /etc/hosts", "127.0.0.1 node\n"},
 		"names": {func(p *executor.Spec) {
 			p.Container.DNSServers, p.Container.DNSSearches, p.Container.DNSOptions = []string{"192.0.2.1", "192.0.2.2"}, []string{"example.org"}, []string{"ndots:2", "rotate"}
 			p.Container.Hosts = []taskspec.HostEntry{{Name: "db.example.org", Address: "192.0.2.3"}}

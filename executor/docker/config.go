@@ -199,14 +199,21 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 	if _, asked := host.Sysctls[lowPorts]; !asked && host.NetworkMode.IsNone() {
 		host.Sysctls[lowPorts] = "0" // the task may have no capability, or be another user by then
 	}
-	for _, h := range k.Hosts {
+	node := executor.Loopback
+	if host.NetworkMode.IsDefault() {
+		node = taskspec.HostGateway // the engine knows the address of its bridge by this name, too
+	}
+	for _, h := range k.HostsOn(node) {
 		host.ExtraHosts = append(host.ExtraHosts, h.Name+":"+h.Address)
 	}
 	if spec.Network == taskspec.NetworkOwn {
 		host.DNS = []netip.Addr{netip.MustParseAddr(executor.Nameserver)} // which asks those of the spec
 		host.DNSOptions = append([]string{"ndots:0"}, k.DNSOptions...)
 		if len(host.DNSSearch) == 0 {
-			host.DNSSearch = []string{"."}
+			host.DNSSearch = executor.NodeSearchDomains()
+		}
+		if len(host.DNSSearch) == 0 {
+			host.DNSSearch = []string{"."} // none: the engine's own default is no matter of this network
 		}
 	} else {
 		for _, s := range k.DNSServers {

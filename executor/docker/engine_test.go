@@ -569,7 +569,7 @@ func TestEngineKeepsNetworks(t *testing.T) {
 		e := own.executor(t, tasksDir(t))
 		task := start(t, e, executor.Spec{Connect: conformance.NewNeighbour(t).Connect, Program: taskspec.Program{Network: taskspec.NetworkOwn,
 			Command: []string{"perl", "-e", `open(my $f, "<", "/etc/resolv.conf"); print map { s/\n/ /r } grep { !/^#/ } <$f>; print "\n";` + calling}}})
-		if got, want := firstLine(t, task), "nameserver "+executor.Nameserver+" options ndots:0 "; got != want {
+		if got, want := firstLine(t, task), strings.Join(conformance.ResolvConf(), " ")+" "; got != want {
 			t.Errorf("%q: resolv.conf = %q, want %q", options, got, want)
 		}
 		answers := func() {

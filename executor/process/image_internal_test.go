@@ -72,7 +72,8 @@ func TestResolvConfOf(t *testing.T) {
 		c    taskspec.Container
 		want string
 	}{
-		{true, taskspec.Container{}, "nameserver 127.0.0.11\noptions ndots:0\n"},
+		{true, taskspec.Container{}, "nameserver 127.0.0.11\nsearch a.example b.example\noptions ndots:0\n"},
+		{true, taskspec.Container{DNSSearches: []string{"."}}, "nameserver 127.0.0.11\noptions ndots:0\n"},
 		{true, taskspec.Container{DNSSearches: []string{"c.example"}, DNSOptions: []string{"ndots:2"}}, "nameserver 127.0.0.11\nsearch c.example\noptions ndots:0 ndots:2\n"},
 		{false, taskspec.Container{DNSServers: []string{"10.0.0.2"}}, "nameserver 10.0.0.2\nsearch a.example b.example\noptions timeout:1 rotate\n"},
 		{false, taskspec.Container{DNSSearches: []string{"c.example"}}, "nameserver 10.0.0.1\nsearch c.example\noptions timeout:1 rotate\n"},

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 
 	"warden/executor"
@@ -28,25 +29,26 @@ func (j initJob) resolvConf() []byte {
 // resolvConfOf returns a resolv.conf(5) with what c asks for, and the rest as in host. With own, the only server is that of the task's network, which
 // asks the servers of c itself. Pure.
 func resolvConfOf(host []byte, own bool, c taskspec.Container) []byte {
-	servers, searches, options := c.DNSServers, c.DNSSearches, c.DNSOptions
+	servers, searches, options := c.DNSServers, either(c.DNSSearches, executor.SearchDomains(host)), c.DNSOptions
 	if own {
 		servers, options = []string{executor.Nameserver}, append([]string{"ndots:0"}, options...) // of two values the last counts
 	}
-	var theirs struct{ servers, searches, options []string }
+	var theirs struct{ servers, options []string }
 	for line := range strings.Lines(string(host)) {
 		f := strings.Fields(line)
 		switch {
 		case len(f) < 2:
 		case f[0] == "nameserver":
 			theirs.servers = append(theirs.servers, f[1])
-		case f[0] == "search", f[0] == "domain":
-			theirs.searches = f[1:]
 		case f[0] == "options":
 			theirs.options = append(theirs.options, f[1:]...)
 		}
 	}
 	if !own {
-		servers, searches, options = either(servers, theirs.servers), either(searches, theirs.searches), either(options, theirs.options)
+		servers, options = either(servers, theirs.servers), either(options, theirs.options)
+	}
+	if slices.Equal(searches, []string{"."}) { // the service asks for no search domain
+		searches = nil
 	}
 	var b bytes.Buffer
 	for _, s := range servers {
@@ -76,7 +78,7 @@ func (j initJob) hosts() []byte {
 	if j.Network != taskspec.NetworkOwn && j.Network != taskspec.NetworkNone {
 		known = readNames("/etc/hosts")
 	}
-	return hostsOf(known, j.Hostname, ownAddresses(j.Network), j.Container.Hosts)
+	return hostsOf(known, j.Hostname, ownAddresses(j.Network), j.Container.HostsOn(executor.Loopback))
 }
 
 // hostsOf returns a hosts(5) with known at its beginning, or the loopback where that is empty. Pure.

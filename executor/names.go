@@ -1,0 +1,45 @@
+package executor
+
+import (
+	"io"
+	"os"
+	"slices"
+	"strings"
+)
+
+// Loopback is the address of the node for a task that shares its network. Executors put it in place
+// of taskspec.HostGateway. For a task with taskspec.NetworkOwn, the caller of Start has put the
+// node's address in the cluster there already.
+const Loopback = "127.0.0.1"
+
+const resolvConfMax = 1 << 20 // bytes that are read of the node's resolv.conf
+
+// NodeSearchDomains returns the DNS search domains of this node, which a task inherits unless its
+// service names some. It returns nil if /etc/resolv.conf names none or cannot be read.
+func NodeSearchDomains() []string {
+	f, err := os.Open("/etc/resolv.conf")
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	conf, _ := io.ReadAll(io.LimitReader(f, resolvConfMax))
+	return SearchDomains(conf)
+}
+
+// SearchDomains returns the search domains of a resolv.conf(5): those of its last line "search" or
+// "domain". The root domain, which systemd-resolved writes if it has no other, is left out. Pure.
+func SearchDomains(conf []byte) (domains []string) {
+	for line := range strings.Lines(string(conf)) {
+		if i := strings.IndexAny(line, "#;"); i >= 0 {
+			line = line[:i]
+		}
+		switch f := strings.Fields(line); {
+		case len(f) < 2:
+		case f[0] == "search":
+			domains = f[1:]
+		case f[0] == "domain":
+			domains = f[1:2]
+		}
+	}
+	return slices.DeleteFunc(domains, func(d string) bool { return d == "." })
+}
