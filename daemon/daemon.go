@@ -169,6 +169,7 @@ func (d *Daemon) load() error {
 		if err := d.dir.orphaned(); err != nil {
 			return err
 		}
+		d.removeOrphanedNetwork()
 		return d.dir.wipe(d.cfg.Executor) // what an init, a leave or an eviction left half done
 	}
 	if err != nil {

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"path"
 	"time"
 
 	"warden/agent"
@@ -34,6 +35,19 @@ func (d *Daemon) startNetwork() {
 		return
 	}
 	d.set(func() { d.network, d.leaveNetwork = n, cancel })
+}
+
+// networkSocket is in the state directory for as long as a network process runs, and after one
+// was killed.
+const networkSocket = "network/socket"
+
+// removeOrphanedNetwork removes the network of a node that has lost its identity. The network's
+// tunnel key belongs to that node, so the cluster would refuse the key after the next join.
+func (d *Daemon) removeOrphanedNetwork() {
+	if d.dir.has(networkSocket) || d.dir.has(unfinishedFile) && d.dir.has(path.Dir(networkSocket)) {
+		d.startNetwork()
+		d.endNetwork(true)
+	}
 }
 
 // endNetwork ends the client of the network process. With remove, it also removes the network of this host; otherwise all of it stays. d.op is held,

@@ -99,8 +99,7 @@ func run(ctx context.Context, version string, logger *slog.Logger, ready func())
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	l.(*net.UnixListener).SetUnlinkOnClose(false) // By then the name may be that of a successor's socket.
-	ctx, cancel := whileReachable(ctx, logger)
+	ctx, cancel := whileReachable(ctx, l.(*net.UnixListener), logger)
 	defer cancel()
 	leaveUnit(ctx, logger)
 	k := newKeeper(version, logger)

@@ -100,6 +100,16 @@ func TestDamageAndExpiry(t *testing.T) {
 		t.Logf("%s is missing", row)
 		task = running(task)
 	}
+
+	// The advice for a node that has lost its key keeps the volume, and leaves a network that works.
+	w.Stop()
+	m.Ctl("node", "rm", "--force", w.Name)
+	succeed(t, errors.Join(os.RemoveAll(path("identity")), os.WriteFile(path("unfinished"), nil, 0o644)))
+	w.Start()
+	_, err := os.Stat(path("tasks/.volumes/data/data/lock"))
+	succeed(t, err)
+	w.Join(m.Token("worker"), m)
+	running(task)
 	testcluster.Await(t, limit, func() error {
 		if out, stderr, code := m.Try("network", "check"); code != 0 {
 			return errors.New(out + stderr)
