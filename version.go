@@ -10,16 +10,8 @@ package warden
 //	3  networks, addresses and published ports
 //	4  what a task's program finds around it (api.Container), configs, volumes, where tasks run (api.Placement), further addresses of nodes, which operators add,
 //	   how long the tasks of a zone go on without a manager, nodes that move to another zone in steps, and roots that change
-//	5  the features whose constants below are 5
+//	5  see the constants below
 const ApplyVersion = 5
-
-// The versions from which on the rules for tasks and updates hold.
-const (
-	HandoverVersion    = 5 // a task that has to leave its node can run until its successor is ready
-	FallbackVersion    = 5 // an update can go back to a version that has not yet run for long
-	GatewayVersion     = 5 // a host entry of a task can stand for its node
-	SilentPortsVersion = 5 // the status of a task names the published ports on which nothing listens
-)
 
 // The versions from which on the state has a feature. What an operator asks for is refused before, and a node that knows a lower version does not
 // honour it.
@@ -32,7 +24,15 @@ const (
 	OfflineVersion    = 4 // zones whose tasks end on a node that is cut off for too long
 	ApprovalsVersion  = 4 // approvals of nodes that were away for long
 	RootsVersion      = 4 // root rotation, and root keys outside the state
-	DataPathVersion   = 5 // the UDP ports of the tunnels are a setting of the cluster
-	OutsidersVersion  = 5 // for programs outside the cluster: stored revocation lists, the CAs above the root, DNS names in leaves, directory-name constraints
-	ResetTimeVersion  = 5 // operators take the cluster's time back
+
+	DataPathVersion    = 5 // the UDP ports of the tunnels are a setting of the cluster
+	ResetTimeVersion   = 5 // operators can take the cluster's time back
+	HandoverVersion    = 5 // a task that has to leave its node runs until its successor is ready
+	FallbackVersion    = 5 // an update can go back to a version that has not yet run for long
+	GatewayVersion     = 5 // a host entry of a task can stand for the task's node
+	SilentPortsVersion = 5 // a task's status names the published ports on which nothing listens
+
+	// OutsidersVersion brings what programs outside the cluster need: stored revocation lists, the
+	// CAs above the root, DNS names in leaves, and directory-name constraints.
+	OutsidersVersion = 5
 )
