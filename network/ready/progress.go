@@ -1,6 +1,7 @@
 package ready
 
 import (
+	"math"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -16,24 +17,29 @@ type sight struct {
 
 // progress decides from a series of looks when a task is ready. It reads no clock.
 type progress struct {
-	ready   bool // a ready task stays ready
-	last    sight
-	changed time.Duration  // the task's age when it last opened a port
-	told    *api.TaskReady // the last report
+	ready bool // a ready task stays ready
+	last  sight
+	told  *api.TaskReady // the last report
+
+	// changed is the task's age when it first listened, or last had fewer silent ports than ever.
+	// A port that the program closes and opens again does not count, so the looks become rare.
+	changed     time.Duration
+	hasListened bool
+	fewest      int
 }
 
 // newProgress begins with a task that is not ready, unless wasReady is set.
 func newProgress(taskID string, wasReady bool) *progress {
-	return &progress{ready: wasReady, told: &api.TaskReady{TaskId: taskID}}
+	return &progress{ready: wasReady, fewest: math.MaxInt, told: &api.TaskReady{TaskId: taskID}}
 }
 
 // next takes a look at a task of this age, and returns what is to be reported, or nil. awaited says
 // that all ready tasks of the service listen on one of the silent ports.
 func (p *progress) next(s sight, awaited bool, age time.Duration) *api.TaskReady {
-	if s.listens && !p.last.listens || len(s.silent) < len(p.last.silent) {
+	if s.listens && !p.hasListened || len(s.silent) < p.fewest {
 		p.changed = age
 	}
-	p.last = s
+	p.last, p.hasListened, p.fewest = s, p.hasListened || s.listens, min(p.fewest, len(s.silent))
 	if len(s.silent) == 0 {
 		p.ready = p.ready || s.listens || age >= silentMax
 	} else {
@@ -49,3 +55,8 @@ func (p *progress) next(s sight, awaited bool, age time.Duration) *api.TaskReady
 
 // isComplete reports whether the task is ready and listens on all published ports.
 func (p *progress) isComplete() bool { return p.ready && len(p.last.silent) == 0 }
+
+// pause returns the time until the next look at a task of this age.
+func (p *progress) pause(age time.Duration) time.Duration {
+	return min(max((age-p.changed)/10, pauseMin), pauseMax)
+}

@@ -96,3 +96,17 @@ func TestUnpublishedPort(t *testing.T) {
 		w.Close()
 	}
 }
+
+// TestPortsThatComeAndGo: a program that keeps opening and closing a port becomes ready, and is looked
+// at less and less often. Each report is an entry in the managers' log.
+func TestPortsThatComeAndGo(t *testing.T) {
+	p := newProgress("task", false)
+	looks := 0
+	for age := time.Duration(0); age < time.Hour; age += p.pause(age) {
+		p.next(sight{listens: true, silent: tcpPorts(21100, 21101)[:1+looks%2]}, false, age)
+		looks++
+	}
+	if !p.ready || looks > 1000 {
+		t.Errorf("after an hour, ready = %t with %d looks, want true with at most 1000", p.ready, looks)
+	}
+}

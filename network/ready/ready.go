@@ -176,7 +176,7 @@ func (w *Watcher) wait(ctx context.Context, t *watched, p *progress) {
 			return
 		}
 		select {
-		case <-time.After(min(max((age-p.changed)/10, pauseMin), pauseMax)):
+		case <-time.After(p.pause(age)):
 		case <-ctx.Done():
 			return
 		}
