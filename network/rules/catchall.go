@@ -116,7 +116,12 @@ func (w *walk) through(c *foreignChain, depth int) verdict {
 			if next == nil || depth == maxDepth {
 				return verdictAccept // we cannot tell, so we add nothing
 			}
-			if end := w.through(next, depth+1); end != verdictReturn || r.verdict == verdictGoto {
+			before := *w
+			end := w.through(next, depth+1)
+			if end == verdictDrop && w.chains.isSharedRefusal(next) {
+				*w = before
+			}
+			if end != verdictReturn || r.verdict == verdictGoto {
 				return end
 			}
 		case r.verdict == verdictReject:
@@ -133,8 +138,30 @@ func (c *foreignChain) isGuard() bool {
 	return c != nil && slices.ContainsFunc(c.rules, func(r foreignRule) bool { return r.verdict == verdictReturn && r.scope != scopeAll })
 }
 
-// nameOurs reports whether the operator has a rule for our devices in a chain or in one that it calls.
+// isSharedRefusal reports whether a chain accepts no packet and a rule with a condition leads to it,
+// as in `ip daddr X jump deny`. An opening inside such a chain would undo that rule.
+func (all foreignChains) isSharedRefusal(c *foreignChain) bool {
+	if all.reach(func(r foreignRule) bool { return r.verdict == verdictAccept }, c) {
+		return false
+	}
+	var called []*foreignChain
+	for _, caller := range all {
+		for _, r := range caller.rules {
+			if r.scope != scopeAll && r.target != "" {
+				called = append(called, all[r.target])
+			}
+		}
+	}
+	return slices.Contains(called, c) || all.reach(func(r foreignRule) bool { return r.target == c.name }, called...)
+}
+
+// nameOurs reports whether a chain, or one that it calls, has a foreign rule for our devices.
 func (all foreignChains) nameOurs(base *foreignChain) bool {
+	return all.reach(func(r foreignRule) bool { return r.namesOurs }, base)
+}
+
+// reach reports whether the chains in from, or those that they call, have a rule that is sought.
+func (all foreignChains) reach(isSought func(foreignRule) bool, from ...*foreignChain) bool {
 	seen := map[*foreignChain]bool{nil: true}
 	var search func(c *foreignChain) bool
 	search = func(c *foreignChain) bool {
@@ -142,9 +169,9 @@ func (all foreignChains) nameOurs(base *foreignChain) bool {
 			return false
 		}
 		seen[c] = true
-		return slices.ContainsFunc(c.rules, func(r foreignRule) bool { return r.namesOurs || search(all[r.target]) })
+		return slices.ContainsFunc(c.rules, func(r foreignRule) bool { return isSought(r) || search(all[r.target]) })
 	}
-	return search(base)
+	return slices.ContainsFunc(from, search)
 }
 
 // bases returns the chains on the hooks that our packets pass, ordered by name.

@@ -38,10 +38,14 @@ func TestOpenings(t *testing.T) {
 		"what the library cannot decode": drops + "ct original ip daddr 192.0.2.7 drop; meta l4proto tcp ct original proto-dst 25 drop" + added + "}",
 		"a map of verdicts":              drops + "ip daddr vmap { 192.0.2.7 : drop }" + added + "}",
 		"a shared chain that refuses":    "chain deny { log; drop; }\n" + accepts + "ip daddr 192.0.2.7 jump deny" + added + "jump deny; }",
-		"a catch-all in a called chain":  "chain main { tcp dport 25 drop" + added + "drop; }\n" + accepts + "jump main; }",
-		"a goto":                         "chain main { tcp dport 25 drop" + added + "}\n" + drops + "goto main; }",
-		"a list of what is allowed":      "chain allowed { ip daddr 192.0.2.7 return; drop; }\n" + drops + "jump allowed" + added + "}",
-		"a dormant table":                "flags dormant;\n" + drops + "}",
+		"a shared chain with rules":      "chain deny { tcp dport 23 drop; reject; }\n" + accepts + "ip daddr 192.0.2.7 jump deny" + added + "goto deny; }",
+		"a chain shared by way of another": "chain deny { tcp dport 23 drop; drop; }\nchain tell { log; jump deny; }\n" + accepts +
+			"ip daddr 192.0.2.7 jump tell" + added + "jump deny; }",
+		"a shared chain that accepts some": "chain main { tcp dport 25 drop; tcp dport 22 accept" + added + "drop; }\n" + accepts + "ip saddr 192.0.2.7 jump main; jump main; }",
+		"a catch-all in a called chain":    "chain main { tcp dport 25 drop" + added + "drop; }\n" + accepts + "jump main; }",
+		"a goto":                           "chain main { tcp dport 25 drop" + added + "}\n" + drops + "goto main; }",
+		"a list of what is allowed":        "chain allowed { ip daddr 192.0.2.7 return; drop; }\n" + drops + "jump allowed" + added + "}",
+		"a dormant table":                  "flags dormant;\n" + drops + "}",
 	} {
 		t.Run(name, func(t *testing.T) {
 			// The name is that of our own table, in another family.
