@@ -233,7 +233,8 @@ func (k *keeper) claim() error {
 		return warden.Wrap("opening the network of this host", err)
 	}
 	k.made = m
-	k.isOpen = len(m.rules.Tasks()) > 0 || m.tunnel.IsOpen() // an earlier process has made it
+	// An earlier process may have made the network, or the host may have loaded a saved ruleset.
+	k.isOpen = len(m.rules.Tasks()) > 0 || m.tunnel.IsOpen() || m.rules.HasTable()
 	if k.state.Index == 0 {
 		return nil
 	}

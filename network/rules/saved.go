@@ -43,6 +43,14 @@ func (s *savedRules) haveTable() bool {
 	return s.found
 }
 
+// HasTable reports whether the kernel has Warden's table. Before the first Apply, such a table comes
+// from an earlier process or from a saved ruleset, and has to be replaced or removed.
+func (h *Host) HasTable() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.filter.find(table) == nil
+}
+
 // wantedFlags returns the flags that our table should have.
 func (f *filter) wantedFlags() uint32 {
 	if f.flags == 0 || f.saved.haveTable() {

@@ -137,10 +137,15 @@ func (f *filter) loadAs(own [4]byte, e *elements) error {
 	return nil
 }
 
+// find returns nil if the kernel has a table, and ENOENT if it does not.
+func (f *filter) find(of *nftables.Table) error {
+	return f.ask(unix.NFT_MSG_GETTABLE, 0, byte(of.Family), textAttribute(unix.NFTA_TABLE_NAME, of.Name), func([]byte) {})
+}
+
 // delete adds to a batch the deletion of a table, if the kernel has that table.
 func (f *filter) delete(t *batch, of *nftables.Table) error {
 	name := func() { t.text(unix.NFTA_TABLE_NAME, of.Name) }
-	err := f.ask(unix.NFT_MSG_GETTABLE, 0, byte(of.Family), textAttribute(unix.NFTA_TABLE_NAME, of.Name), func([]byte) {})
+	err := f.find(of)
 	if err == nil {
 		t.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, of, name) // somebody may delete it meanwhile
 		t.message(unix.NFT_MSG_DELTABLE, 0, of, name)
