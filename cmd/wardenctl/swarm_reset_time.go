@@ -5,7 +5,10 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"warden"
 	"warden/api"
 )
 
@@ -28,6 +31,9 @@ time is not ahead, nothing changes.`,
 		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
 			reply, err := d.control.ResetTime(ctx, &api.ResetTimeRequest{Force: force})
 			switch {
+			case status.Code(err) == codes.Unimplemented && d.isManager(ctx):
+				return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "this manager runs an earlier version, which cannot reset the time"),
+					"upgrade all managers, then repeat the command")
 			case err != nil:
 				return err
 			case reply.GetFromNs() != 0:
@@ -42,4 +48,10 @@ time is not ahead, nothing changes.`,
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "also if the root CA was made while the clock was ahead, and must be replaced")
 	return cmd
+}
+
+// isManager reports whether the daemon runs as a manager.
+func (d *daemon) isManager(ctx context.Context) bool {
+	info, err := d.local.Info(ctx, &api.InfoRequest{})
+	return err == nil && info.GetState() == "running" && info.GetRole() == api.Role_ROLE_MANAGER
 }
