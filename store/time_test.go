@@ -3,6 +3,7 @@ package store_test
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -204,7 +205,9 @@ func TestLeaderResetsTime(t *testing.T) {
 		if _, err := s.Propose(t.Context(), resetTime(0)); err != nil {
 			t.Fatal(err)
 		}
-		if changes, err := watch.Next(t.Context()); !changes.Resync {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if changes, err := watch.Next(ctx); !changes.Resync {
 			t.Errorf("a watcher was told %+v, %v; want a resync", changes, err)
 		}
 		storetest.Propose(t, handOver(first), store.Put(storetest.Zone("right"), 0))
