@@ -2,7 +2,6 @@ package dispatcher_test
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,29 +10,16 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/dispatcher"
 )
 
-// rivals is a manager that notes the addresses of the clones that it finds.
+// rivals is a manager whose node has several sessions at once.
 type rivals struct {
 	*manager
 	sessions sync.WaitGroup
-	cloned   []string // guarded by manager.mu
 }
 
 func newRivals(t *testing.T) *rivals {
 	r := &rivals{manager: newManager(t)}
-	r.Dispatcher = dispatcher.New(dispatcher.Config{
-		Store: r.store, Logger: slog.New(slog.DiscardHandler), MayPush: func() bool { return true }, Managers: func() *api.ManagerList { return &api.ManagerList{} },
-		Issue: func(context.Context, string, [32]byte, []byte, string) (*api.InstallRequest, error) {
-			return &api.InstallRequest{}, nil
-		},
-		Cloned: func(_, ip, otherIP string) {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.cloned = append(r.cloned, ip, otherIP)
-		},
-	})
 	t.Cleanup(r.sessions.Wait)
 	return r
 }

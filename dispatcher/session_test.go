@@ -152,6 +152,7 @@ type manager struct {
 	opened  []sensitive.Bytes
 	issued  []time.Time
 	moved   []time.Time
+	cloned  []string // the addresses of clones
 }
 
 // lines is a log that keeps messages.
@@ -225,6 +226,11 @@ func newManager(t *testing.T, objects ...*api.Object) *manager {
 			}
 			m.reports = append(m.reports, r...)
 			return nil
+		},
+		Cloned: func(_, ip, otherIP string) {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.cloned = append(m.cloned, ip, otherIP)
 		},
 		Parting:  func(context.Context) error { return nil },
 		MayPush:  func() bool { m.mu.Lock(); defer m.mu.Unlock(); return !m.held },

@@ -46,7 +46,8 @@ func init() {
 		{2, "CreateConfig", createConfig, nil, never},
 		{2, "RotateConfig", rotateConfig, nil, never},
 		{3, "RemoveConfig", reference(api.Kind_KIND_CONFIG), checkRemoved(api.Kind_KIND_CONFIG), never},
-		{6, "CreateService", createService, checkCreateService, never},
+		{5, "CreateService", createService, checkCreateService, never},
+		{1, "ResetTime", func(*controlled) proto.Message { return &api.ResetTimeRequest{} }, nil, always},
 		{5, "UpdateService", updateService, checkUpdateService, never},
 		{2, "ScaleService", scaleService, checkScaleService, mayScaleService},
 		{2, "RollBackService", reference(api.Kind_KIND_SERVICE), nil, never},
@@ -66,7 +67,6 @@ func init() {
 			return &api.RotateCARequest{OnDeadline: api.OnDeadline(c.in.pick(4))}
 		}, checkRotateIssuing, never},
 		{1, "RotateTunnelKeys", rotateTunnelKeys, checkRotateTunnelKeys, always},
-		{1, "ResetTime", func(*controlled) proto.Message { return &api.ResetTimeRequest{} }, nil, always},
 		{2, "UpdateZone", updateZone, nil, never},
 		{3, "CreateNetwork", createNetwork, checkCreateNetwork, never},
 		{2, "RemoveNetwork", reference(api.Kind_KIND_NETWORK), checkRemoved(api.Kind_KIND_NETWORK), mayRemoveNetwork},
