@@ -354,7 +354,8 @@ func (t *task) drain(ctx context.Context, ended <-chan struct{}) {
 	}
 }
 
-// setReady stores what the network says about the ports of the task, and reports a change. Called with mu held.
+// setReady stores what the network says about the ports of the task, and reports a change.
+// Called with mu held.
 func (t *task) setReady(r *api.TaskReady) {
 	t.listening = r
 	t.retell()

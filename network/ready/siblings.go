@@ -15,7 +15,8 @@ type siblings struct {
 	counts map[countOf]int
 }
 
-// countOf names the ready tasks of a service that do not listen on a port; without a port, all of them.
+// countOf is the key of a count: the ready tasks of a service that do not listen on a port. The key
+// without a port counts all ready tasks of the service.
 type countOf struct {
 	service  string
 	protocol api.Protocol
@@ -52,8 +53,8 @@ func (s *siblings) count(t *api.TaskEndpoint, n int) {
 	}
 }
 
-// listenOnAny reports whether the service has ready tasks, and all of them listen on one of the
-// ports. A port that only some tasks open, such as that of an elected leader, does not count.
+// listenOnAny reports whether one of the ports is open in every ready task of the service. It returns
+// false if no task is ready. A port that only some tasks open, such as a leader's, does not count.
 func (s *siblings) listenOnAny(service string, ports []*api.HostPort) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

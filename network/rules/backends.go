@@ -6,7 +6,7 @@ import (
 	"warden/api"
 )
 
-// backends are the ready tasks of a service in one scope, and how they are called there.
+// backends has the ready tasks of a service in one scope, and the service's virtual IP or ports there.
 type backends struct {
 	virtual uint32
 	ports   []*api.PortConfig
@@ -15,8 +15,8 @@ type backends struct {
 	silent  map[uint32][]key // task.silent of the ready tasks that have such ports, by address
 }
 
-// port holds the tasks that answer at a published port. They can be of two services for a moment,
-// when both services publish the port with mode host and one of them has yet to leave this node.
+// port holds the tasks that answer at a published port. For a moment, the tasks can belong to two
+// services: both publish the port with mode host, and the task of one has not left this node yet.
 type port struct {
 	places
 	targets map[uint32]uint32 // the port of each task, by address

@@ -47,7 +47,7 @@ type foreignRule struct {
 // foreignChain is a chain of another firewall, without the rules that we have put there.
 type foreignChain struct {
 	name        string
-	openings    []opening // which rules of ours it needs if it refuses; none unless it is on a hook that we pass
+	openings    []opening // our rules that the chain needs if it refuses; only input and forward chains have any
 	policyDrops bool
 	rules       []foreignRule
 }
@@ -82,8 +82,8 @@ func (all foreignChains) catchAll(base *foreignChain) (spot, bool) {
 // A walk follows a packet that no rule with a condition matches.
 type walk struct {
 	chains foreignChains
-	// best is behind the last rule that holds. Of such spots it is the last one in the outermost
-	// chain, since other rules may also jump to an inner chain.
+	// best is the spot for our rules: behind the last rule with a condition, and before the
+	// catch-all. An outer chain is preferred, since other rules may also jump to an inner chain.
 	best  spot
 	depth int
 	// isLate is true once the catch-all has begun, with a log message for instance.
@@ -132,8 +132,8 @@ func (w *walk) through(c *foreignChain, depth int) verdict {
 	}
 }
 
-// isGuard reports whether a chain sends some packets back to its caller. If the chain refuses the
-// others, it is a list of what is allowed, which holds as `ip saddr != X drop` does.
+// isGuard reports whether a chain returns some packets to its caller. If the chain refuses the
+// others, it is an allow list, and a jump to it holds like the rule `ip saddr != X drop`.
 func (c *foreignChain) isGuard() bool {
 	return c != nil && slices.ContainsFunc(c.rules, func(r foreignRule) bool { return r.verdict == verdictReturn && r.scope != scopeAll })
 }

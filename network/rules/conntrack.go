@@ -35,8 +35,8 @@ type sweep struct {
 	// is answered while it is cut would hang.
 	parting map[uint32]bool
 	overdue map[string]bool // calls that end if they still have no answer, so that the caller's next try gets another task; by connection.name
-	// udp has the UDP flows checked against the rules. A datagram that was under way can bring a
-	// stale flow back, so a pass that is no repetition and has found one is repeated after partTime.
+	// If udp is set, the pass checks the UDP flows against the rules. A datagram that was under way
+	// can bring a stale flow back. So a pass that finds a stale flow is repeated once, after partTime.
 	udp, isRepetition bool
 	isStale           func(connection) bool // with udp: set when the pass begins
 }
@@ -81,7 +81,8 @@ func (c *cutter) run() {
 	}
 }
 
-// pass goes through the table of the thread's network namespace once, and plans the pass that has to follow.
+// pass goes once through the table of the thread's network namespace, and plans the next pass if
+// one is needed.
 func (c *cutter) pass(p sweep) error {
 	var unlisted error
 	later := sweep{isRepetition: true}
@@ -215,7 +216,8 @@ func connections(each func(connection)) error {
 	})
 }
 
-// ends are the sender and the receiver of the packets of one direction. An address that is not IPv4 is 0.
+// ends are the sender and the receiver of the packets of one direction. An address that is not
+// IPv4 is 0.
 type ends struct {
 	protocol                                         byte
 	source, sourcePort, destination, destinationPort uint32

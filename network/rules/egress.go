@@ -86,7 +86,7 @@ func loadEgress() (int, error) {
 }
 
 // attachEgress puts the program on the device for passing, in the namespace of the thread. It
-// returns false if the kernel runs no such program, or none of this process.
+// returns false if the kernel lacks such programs, or does not allow this process to load one.
 func attachEgress() (bool, error) {
 	link, err := netlink.LinkByName(passing)
 	if err != nil {
@@ -108,7 +108,7 @@ func attachEgress() (bool, error) {
 	return err == nil, nil
 }
 
-// mendEgress calls load if the program has gone, as it does with its device.
+// mendEgress calls load if the program is missing, for example because its device was made anew.
 func (f *filter) mendEgress(load func() error) error {
 	if f.isBlind {
 		return nil

@@ -21,7 +21,7 @@ import (
 type firewalld struct {
 	isElsewhere bool // the Host has another namespace than the process, and the system bus is not its own
 	isWanted    bool // firewalld's table is there, and no zone has our devices
-	isBlocking  bool // and the fallback does not help
+	isBlocking  bool // our rules in firewalld's table are refused, or are not enough
 
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the last request has ended; nil before the first one
@@ -45,8 +45,8 @@ const (
 
 func (t *foreignTable) isFirewalld() bool { return t.Name == firewalldTable }
 
-// see takes the host's tables, and asks firewalld for the zone if that is needed. It waits only for
-// the first answer of all, so that tasks do not start behind a closed firewall.
+// see looks for firewalld among the host's tables, and asks it to trust our devices if no zone has
+// them. Only the first request is waited for, so that tasks do not start behind a closed firewall.
 func (d *firewalld) see(tables []*foreignTable) {
 	i := slices.IndexFunc(tables, (*foreignTable).isFirewalld)
 	if d.isWanted = i >= 0 && !tables[i].namesOurs(); !d.isWanted {

@@ -15,8 +15,8 @@ import (
 // kernel's entry alive, even an entry that leads to no task. So whenever the rules for UDP change,
 // the cutter ends the flows that contradict the rules. The next datagram begins a new flow.
 
-// redirects reports whether the changes that the kernel has yet to get can make a UDP flow stale.
-// A task that ends or stops being ready is no such change: the cutter is told its address.
+// redirects reports whether the pending changes of the sets can make a UDP flow stale. It need not
+// notice a task that ends or stops being ready, because the cutter gets the address of such a task.
 func (e *elements) redirects() bool {
 	for r, before := range e.changed {
 		v, is := e.has[r.set][r.key]
@@ -67,12 +67,14 @@ func (h *Host) isStale(f connection, host map[uint32]bool) bool {
 	case f.called != f.to && h.inPools(f.to) && (h.inPools(f.from) || h.inPools(f.called)):
 		return has[setNodeGateways][key{f.called}] != value{f.to} // the virtual IP or the node is gone
 	}
-	// A program that had the port may have sent first. The datagrams of its peer then count as answers.
+	// A program of the host may have sent from the port before a service got the port. The kernel
+	// then takes the datagrams of that program's peer for answers, and does not redirect them.
 	back := key{unix.IPPROTO_UDP, f.seenPort}
 	return host[f.seenAs] && !host[f.to] && c.answering[back] != nil && !h.has(setTaken, back) && !c.mayKeep(back, f.from, f.fromPort)
 }
 
-// answersHere reports whether the chains of the services hook look up a flow's port in setPorts.
+// answersHere reports whether this node's published ports apply to a flow. It mirrors the chains
+// services and services_host of the ruleset.
 func (h *Host) answersHere(f connection, host map[uint32]bool) bool {
 	called := key{unix.IPPROTO_UDP, f.calledPort}
 	switch {

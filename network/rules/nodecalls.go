@@ -12,8 +12,8 @@ import (
 // All nodes of a zone give the same answer at an ingress port, so the task's own node answers in
 // place of another node of its zone. Every other call goes through the tunnel, to the called node's
 // address in the pools. That node hands the call to a task if it publishes the port, and refuses it
-// otherwise. Over the real network, the called node could not tell the task from a program of the
-// task's host, and a program that has taken a published port would answer.
+// otherwise. The call cannot take the real network: there the called node could not tell a task
+// from any other client, so a program that has taken a published port would answer the task.
 
 // nodeCalls keeps the sets that say where the call of a task to the address of a node goes.
 type nodeCalls struct {

@@ -109,7 +109,8 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(iif(tunnels), protocol(unix.IPPROTO_ICMP), from(setGateways), accept()), // iifname "wdf*" meta l4proto icmp ip saddr @gateways accept
 			rule(iif(tasks), called(), in(setHostPorts), accept()),                       // iifname "wdt*" meta l4proto . th dport @host_ports accept
 			rule(iif(tasks), notOpen(), goTo("refuse")),                                  // iifname "wdt*" ct state != { established, related } goto refuse
-			// iifname "wdf*" ip saddr != @gateways ct state != { established, related } goto refuse: a task of another node calls a port that is not published
+			// A task of another node calls a port that is not published:
+			// iifname "wdf*" ip saddr != @gateways ct state != { established, related } goto refuse
 			rule(iif(tunnels), notFrom(setGateways), notOpen(), goTo("refuse")),
 			rule(iif(ours), notOpen(), drop()), // iifname "wd*" ct state != { established, related } drop
 		}},
@@ -132,7 +133,8 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(ctMark(markPort), accept()), // ct mark 0xd6 accept
 			// iifname "wdf*" oifname "wdt*" ip saddr @gateways ip daddr . meta l4proto . th dport @published accept
 			rule(iif(tunnels), oif(tasks), from(setGateways), target(), in(setPublished), accept()),
-			// iifname "wdt*" oifname "wdf*" ct status dnat ip daddr @gateways ip saddr != @internal accept: a task calls a port of another node
+			// A task calls a port of another node:
+			// iifname "wdt*" oifname "wdf*" ct status dnat ip daddr @gateways ip saddr != @internal accept
 			rule(iif(tasks), oif(tunnels), ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0), to(setGateways), notFrom(setInternal), accept()),
 			rule(iif(tasks), jump("sender")),         // iifname "wdt*" jump sender
 			rule(oif(tasks), goTo("receiver")),       // oifname "wdt*" goto receiver

@@ -12,10 +12,10 @@ import (
 	"warden/api"
 )
 
-// table is our table. Of those of others, only neighbours.go changes anything.
+// table is our table. Only neighbours.go changes the tables of other firewalls.
 var table = &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "warden"}
 
-// egressTable is where older releases have the work of egressProgram. A load removes it.
+// egressTable is the table with which older releases do the work of egressProgram. A load removes it.
 var egressTable = &nftables.Table{Family: nftables.TableFamilyNetdev, Name: "warden"}
 
 // filter is the kernel's packet filter in a namespace.
