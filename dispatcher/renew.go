@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"crypto/x509"
 	"encoding/binary"
 	"fmt"
 	"strings"
@@ -53,14 +54,39 @@ func RenewAt(node *api.Node, cluster *api.Cluster, p Peer, now time.Time) (at ti
 	life, draw := p.NotAfter.Sub(issued), jitter(p)
 	at = issued.Add(life*2/3 - time.Duration(draw*float64(life)/10))
 	reason = warden.Reason{Class: "age", Text: "two thirds of its lifetime have passed"}
-	changed := time.Unix(0, cluster.GetLeafTtlChangedNs())
-	differs := (life - time.Duration(cluster.GetLeafTtlNs())).Abs() > time.Second // certificates have whole seconds
-	if cluster.GetLeafTtlChangedNs() > 0 && changed.After(issued) && differs {
+	if hasOldLifetime(cluster, p, issued) {
+		changed := time.Unix(0, cluster.GetLeafTtlChangedNs())
 		if soon := changed.Add(time.Duration(draw * float64(warden.RenewSpread))); soon.Before(at) {
 			at, reason = soon, warden.Reason{Class: "ttl", Text: "the lifetime of new leaves has changed"}
 		}
 	}
 	return at, reason
+}
+
+// hasOldLifetime reports whether the lifetime of new leaves has changed since the leaf of p was
+// issued, and differs from that of the leaf. The leaf was issued at the time latest, or earlier if
+// a young CA kept it from being backdated in full.
+func hasOldLifetime(cluster *api.Cluster, p Peer, latest time.Time) bool {
+	const slack = time.Second // certificates have whole seconds
+	changed := time.Unix(0, cluster.GetLeafTtlChangedNs())
+	issued := p.NotAfter.Add(-time.Duration(cluster.GetLeafTtlNs())) // if the leaf has the new lifetime
+	switch {
+	case cluster.GetLeafTtlChangedNs() <= 0 || !changed.After(p.NotBefore):
+		return false
+	case changed.After(latest):
+		return issued.Sub(latest).Abs() > slack
+	case changed.Sub(issued) <= slack && issued.Sub(latest) <= slack:
+		return false
+	}
+	clipped := false
+	for _, der := range [][]byte{cluster.GetIssuingCert(), cluster.GetRootCert()} {
+		above, err := x509.ParseCertificate(der)
+		if err != nil || above.NotAfter.Equal(p.NotAfter) { // the CA has set the end of the leaf, not the lifetime
+			return false
+		}
+		clipped = clipped || above.NotBefore.Equal(p.NotBefore)
+	}
+	return clipped
 }
 
 // NeedsApproval reports whether an operator has to approve the renewal of p's leaf first: it ended more than warden.ExpiredKept ago or its root has left, and
