@@ -25,11 +25,21 @@ func LeavesNeedDNSName(c *api.Cluster) bool {
 		return false
 	}
 	needed, allowed := ca.WeighDNSName(c.Id, append(path, above...))
-	if !needed && len(c.CrossCert) > 0 && len(c.OldRoots) > 0 {
-		cross, err := ca.ParseChain([][]byte{c.CrossCert, c.OldRoots[len(c.OldRoots)-1].Cert})
-		crossNeeded, crossAllowed := ca.WeighDNSName(c.Id, cross)
-		needed = err == nil && crossNeeded && crossAllowed
+	return allowed && (needed || crossNeedsDNSName(c))
+}
+
+// crossNeedsDNSName is LeavesNeedDNSName for the path through the cross-signed issuing CA and the
+// previous root. The record has the CAs above that root only until the rotation ends.
+func crossNeedsDNSName(c *api.Cluster) bool {
+	if len(c.CrossCert) == 0 || len(c.OldRoots) == 0 {
+		return false
 	}
+	path, err := ca.ParseChain([][]byte{c.CrossCert, c.OldRoots[len(c.OldRoots)-1].Cert})
+	above, aboveErr := ca.ParseAbove(c.RootRotation.GetLeavingChain())
+	if err != nil || aboveErr != nil || len(above) == 0 && !ca.SelfSigned(path[1]) {
+		return false
+	}
+	needed, allowed := ca.WeighDNSName(c.Id, append(path, above...))
 	return needed && allowed
 }
 

@@ -172,6 +172,24 @@ func TestLeavesNeedDNSName(t *testing.T) {
 	}
 }
 
+// Programs that trust only the old chain verify a leaf by way of the cross-signed issuing CA. So the
+// leaf gets no DNS name that a CA above the old root forbids or might forbid.
+func TestDNSNameUnderTheOldChain(t *testing.T) {
+	for permitted, want := range map[string]bool{"invalid": true, "example.com": false} {
+		c := newCluster(t)
+		top := newOrgCA(t, "Top", nil, nil, func(c *x509.Certificate) { c.PermittedDNSDomains = []string{permitted} })
+		c.rotate(newOrgCA(t, "Low", top, nil, nil).withKey(t), "")
+		c.end()
+		c.rotate(&api.RotateCARequest{}, "")
+		if got := LeavesNeedDNSName(c.record()); got != want {
+			t.Errorf("LeavesNeedDNSName(the old top permits %q) = %t, want %t", permitted, got, want)
+		}
+		if c.end(); LeavesNeedDNSName(c.record()) {
+			t.Errorf("LeavesNeedDNSName(the old top, which permits %q, is forgotten) = true, want false", permitted)
+		}
+	}
+}
+
 // The port of a manager presents a leaf that released versions accept: one without a DNS name.
 func TestForAllVersions(t *testing.T) {
 	c := newCluster(t)
