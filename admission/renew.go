@@ -39,7 +39,7 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		if n == nil || !bytes.Equal(n.KeyHash, keyHash[:]) {
 			return nil, warden.Errorf(warden.CodeWrongKey, op, "the session's key is not the recorded one")
 		}
-		if err := v.CheckTime(time.Now()); err != nil { // before the node pays for an attempt that cannot succeed
+		if err := v.CheckTime(time.Now()); err != nil { // the attempt would fail, and must not count against the node's limit
 			return nil, warden.Wrap(op, err)
 		}
 		if len(n.NextKeyHash) > 0 && first {
@@ -78,7 +78,8 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 }
 
 // knownVersion returns the newest apply version that the node is known to support. A node that died
-// before its first session has not described itself. Its leaf then shows what it said at its join.
+// before its first session has not described itself. The profile of its leaf then shows the version
+// that the node reported when it joined.
 func knownVersion(n *api.Node) uint32 {
 	if n.Description != nil {
 		return n.Description.ApplyVersion

@@ -20,8 +20,8 @@ func SelfSigned(c *x509.Certificate) bool {
 }
 
 // Above returns the issuer of c, then the issuer of that CA, and so on as far as certs has them. It
-// ignores the other certificates. Of several certificates of one CA it takes the one that is
-// self-signed, or else the one that is valid longest.
+// ignores the other certificates. If a CA has several certificates, Above takes the self-signed one,
+// or else the one that expires last.
 func Above(c *x509.Certificate, certs []*x509.Certificate) (above []*x509.Certificate) {
 	rest := slices.DeleteFunc(slices.Clone(certs), c.Equal)
 	slices.SortStableFunc(rest, func(a, b *x509.Certificate) int { return b.NotAfter.Compare(a.NotAfter) })

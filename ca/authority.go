@@ -77,7 +77,7 @@ type Request struct {
 	NodeID, Role, Zone string
 	TTL                time.Duration
 	ClientOnly         bool // a worker's leaf is of the profile of the first release, which refuses the other one
-	DNSName            bool // the leaf also has the DNS name NODE.CLUSTER.invalid, which nodes before warden.OutsidersVersion refuse
+	DNSName            bool // the leaf also has the DNS name NODE.CLUSTER.invalid, which nodes older than warden.OutsidersVersion refuse
 }
 
 // Vetted proves that one request met the profile of its role at one authority. Only Vet makes one; Issue spends it.

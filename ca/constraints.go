@@ -46,7 +46,8 @@ func HasOtherConstraints(c *x509.Certificate) bool {
 
 // verifyUnder returns nil if a path leads from the leaf through some of the intermediates to the
 // anchor. With strict, directory-name constraints also count where they are not critical, as they
-// do in OpenSSL. Nodes do not verify strictly, because clusters exist under such CAs.
+// do in OpenSSL. Nodes do not verify strictly, because earlier versions ignored such constraints,
+// and a running cluster may violate them.
 func verifyUnder(leaf *x509.Certificate, intermediates []*x509.Certificate, anchor *x509.Certificate, at time.Time, strict bool) error {
 	strict = strict || HasOtherConstraints(anchor) || slices.ContainsFunc(intermediates, HasOtherConstraints)
 	paths, err := leaf.Verify(x509.VerifyOptions{
@@ -106,7 +107,8 @@ func checkOtherConstraints(path []*x509.Certificate) error {
 	return nil
 }
 
-// readExtension leaves into unchanged if the certificate lacks the extension.
+// readExtension parses an extension of the certificate. If the certificate lacks the extension, the
+// destination stays unchanged.
 func readExtension(c *x509.Certificate, id asn1.ObjectIdentifier, into any) error {
 	for _, e := range c.Extensions {
 		if !e.Id.Equal(id) {
@@ -119,7 +121,8 @@ func readExtension(c *x509.Certificate, id asn1.ObjectIdentifier, into any) erro
 	return nil
 }
 
-// check returns an error whose text follows "the name constraints".
+// check returns an error if the constraints forbid the name. The text of the error continues a
+// sentence that begins with "the name constraints".
 func (n nameConstraints) check(name asn1.RawValue) error {
 	if slices.Contains([]int{tagMail, tagDNS, tagURI, tagIP}, name.Tag) {
 		return nil

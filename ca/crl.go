@@ -22,8 +22,9 @@ func NewCRL(issuerDER []byte, key crypto.Signer, revoked []Revoked, now time.Tim
 	return signCRL(issuerDER, key, revoked, now, now, warden.CRLTTL)
 }
 
-// storedCRLTTL is the life of a list whose key is seldom at hand. Programs that check the list
-// refuse all nodes when it ends, so its life is long. A new issuing CA brings a new list anyway.
+// storedCRLTTL is the lifetime of a list whose signing key is seldom at hand. It is long, because
+// programs that check the list refuse all nodes once the list has expired. No revocation waits for
+// that long: each new issuing CA comes with a new list.
 const storedCRLTTL = 365 * 24 * time.Hour
 
 // NewStoredCRL is NewCRL for a list that the cluster stores because it cannot sign another one. The

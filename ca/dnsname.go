@@ -22,8 +22,9 @@ func dnsName(clusterID, nodeID string) string {
 	return nodeID + "." + clusterID + "." + reservedDomain
 }
 
-// WeighDNSName judges Request.DNSName for the leaves below the CAs of one path. The name is needed
-// if GnuTLS refuses leaves without it, and allowed if the constraints of all CAs permit it.
+// WeighDNSName reports whether leaves below the CAs of one path need a DNS name (Request.DNSName),
+// and whether they may have it. The name is needed if GnuTLS refuses leaves without it, and allowed
+// if the constraints of all CAs permit it.
 func WeighDNSName(clusterID string, cas []*x509.Certificate) (needed, allowed bool) {
 	covers := func(constraint string) bool {
 		domain := strings.ToLower(strings.TrimPrefix(constraint, "."))

@@ -12,9 +12,9 @@ import (
 	"warden/store"
 )
 
-// keepChain checks the CA of the record against the CAs above its root, and puts those into the
-// record. If the operator gives none, the ones in the record stay. Errors: those of ca.ParseAbove
-// and ca.Authority.CheckAbove.
+// keepChain checks that the CAs above the root permit the cluster's leaves, and stores these CAs in
+// the record. If the operator gives none, it checks and keeps the stored ones. Errors: those of
+// ca.ParseAbove and ca.Authority.CheckAbove.
 func keepChain(c *api.Cluster, given *api.RootChain, now time.Time) error {
 	if len(given.GetCerts()) == 0 && c.RootChain != nil {
 		given = c.RootChain

@@ -43,17 +43,19 @@ func crossNeedsDNSName(c *api.Cluster) bool {
 	return needed && allowed
 }
 
-// ForAllVersions returns a function like own, which returns the certificate of this manager, for the
-// manager's port. Workers before warden.OutsidersVersion refuse a leaf with a DNS name, and such a
-// host may join at any time. So the port presents a second leaf that lacks only that name.
+// ForAllVersions takes a function that returns this manager's certificate, and returns one that
+// returns the certificate for the manager's port. Workers older than warden.OutsidersVersion refuse
+// a leaf with a DNS name, and such a host may join at any time. So the port presents a second leaf
+// that lacks only that name. No record has the serial of the second leaf: it is revoked with its
+// issuing CA, which the removal of a manager replaces.
 //
-// If the issuing CA of the leaf was replaced before the second leaf was made, the port presents the
-// leaf itself, until the manager has renewed it.
+// If the issuing CA was replaced before the second leaf was made, the port presents the manager's
+// own leaf until that leaf is renewed.
 func (k *Keys) ForAllVersions(own func() *tls.Certificate) func() *tls.Certificate {
 	var (
 		mu    sync.Mutex // guards leaf and shown, and is held while one leaf is signed
 		leaf  []byte
-		shown []byte // in the place of leaf
+		shown []byte // the leaf that the port presents instead of leaf
 	)
 	return func() *tls.Certificate {
 		cert := own()

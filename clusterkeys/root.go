@@ -19,7 +19,8 @@ import (
 const oldRootKeysMax = 1024
 
 // NextCA puts the CA that the request asks for into the record. Under another root, that begins a root rotation, or takes the place of the one that is under
-// way. A request that Amends the record changes only what the record keeps for outsiders.
+// way. A request that keeps both CAs (see its method Amends) changes only the stored revocation list
+// and the CAs above the root.
 // After an error the record must be dropped. Errors: those of ca.CheckIssuing; CodeUnsupported where an HSM does not answer.
 func (k *Keys) NextCA(ctx context.Context, c *api.Cluster, r *api.RotateCARequest, by *api.Actor) error {
 	now := time.Now()
@@ -106,10 +107,10 @@ func handOver(c *api.Cluster, present *ca.Authority, next []byte, now time.Time)
 
 func last(b []byte, n int) []byte { return b[max(0, len(b)-n):] }
 
-// crossSign puts into the record what its root signs last: the next issuing CA, and the list that
-// revokes the replaced ones. The operator has brought both, or they are signed here. If the root
-// cannot sign, the record gets neither. Only programs outside the cluster need them, and a root
-// whose key is lost must be replaceable.
+// crossSign stores the last two things that the old root signs: the next issuing CA, and a list that
+// revokes the replaced issuing CAs. The request has both, or they are signed here. If the root cannot
+// sign, the record gets neither. Only programs outside the cluster need them, and a root whose key
+// is lost must be replaceable.
 func (k *Keys) crossSign(ctx context.Context, c *api.Cluster, next *CA, r *api.RotateCARequest, replaced []*api.IssuedCertificate, now time.Time) error {
 	if len(r.CrossCert) > 0 {
 		c.CrossCert = r.CrossCert
@@ -123,7 +124,7 @@ func (k *Keys) crossSign(ctx context.Context, c *api.Cluster, next *CA, r *api.R
 		k.cfg.Logger.Info("the old root does not cross-sign the new issuing CA", "reason", err)
 		return nil
 	}
-	if len(c.OldIssuers) > 0 { // the next root has the same key, and its list names them
+	if len(c.OldIssuers) > 0 { // the next root has the same key, so its list revokes the replaced issuing CAs
 		return nil
 	}
 	list, err := ca.NewStoredCRL(c.RootCert, key, revokedIssuers(replaced, now), now)

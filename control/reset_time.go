@@ -16,8 +16,8 @@ import (
 const resettingTime = "resetting the cluster's time"
 
 // resetTime takes the cluster's time back to the leader's clock. The same command brings a new issuing
-// CA, so every node renews its leaf, and no leaf counts that was issued or forgotten while the clock
-// was ahead.
+// CA, so every node renews its leaf. This also revokes the leaves that were issued while the clock
+// was ahead, and those that the revocation list dropped because they seemed to have expired.
 func (s *call) resetTime(ctx context.Context, r *api.ResetTimeRequest) (*api.ResetTimeReply, error) {
 	var reply *api.ResetTimeReply
 	_, err := s.commit(ctx, func(v *store.View) (change, error) {
@@ -52,7 +52,8 @@ func (s *call) resetTime(ctx context.Context, r *api.ResetTimeRequest) (*api.Res
 	return reply, nil
 }
 
-// mayResetTime refuses while a manager would not apply the command, and a clock that is probably behind.
+// mayResetTime returns an error if a manager could not apply the command, or if the leader's clock
+// is probably behind.
 func (s *call) mayResetTime(c *api.Cluster, force bool, now time.Time) error {
 	if c.GetApplyVersion() < warden.ResetTimeVersion && (s.cfg.CommonVersion == nil || s.cfg.CommonVersion() < warden.ResetTimeVersion) {
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, resettingTime, "a manager is down, or runs an earlier version that cannot do this"),
@@ -81,8 +82,9 @@ func revokedByReset(v *store.View) string {
 	return fmt.Sprintf("revoked all join tokens (%d) and all approvals of nodes (%d)", tokens, approvals)
 }
 
-// replaceCA puts a new issuing CA into c, and a new root if the present one is not valid yet. What the
-// cluster cannot replace by itself is left to the operator, who needs the reset to do it.
+// replaceCA puts a new issuing CA into c, and a new root if the present one is not valid yet. If the
+// cluster cannot replace a CA by itself, todo tells the operator how. The reset goes ahead all the
+// same, because the operator can change nothing before it.
 func (s *call) replaceCA(ctx context.Context, v *store.View, c *api.Cluster, now time.Time) (done, todo []string) {
 	const outsiders = "give programs outside the cluster new revocation lists (`wardenctl swarm ca crl`): theirs may be dated in the future"
 	if !now.Before(notBefore(c.GetRootCert())) {
@@ -110,7 +112,8 @@ func (s *call) replaceCA(ctx context.Context, v *store.View, c *api.Cluster, now
 		[]string{"give programs outside the cluster the new root CA (`wardenctl swarm ca`)"}
 }
 
-// earlyCA names a CA that was made while the clock was ahead, and that a reset of the time has left.
+// earlyCA reports a CA that was made while the clock was ahead, and that a reset of the time could
+// not replace.
 func (r report) earlyCA(v *store.View, now time.Time) {
 	c := v.Cluster()
 	for _, ca := range []struct {
@@ -118,7 +121,7 @@ func (r report) earlyCA(v *store.View, now time.Time) {
 		begin     time.Time
 	}{{"root", "see `wardenctl swarm ca --help` for how to replace it", notBefore(c.GetRootCert())}, {"issuing", c.HowToRotateIssuing(), notBefore(c.GetIssuingCert())}} {
 		if now.Before(ca.begin) && time.Unix(0, v.Time()).Before(ca.begin) {
-			r.Unwell = append(r.Unwell, fmt.Sprintf("the %s CA is only valid from %s, and no node gets a certificate before: %s", ca.name, warden.FormatTime(ca.begin), ca.how))
+			r.Unwell = append(r.Unwell, fmt.Sprintf("the %s CA is only valid from %s, and no node gets a certificate until then: %s", ca.name, warden.FormatTime(ca.begin), ca.how))
 			return
 		}
 	}

@@ -9,8 +9,8 @@ import (
 
 // A daemon opens a session only after it has closed its last one, or in order to renew its key. So if
 // two sessions with one key both answer after both were opened, two daemons have that key. A node that
-// restarts, loses its connection or changes its address never looks like that, and the proof needs
-// nothing that a node says about itself.
+// restarts, loses its connection or changes its address never has two sessions that answer. The proof
+// relies on nothing that a node says about itself.
 
 // lastWordTimeout is how long a replaced session stays open to show whether its daemon is still there.
 const lastWordTimeout = time.Second
@@ -40,7 +40,8 @@ func (s *session) answers() bool {
 	return err == nil
 }
 
-// compare reports a clone if newer answers, too. The session old has just answered.
+// compare is called when the old session has answered. It reports a clone if the newer session has
+// the same key and answers, too.
 func (d *Dispatcher) compare(old, newer *session) {
 	if d.cfg.Cloned != nil && old.peer.KeyHash == newer.peer.KeyHash && newer.answers() {
 		d.cfg.Cloned(old.peer.NodeID, old.peer.IP, newer.peer.IP)

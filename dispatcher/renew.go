@@ -36,7 +36,7 @@ func RenewAt(node *api.Node, cluster *api.Cluster, p Peer, now time.Time) (at ti
 	switch {
 	case p.RootLeft:
 		return now, warden.Reason{Class: "issuer", Text: "the root CA was replaced"}
-	case now.Before(p.NotBefore) && node.GetMeta().GetUpdatedNs() < p.NotBefore.UnixNano(): // by the clock alone, this manager might be behind
+	case now.Before(p.NotBefore) && node.GetMeta().GetUpdatedNs() < p.NotBefore.UnixNano(): // the record shows that this manager's clock is not merely behind
 		return now, warden.Reason{Class: "expired", Text: "the leaf was issued while the clock was ahead"}
 	case p.RenewOnly || now.After(p.NotAfter):
 		return now, warden.Reason{Class: "expired", Text: "the leaf has expired"}

@@ -20,7 +20,7 @@ type Expect struct {
 	NodeID    string     // the manager's ID: no manager can pass for another
 	KeyHashes [][32]byte // of its current and next leaf: the pin
 	Loose     bool       // a key outside the pin passes, while its leaf is valid and its issuer trusted
-	AnyTime   bool       // a pinned key passes, whenever its leaf is valid: among managers, either clock may be or have been wrong
+	AnyTime   bool       // a pinned key also passes with a leaf that is not valid yet, because the clock of either manager may be wrong or may have been
 	// Logged reports whether a key outside the pin is in a newer record that has not been applied yet. Such a key is as good as a pinned one. It is asked only where
 	// a Loose dialler would refuse the leaf. nil: there is none.
 	Logged func(key [32]byte) bool

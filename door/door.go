@@ -358,7 +358,7 @@ func (s *Server) present(door, rootName string) (*tls.Certificate, error) {
 func (s *Server) verify(c *Conn, p policy, cs tls.ConnectionState) error {
 	now, shown := time.Now(), s.cfg.Trust().Read(cs.PeerCertificates)
 	id, err := shown.Verify(now, p.expired)
-	if warden.CodeOf(err) == warden.CodeClock && s.cfg.Early != nil { // said of authentic leaves only
+	if warden.CodeOf(err) == warden.CodeClock && s.cfg.Early != nil { // only an authentic leaf gets this code
 		if early, later := shown.Verify(shown.Chain[0].NotAfter, 0); later == nil && s.cfg.Early(c.Door, early) {
 			id, err = early, nil
 		}

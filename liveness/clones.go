@@ -42,8 +42,8 @@ func (t *Table) clones(outlived []string, now time.Time) (found []clone) {
 	return found
 }
 
-// winnerLives reports whether the winner has answered after the takeover. A report may be under way for
-// warden.LeasePush, so an answer may be that much older than it seems. t.mu is held.
+// winnerLives reports whether the winning session has answered after the takeover. A report may take
+// warden.LeasePush to arrive, so an answer may be that much older than it seems. t.mu is held.
 func (t *Table) winnerLives(o *takeover) bool {
 	if next := t.takeovers[o.winner]; next != nil {
 		return next.outlived

@@ -23,7 +23,7 @@ type LeaderConfig struct {
 	Origins  func(map[string]string)          // takes where another manager sees connections of managers come from, by node ID
 	Refused  func(error)                      // counts what a node was refused
 	Reported func()                           // called after each report of what a manager says of itself
-	Cloned   func(nodeID, ip, otherIP string) // told when two daemons are connected with one key of a node
+	Cloned   func(nodeID, ip, otherIP string) // told when two daemons are connected with one key of a node; may be nil
 	Logger   *slog.Logger
 }
 
@@ -56,7 +56,9 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 	}
 	lost := l.Take(from, req, start)
 	for _, c := range l.clones(req.Outlived, start) {
-		l.cfg.Cloned(c.nodeID, c.ip, c.otherIP)
+		if l.cfg.Cloned != nil {
+			l.cfg.Cloned(c.nodeID, c.ip, c.otherIP)
+		}
 	}
 	ops := l.describe(req.Claims, lost)
 	for _, t := range req.Tasks {

@@ -37,11 +37,12 @@ func (v *View) CheckTime(now time.Time) error {
 }
 
 // resetTime takes the time of the state back to that of the command, and revokes all join tokens and
-// approvals: those that had run out would otherwise count again.
+// approvals, because expired ones would otherwise be valid again.
 //
 // The stored times that lie in the future move to the nanoseconds after the command's time. They keep
 // their order, because the orchestrator tells by them which task of a slot is the newest. The records
-// keep their index, which says when a manager was evicted. Cost: two passes over all records.
+// keep their raft index, because the index of a tombstone says when a manager was evicted. Cost: two
+// passes over all records.
 func (x *tx) resetTime() error {
 	const op = "resetting the cluster's time"
 	to := x.cmd.GetTimeNs()
@@ -96,8 +97,9 @@ func admits(r Record) bool {
 	return isToken && t.GetRevokedNs() == 0 || as[*api.Node](r).GetApprovedNs() != 0
 }
 
-// takenBack returns a copy of the record whose past times have gone through back. A deadline keeps its
-// distance from the moment when it was set. A token is revoked at now, and an approval is dropped.
+// takenBack returns a copy of the record in which the function back has replaced each of pastTimes. A
+// deadline keeps its distance from the moment when it was set. A token is revoked at the time now, and
+// an approval is dropped.
 func takenBack(old Record, now int64, back func(int64) int64) Record {
 	next := api.Clone(old)
 	follow := func(deadline *int64, set int64) {

@@ -9,7 +9,7 @@ import (
 	"warden/ca"
 )
 
-// rootChain returns the CAs above a root as a request has them.
+// rootChain returns the CAs above a root in the form that a request needs.
 func rootChain(above []*x509.Certificate) *api.RootChain {
 	chain := &api.RootChain{}
 	for _, c := range above {
@@ -73,7 +73,7 @@ func (c *cli) warnOfMissingTop(now *api.Cluster) {
 		warden.Clip(path[len(path)-1].Subject.String()), how)
 }
 
-// warnOfChain names what programs outside the cluster will refuse under the CAs that were given.
+// warnOfChain warns if OpenSSL or GnuTLS will refuse nodes under the cluster's chain of CAs.
 func (c *cli) warnOfChain(now *api.Cluster) {
 	c.warnOfMissingTop(now)
 	if needed, allowed := ca.WeighDNSName(now.GetId(), pathOf(now)); needed && !allowed {

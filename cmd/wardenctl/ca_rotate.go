@@ -141,7 +141,7 @@ func (r *rotation) offline(ctx context.Context, d *daemon, before *api.Cluster, 
 				q.CrossCrl, err = signRootList(now, present, true)
 			}
 		}
-		if err != nil { // only programs outside the cluster need these, and the issuing CA may be exposed
+		if err != nil { // only programs outside the cluster need these, and replacing an exposed issuing CA must not wait
 			r.c.warn("%v", err)
 		}
 		return r.send(ctx, d)

@@ -73,7 +73,8 @@ The list of an offline root is good for a year. Each command that has the root k
 	return cmd
 }
 
-// writeLists prints the lists that the flags ask for. signed: this command has signed the root's.
+// writeLists prints the lists that the flags ask for. The argument signed says that this command has
+// just signed the root's list.
 func (c *cli) writeLists(ctx context.Context, d *daemon, show crlFlags, signed bool) error {
 	now, err := d.cluster(ctx)
 	if err != nil {
@@ -93,7 +94,7 @@ func (c *cli) writeLists(ctx context.Context, d *daemon, show crlFlags, signed b
 			c.noteRootList(now, signed)
 		}
 	case show.cross && len(last) == 0:
-		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "no earlier root has signed a list beside the present issuing CA"), "give programs outside the cluster the present root: `wardenctl swarm ca`")
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "no earlier root has cross-signed the present issuing CA and signed a last revocation list"), "give programs outside the cluster the present root: `wardenctl swarm ca`")
 	case show.cross:
 		lists = append(lists, last)
 	default:

@@ -61,8 +61,8 @@ func (d *daemon) renewRootList(ctx context.Context, key crypto.Signer, path stri
 	return err
 }
 
-// noteRootList says what has to be done about the list of an offline root, or else, if this command
-// has signed it, how long it is good.
+// noteRootList warns if the list of an offline root has to be signed again. If this command has
+// signed a good list, noteRootList says when that list expires.
 func (c *cli) noteRootList(now *api.Cluster, signed bool) {
 	if now.GetRootPlace() != api.RootPlace_ROOT_PLACE_FILE {
 		return

@@ -46,7 +46,7 @@ time is not ahead, nothing changes.`,
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "also if the root CA was made while the clock was ahead, and must be replaced")
+	cmd.Flags().BoolVar(&force, "force", false, "reset the time even if the root CA was made while the clock was ahead; that root must then be replaced")
 	return cmd
 }
 
