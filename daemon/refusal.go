@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/ca"
 )
 
 // greetingMax is how long a node waits for the first byte of a manager. A manager that refuses
@@ -89,15 +90,19 @@ func (a *attempts) ended(failures ...error) {
 
 // refused returns why the managers keep refusing this node, or nil. One refusal means little: a
 // manager that stops closes its connections in the same way.
-func (a *attempts) refused(nodeID string) error {
+func (a *attempts) refused(leaf ca.Identity, now time.Time) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.refusals < 2 {
 		return nil
 	}
+	if now.Before(leaf.NotBefore) {
+		return warden.Hint(warden.Errorf(warden.CodeClock, "", "the managers refuse this node, whose certificate is not valid yet"),
+			"if this host's clock is behind, correct it. If the managers' clocks were ahead and are right again, run `wardenctl swarm reset-time` on a manager")
+	}
 	const stale = "this node's state directory comes from an old disk image or backup, or the managers were restored from a backup"
 	rejoin := "run `wardenctl swarm leave --force` here and join again with a new token. " +
-		"Unless this node also runs on another host, remove its record with `wardenctl node rm --force " + nodeID + "` on a manager. " +
+		"Unless this node also runs on another host, remove its record with `wardenctl node rm --force " + leaf.NodeID + "` on a manager. " +
 		"If nothing was restored or copied, someone else may have this node's key: add --compromised"
 	r, _ := errors.AsType[refusal](errors.Join(a.failures...))
 	if r.alert {

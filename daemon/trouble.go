@@ -24,13 +24,13 @@ func (d *Daemon) troubles() []error {
 	if i == nil || a == nil {
 		return nil
 	}
-	id, leaf := i.now()
+	_, leaf := i.now()
 	var cannotWrite, connection, expired, disk, lock error
 	if m != nil {
 		cannotWrite = d.dir.cannotWrite(m)
 	}
 	if session, _ := a.Session(); session == "" {
-		connection = d.attempts.refused(id.NodeID)
+		connection = d.attempts.refused(leaf, time.Now())
 		if connection == nil && leaf.Role != ca.RoleManager { // A manager's status says more about the other managers.
 			connection = d.attempts.unreached()
 		}
@@ -56,12 +56,12 @@ func (d *Daemon) obstacle() error {
 	if i == nil || m == nil {
 		return nil
 	}
-	id, leaf := i.now()
-	err := cmp.Or(d.dir.cannotWrite(m), d.attempts.refused(id.NodeID))
+	_, leaf := i.now()
+	now := time.Now()
+	err := cmp.Or(d.dir.cannotWrite(m), d.attempts.refused(leaf, now))
 	if err != nil || m.Store().IsLeader() { // The leader needs no certificate to serve its own socket.
 		return err
 	}
-	now := time.Now()
 	if err := expiredCA(i, m, now); err != nil || m.Store().Leader() == "" || !now.After(leaf.NotAfter) {
 		return err
 	}
