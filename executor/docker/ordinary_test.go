@@ -35,6 +35,9 @@ func TestOrdinary(t *testing.T) {
 		{"the log is process 1's", `echo here >/proc/1/fd/1`, "here", nil},
 		{"no mount, no device, no other right", `mount -t tmpfs x /tmp 2>/dev/null && echo mounted; mknod /tmp/m b 7 0 2>/dev/null && echo made; grep CapBnd /proc/self/status | tr -d '\t'`, "CapBnd:00000000000005fb", nil},
 		{"its user", `echo $(id -u):$(id -g) $(id -G)`, "1234:1235 1235 7", func(s *executor.Spec) { s.Container.User, s.Container.Groups = "app", []string{"7"} }},
+		{"a name for the node", `grep -w node /etc/hosts | tr '\t' ' '`, "127.0.0.1 node", func(s *executor.Spec) {
+			s.Network, s.Container.Hosts = taskspec.NetworkHost, []taskspec.HostEntry{{Name: "node", Address: taskspec.HostGateway}}
+		}},
 		{"a root that is read-only", `touch /x 2>/dev/null || echo refused`, "refused", func(s *executor.Spec) { s.Container.ReadOnly = true }},
 		{"no capability but one", `grep CapBnd /proc/self/status | tr -d '\t'`, "CapBnd:0000000000000001", func(s *executor.Spec) {
 			s.Container.CapabilityDrop, s.Container.CapabilityAdd = []string{"ALL"}, []string{"CHOWN"}
