@@ -45,6 +45,9 @@ func Task(t *api.Task) Object {
 	if t.GetAttempts() > 0 {
 		view = append(view, Member{"Attempts", t.GetAttempts()}, Member{"AttemptsSince", Stamp(t.GetAttemptsSinceNs())})
 	}
+	if len(st.GetSilent()) > 0 {
+		view = append(view, Member{"SilentPorts", portTexts(st.GetSilent())})
+	}
 	if at := t.GetMovingSinceNs(); at != 0 {
 		view = append(view, Member{"MovingSince", Stamp(at)})
 	}

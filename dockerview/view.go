@@ -15,14 +15,19 @@ import (
 	"warden/api"
 )
 
+// portTexts returns the ports as users write them. The list is never nil.
+func portTexts(ports []*api.HostPort) []string {
+	texts := []string{}
+	for _, p := range ports {
+		texts = append(texts, p.Text())
+	}
+	return texts
+}
+
 // Zone shows a zone.
 func Zone(z *api.Zone) Object {
-	ports := []string{}
-	for _, p := range z.GetHostPorts() {
-		ports = append(ports, p.Text())
-	}
 	policy := z.GetTaskPolicy().Values()
-	return record(z.GetId(), z.GetMeta(), Member{"Name", z.GetName()}, Member{"HostNetwork", HostNetwork(z)}, Member{"HostPorts", ports},
+	return record(z.GetId(), z.GetMeta(), Member{"Name", z.GetName()}, Member{"HostNetwork", HostNetwork(z)}, Member{"HostPorts", portTexts(z.GetHostPorts())},
 		Member{"Confinement", policy.Confinement()}, Member{"Capabilities", List(policy.Capabilities())}, Member{"Images", policy.AllowedImages()}, Member{"BindMounts", List(policy.BindMounts)},
 		Member{"OfflineLimit", OfflineLimit(z)})
 }
