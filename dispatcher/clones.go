@@ -41,11 +41,19 @@ func (s *session) answers() bool {
 }
 
 // compare is called when the old session has answered. It reports a clone if the newer session has
-// the same key and answers, too.
+// the same key and answers, too. It does not wait, so the old session ends meanwhile.
 func (d *Dispatcher) compare(old, newer *session) {
-	if d.cfg.Cloned != nil && old.peer.KeyHash == newer.peer.KeyHash && newer.answers() {
-		d.cfg.Cloned(old.peer.NodeID, old.peer.IP, newer.peer.IP)
+	if d.cfg.Cloned == nil || old.peer.KeyHash != newer.peer.KeyHash {
+		return
 	}
+	newer.mu.Lock()
+	defer newer.mu.Unlock()
+	newer.spawn(func(context.Context) error {
+		if newer.answers() {
+			d.cfg.Cloned(old.peer.NodeID, old.peer.IP, newer.peer.IP)
+		}
+		return nil
+	})
 }
 
 // noteOutlived notes for the leader that a session answered after the leader had closed it. Only the
