@@ -11,23 +11,38 @@ import (
 	"warden/taskspec"
 )
 
-// TestZoneFileCutShort: the error must not advise to delete the volume, and its advice works.
-func TestZoneFileCutShort(t *testing.T) {
+// TestZoneFileLost: no zone gets data whose zone is unknown. The error must not advise deleting
+// the volume, and its advice works.
+func TestZoneFileLost(t *testing.T) {
 	needsRoot(t)
 	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
-	m := taskspec.Mount{Type: taskspec.MountVolume, Source: "data", Target: "/data", Cluster: "one", Zone: "pci"}
+	in := func(zone string) taskspec.Mount {
+		return taskspec.Mount{Type: taskspec.MountVolume, Source: "data", Target: "/data", Cluster: "one", Zone: zone}
+	}
+	open(t, node, in("pci")).Close()
+	if err := os.WriteFile(filepath.Join(node.Volumes, "data", "data", "cards"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	file := filepath.Join(node.Volumes, "data", "zone")
-	for size := range len("one/") + 1 {
-		open(t, node, m).Close()
-		if err := os.Truncate(file, int64(size)); err != nil {
+	for name, harm := range map[string]func() error{
+		"missing":            func() error { return os.Remove(file) },
+		"empty":              func() error { return os.Truncate(file, 0) },
+		"cut in the cluster": func() error { return os.Truncate(file, int64(len("on"))) },
+		"cut at the zone":    func() error { return os.Truncate(file, int64(len("one/"))) },
+	} {
+		if err := harm(); err != nil {
 			t.Fatal(err)
 		}
-		_, err := node.Open(t.Context(), []taskspec.Mount{m}, "")
-		if warden.CodeOf(err) != warden.CodeCorrupt || !strings.Contains(err.Error(), "delete the file "+file) {
-			t.Errorf("Open() with %d bytes of the file = %v, want the advice to delete the file", size, err)
+		for _, zone := range []string{"default", "pci"} {
+			sources, err := node.Open(t.Context(), []taskspec.Mount{in(zone)}, t.TempDir())
+			sources.Close()
+			if want := "`printf one/" + zone + " >" + file + "`"; warden.CodeOf(err) != warden.CodeCorrupt || !strings.Contains(err.Error(), want) {
+				t.Errorf("Open() for zone %s with the file %s = %v, want [corrupt] and %s", zone, name, err, want)
+			}
 		}
-		if err := os.Remove(file); err != nil {
+		if err := os.WriteFile(file, []byte("one/pci\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
+		open(t, node, in("pci")).Close()
 	}
 }

@@ -81,22 +81,24 @@ func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.
 	return data, nil, errors.Join(err, lock.Close())
 }
 
-// admit refuses a task of another zone or cluster than the one whose data the volume has. One that says nothing of that is of the first task that comes.
+// admit refuses a task of another zone or cluster than the one whose data the volume has. An empty
+// volume without a zone gets the task's zone. If a volume has data but no zone, an operator must
+// name the zone: the host may have moved since the data was written.
 func admit(path string, m taskspec.Mount) error {
 	mine, file := m.Cluster+"/"+m.Zone, filepath.Join(path, ownerFile)
-	owner, err := os.ReadFile(file)
+	text, err := os.ReadFile(file)
+	owner, missing := strings.TrimSpace(string(text)), errors.Is(err, fs.ErrNotExist)
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		if m.Zone == "" {
-			return nil
-		}
+	case missing && m.Zone == "":
+		return nil
+	case missing && isEmpty(filepath.Join(path, dataDir)):
 		return durable.WriteFile(file, []byte(mine), 0o600)
-	case err != nil || string(owner) == mine:
+	case err != nil && !missing || owner == mine:
 		return err
 	}
-	cluster, zone, _ := strings.Cut(string(owner), "/")
+	cluster, zone, _ := strings.Cut(owner, "/")
 	if zone == "" { // The advice below would destroy data that may be this zone's own.
-		return warden.Errorf(warden.CodeCorrupt, "", "volume %s of this node has lost the name of its zone: if its data belongs to zone %s, delete the file %s", m.Source, m.Zone, file)
+		return warden.Errorf(warden.CodeCorrupt, "", "the file that names the zone of volume %s is missing or damaged: if zone %s may have the volume's data, run `printf %s >%s` on the node", m.Source, m.Zone, mine, file)
 	}
 	if cluster != m.Cluster {
 		zone += " of another cluster"
