@@ -176,11 +176,13 @@ func (d *Daemon) load() error {
 		return d.dir.advise(err)
 	}
 	if kf.Role == ca.RoleManager {
-		if err := d.dir.checkLog(); err != nil { // A locked manager says so before anyone fetches its key.
+		// A locked manager reports a missing log before anyone fetches the unlock key.
+		if err := d.dir.checkLog(); err != nil {
 			return err
 		}
 	}
-	if d.dir.has(unfinishedFile) { // A crash has left the mark, which would excuse a later loss of the key file.
+	// A crash may have left the mark. If it stayed, a later loss of the key file would wipe the node.
+	if d.dir.has(unfinishedFile) {
 		if err := d.dir.unmark(); err != nil {
 			return err
 		}
@@ -320,7 +322,7 @@ func (d *Daemon) startAgent() {
 	if guard != nil {
 		guard()
 	}
-	d.attempts.ended() // What an earlier identity was told does not count.
+	d.attempts.ended() // Forget the refusals of an earlier identity.
 	i, offline := d.identity, d.openOffline()
 	id, _ := i.now()
 	var network agent.Network

@@ -14,11 +14,12 @@ import (
 	"warden/ca"
 )
 
-// A file that is damaged says so when it is read. This file notices the files that are missing,
-// and says what an operator can do in both cases. Three rules tell a loss from a crash:
+// The code that reads a file of the state directory detects damage to that file. The functions here
+// detect missing files, and tell the operator what to do in both cases. Three rules distinguish a
+// lost file from a file that a crash has left unwritten:
 //
-//   - A key file may be missing only while unfinishedFile exists, or before anything has followed
-//     it to the disk.
+//   - The key file may be missing only while unfinishedFile exists, or while the node has no
+//     certificate file, no replicated state and no tasks.
 //   - A manager's log may be missing only while newManagerFile exists.
 //   - A worker's list of managers is written before its key file, so it may never be missing.
 
@@ -60,7 +61,7 @@ func (s stateDir) checkLog() error {
 	if s.has(logFile) || s.has(newManagerFile) {
 		return nil
 	}
-	return s.advise(warden.Errorf(warden.CodeCorrupt, "opening "+s.file(logFile), "the file is missing, and with it changes that this manager has acknowledged"))
+	return s.advise(warden.Errorf(warden.CodeCorrupt, "opening "+s.file(logFile), "the file is missing, so this manager has lost changes that it acknowledged"))
 }
 
 // unusableList returns the error for a list of managers that is missing or damaged.
@@ -72,8 +73,8 @@ func (s stateDir) unusableList(role string, why error) error {
 	return warden.Hint(warden.Recode(warden.CodeCorrupt, "reading "+s.file(managersFile), why), hint)
 }
 
-// advise gives an error about a damaged key file, log or snapshot the hint that fits this node.
-// Other errors stay as they are.
+// advise adds a hint to an error about a damaged key file, log or snapshot. The hint depends on the
+// node's role and on whether other managers exist. Other errors stay as they are.
 func (s stateDir) advise(err error) error {
 	if code := warden.CodeOf(err); code != warden.CodeCorrupt && code != warden.CodeForeign {
 		return err

@@ -52,7 +52,7 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 				i.heard()
 			}
 			session, err := awaitGreeting(ctx, conn, info.Address)
-			if err != nil { // The other managers judge by the same record.
+			if err != nil { // The other managers have the same record, and would refuse, too.
 				d.attempts.ended(err)
 				return nil, "", err
 			}

@@ -9,8 +9,8 @@ import (
 	"warden/manager"
 )
 
-// markNewManager notes that the node is about to become a manager and has no log yet. It comes
-// before the key file that makes the node a manager.
+// markNewManager notes that the node is about to become a manager and has no log yet. Call it
+// before writing the key file that makes the node a manager.
 func markNewManager(dir string) error {
 	if err := durable.MkdirPrivate(filepath.Join(dir, identityDir)); err != nil {
 		return err
@@ -29,7 +29,7 @@ func (i *identity) unmarkNewManager(s *autolock.Sealer) error {
 	return durable.RemoveAll(filepath.Join(i.dir, newManagerFile))
 }
 
-// openManager starts the manager on its replicated state. Only a new manager may start without one.
+// openManager starts the manager on its replicated state. Only a new manager may lack that state.
 func (d *Daemon) openManager(i *identity) (*manager.Manager, error) {
 	if err := d.dir.checkLog(); err != nil {
 		return nil, err

@@ -19,12 +19,12 @@ import (
 // the node may first catch up with the leader for a second.
 const greetingMax = 3 * time.Second
 
-// refusal says that a manager has proved who it is, and has then closed the connection without a
-// word. A manager gives no reason, but the way in which it closes narrows the reason down.
+// refusal is the error for a manager that has proved its identity and then closed the connection.
+// A manager sends no reason, but a TLS alert or its absence narrows the reason down.
 type refusal struct {
 	address string
-	// alert is set if the manager has refused the certificate within the handshake. It refuses a
-	// key that is not the recorded one only after the handshake, and sends no alert then.
+	// alert is set if the manager has refused the certificate within the handshake. If the node's
+	// key is not the recorded one, the manager closes after the handshake and sends no alert.
 	alert bool
 }
 
@@ -44,8 +44,8 @@ type greeted struct {
 func (c greeted) Read(p []byte) (int, error) { return c.from.Read(p) }
 
 // awaitGreeting returns the connection once the manager has let this node in. In TLS 1.3 a client
-// learns that only from its first read. A manager that is just slow gets the benefit of the doubt.
-// Errors: a refusal; conn is closed then.
+// learns of a refusal only from its first read. If the manager sends nothing for greetingMax, the
+// connection is returned, too. Errors: a refusal; conn is closed then.
 func awaitGreeting(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, greetingMax)
 	interrupted := make(chan struct{})
@@ -106,14 +106,14 @@ func (a *attempts) refused(leaf ca.Identity, now time.Time) error {
 		"If nothing was restored or copied, someone else may have this node's key: add --compromised"
 	r, _ := errors.AsType[refusal](errors.Join(a.failures...))
 	if r.alert {
-		return warden.Hint(warden.Errorf(warden.CodeUnauthentic, "", "%w: either the clock of one of them is wrong, or %s", r, stale),
+		return warden.Hint(warden.Errorf(warden.CodeUnauthentic, "", "%w: either the clock of this host or of the manager is wrong, or %s", r, stale),
 			"compare the two clocks. If they agree, "+rejoin)
 	}
 	return warden.Hint(warden.Errorf(warden.CodeWrongKey, "", "the manager at %s refuses this node's key, since the cluster has recorded another one: %s", r.address, stale), rejoin)
 }
 
-// unreached returns why the last attempt reached no manager, or nil. The hint is for the manager
-// that has answered, if one has.
+// unreached returns why the last attempt reached no manager, or nil. If a manager has answered,
+// the hint is about that manager's answer.
 func (a *attempts) unreached() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -34,7 +34,8 @@ func (s stateDir) removeState() error {
 	return durable.RemoveAll(s.file(raftDir))
 }
 
-// removeManagerFiles removes what a demotion or a promotion has left behind if a crash cut it short.
+// removeManagerFiles removes the files that a worker has left over from an interrupted demotion or
+// promotion.
 func (s stateDir) removeManagerFiles() error {
 	return errors.Join(s.removeState(), durable.RemoveAll(s.file(newManagerFile)))
 }

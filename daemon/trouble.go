@@ -48,7 +48,7 @@ func (d *Daemon) troubles() []error {
 }
 
 // obstacle returns the trouble that keeps this manager from leading or from following a leader, or
-// nil. While there is one, advice for a lost majority would mislead.
+// nil. While such a trouble exists, the advice for a lost majority would mislead.
 func (d *Daemon) obstacle() error {
 	d.mu.Lock()
 	i, m := d.identity, d.manager
@@ -69,8 +69,8 @@ func (d *Daemon) obstacle() error {
 		"check this host's clock. If the clock is right, the manager renews its certificate within a minute")
 }
 
-// explain puts this manager's obstacle before the error of a call that the obstacle may have caused.
-// The code stays. Both errors are gRPC statuses.
+// explain prefixes the error of a call with this manager's obstacle, if the obstacle may have caused
+// the error. The error keeps its code. The argument and the result are gRPC statuses.
 func (d *Daemon) explain(err error) error {
 	failure := api.FromError(err)
 	switch warden.CodeOf(failure) {

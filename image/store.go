@@ -174,7 +174,7 @@ func (s *Store) load() error {
 		s.images[r.Digest] = r
 	}
 	raw, err := os.ReadFile(s.path(namesFile))
-	if err == nil && json.Unmarshal(raw, &s.names) != nil { // The next pull of each name writes it again.
+	if err == nil && json.Unmarshal(raw, &s.names) != nil { // Later pulls restore the names.
 		clear(s.names)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -68,8 +68,8 @@ type notedSink struct {
 	index uint64
 }
 
-// Close completes the snapshot and then notes its index. A note that fails does not fail the
-// snapshot: on a full disk, the compaction after a snapshot makes room.
+// Close completes the snapshot and then stores its index. If the index cannot be stored, Close still
+// succeeds: raft compacts the log only after a successful snapshot, and a full disk needs the room.
 func (s notedSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err

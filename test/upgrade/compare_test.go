@@ -29,7 +29,7 @@ func describe(at interface{ Ctl(...string) string }, commands [][]string) string
 	return runningSince.ReplaceAllString(b.String(), "$1")
 }
 
-// awaitSameRecords waits until the managers at two sockets have made the same records of their log.
+// awaitSameRecords waits until the managers at two sockets derive the same records from the log.
 // last is the highest kind of record that the old manager can list.
 func awaitSameRecords(t *testing.T, newSocket, oldSocket string, last api.Kind) {
 	t.Helper()

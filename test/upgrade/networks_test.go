@@ -214,8 +214,8 @@ func networkVersions(h *bed.Host) (versions []string) {
 	return versions
 }
 
-// replicate has a new manager lead the old one through changes, and compares what each of them has
-// made of the same log.
+// replicate has a new manager lead the old one through changes, and compares the records that
+// the two managers derive from the same log.
 func (c *networked) replicate() {
 	c.t.Helper()
 	m, old := c.m[0], c.m[2]

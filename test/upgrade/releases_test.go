@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The releases, whose commands, calls and stored data every later version takes.
+// The commits of the releases. Every later version accepts their commands, calls and stored data.
 const (
 	firstRelease  = "d63bde1" // apply version 1
 	secondRelease = "be0a581" // apply version 4, with the log's journal

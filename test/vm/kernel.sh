@@ -22,7 +22,7 @@ fi
 mkdir -p "$(dirname "$out")"
 work=$(mktemp -d "$(readlink -f "$out").XXXXXX")
 trap 'rm -rf "$work"' EXIT
-download() { # PACKAGE only names the packages that have the files
+download() { # PACKAGE is a metapackage: its dependencies have the files
   local real
   real=$(apt-cache depends "$package" | awk '/Depends: linux-(image|modules|binary)/ {print $2}')
   [ -n "$real" ] && (cd "$work" && apt-get -qq -o APT::Sandbox::User=root download $real)

@@ -95,7 +95,7 @@ func (s *story) tunnels(h *bed.Host) []string {
 }
 
 // everyNodeReachesEveryTask calls all tasks through the published port of each node, and by name
-// from each task. It also sends more than one packet holds.
+// from each task. It also transfers more data than fits into one packet.
 func (s *story) everyNodeReachesEveryTask() {
 	s.t.Helper()
 	for _, h := range s.hosts {
