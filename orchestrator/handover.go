@@ -35,13 +35,17 @@ func (r *reconciler) mayLinger(w *want, t *api.Task, n *host) bool {
 	return g.broken == "" && g.admits(n)
 }
 
-// handOver gives the slot a new task, and keeps the one that it has as the older one.
+// handOver gives the slot a new task, which it returns. The slot's present task stays as the older
+// one, unless earlier successors have used up the time of the handover.
 func (r *reconciler) handOver(w *want, x *slot) *api.Task {
+	since := cmp.Or(x.movingSince, r.in.Now)
+	if !r.awaitSuccessor(w, since) {
+		return r.replace(w, x, overdue(x.moves))
+	}
 	fresh := r.task(w, x.number)
-	fresh.MovingSinceNs = r.in.Now
+	fresh.MovingSinceNs = since
 	r.starts = append(r.starts, Step{put(fresh)})
 	x.older, x.current, x.up, x.changed = x.current, fresh, false, false
-	r.awaitSuccessor(w, fresh)
 	return fresh
 }
 
@@ -50,19 +54,24 @@ func (r *reconciler) handOver(w *want, x *slot) *api.Task {
 func (r *reconciler) linger(w *want, x *slot, t *api.Task, why string) {
 	lost := r.cluster.lost(x.current) != "" // the last report of a lost task says nothing
 	if x.older == nil && r.mayLinger(w, t, r.cluster.host(t.GetNodeId())) && (lost || !r.takesOver(w, x.current)) {
-		if r.awaitSuccessor(w, x.current) {
+		if r.awaitSuccessor(w, movingSince(x.current)) {
 			x.older = t
 			return
 		}
-		why = fmt.Sprintf("%s, and no other task took over within %v", why, warden.UpdateDeadline)
+		why = overdue(why)
 	}
 	r.drop(w, t, why)
 }
 
-// awaitSuccessor reports whether the handover to t has time left. If so, the service is looked at
-// again when t comes to run, and when the time is over.
-func (r *reconciler) awaitSuccessor(w *want, t *api.Task) bool {
-	at := movingSince(t) + int64(warden.UpdateDeadline)
+// overdue adds to the reason for a move that its handover has run out of time.
+func overdue(why string) string {
+	return fmt.Sprintf("%s, and no other task took over within %v", why, warden.UpdateDeadline)
+}
+
+// awaitSuccessor reports whether a handover that began at the given time has time left. If so, the
+// service is reconciled again when the successor runs, and when the time is over.
+func (r *reconciler) awaitSuccessor(w *want, since int64) bool {
+	at := since + int64(warden.UpdateDeadline)
 	if at <= r.in.Now {
 		return false
 	}

@@ -1,6 +1,7 @@
 package orchestrator_test
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -126,6 +127,15 @@ func TestHandoverDeadline(t *testing.T) {
 			}
 		},
 		"is updated": func(b *bed, web string, _ *api.Task) { b.update(web); b.stopAll(web) },
+		"is outdated while the old task is not": func(b *bed, web string, next *api.Task) {
+			if next.Holds() {
+				b.live[next.NodeId] = api.Liveness_LIVENESS_DOWN
+				return
+			}
+			b.changeService(web, func(s *api.Service) {
+				s.Spec.Task.Constraints = []string{fmt.Sprintf("node.labels.rack!=r%d", b.now.Unix())}
+			})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBed(t)

@@ -235,6 +235,10 @@ type slot struct {
 	up      bool        // current is, and runs or has done its work
 	copies  int         // tasks of the service on current's node in lower slots
 	past    []*api.Task // told to stop
+
+	// movingSince is when the handover to an outdated successor of current began, or 0. The next
+	// successor inherits this time, so that changes of the service do not prolong a handover.
+	movingSince int64
 }
 
 func (r *reconciler) service(s *api.Service, tasks []*api.Task) {

@@ -135,6 +135,9 @@ func (r *reconciler) pair(w *want, x *slot) {
 	})
 	x.current, x.others = all[0], nil
 	for _, t := range all[1:] {
+		if newest(t, x.current) < 0 {
+			x.movingSince = movingSince(t)
+		}
 		if why := moves(t); why != "" {
 			r.linger(w, x, t, why)
 			continue
