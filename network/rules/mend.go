@@ -66,11 +66,6 @@ func (h *Host) mendDevices(ctx context.Context) error {
 	there := map[string]netlink.Link{}
 	for _, link := range all {
 		there[link.Attrs().Name] = link
-		if strings.HasPrefix(link.Attrs().Name, tunnels[:3]) {
-			if err := h.tunnel(link); err != nil {
-				return fmt.Errorf("preparing the tunnel %s: %w", link.Attrs().Name, err)
-			}
-		}
 	}
 	for _, l := range h.cluster.locals {
 		link := there[taskDevice(l.address)]
