@@ -31,8 +31,8 @@ func moveDataPath(op string, c *api.Cluster, nodes []*api.Node, port uint32) err
 	return nil
 }
 
-// tunnelNotes names the nodes that should run tasks but cannot connect them, and the nodes that
-// listen on a port outside the cluster's data path. Pure.
+// tunnelNotes names the nodes that should run tasks but cannot give them a network, and the nodes
+// that listen on a port outside the cluster's data path. Pure.
 func tunnelNotes(c *api.Cluster, nodes []*api.Node) (notes []string) {
 	path := api.DataPathOf(c.GetDataPathPort())
 	unable := map[string][]string{} // host names by reason

@@ -8,8 +8,8 @@ import (
 )
 
 // Loopback is the address of the node for a task that shares its network. Executors put it in place
-// of taskspec.HostGateway. For a task with taskspec.NetworkOwn, the caller of Start has put the
-// node's address in the cluster there already.
+// of taskspec.HostGateway. For a task with taskspec.NetworkOwn, the caller of Start has already
+// replaced HostGateway with the node's address in the cluster's pools.
 const Loopback = "127.0.0.1"
 
 const resolvConfMax = 1 << 20 // bytes that are read of the node's resolv.conf

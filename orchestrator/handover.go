@@ -11,13 +11,13 @@ import (
 )
 
 // A handover moves a slot to another node without a gap: the old task runs until its successor
-// takes connections. It is for moves that an operator has planned, of services whose updates start
-// new tasks first. The node has to become empty in the end, so a handover lasts for
-// warden.UpdateDeadline at most. Each successor carries the time at which the handover began.
+// takes connections. Only services with the update order start-first have handovers, and only for
+// moves that an operator has planned. The node has to become empty in the end, so a handover lasts
+// for warden.UpdateDeadline at most. Each successor carries the time at which the handover began.
 
 // mayLinger reports whether t, which has to leave its node n, may run until its successor is ready.
-// That holds if the node is drained, moves to another zone or has lost a label. It does not hold if
-// the node is down or removed, or if the task must not have one of its secrets, networks or ports.
+// A task may linger if its node is drained, moves to another zone or has lost a label. It may not
+// if the node is down or removed, or if the task must give up a secret, a network or a port.
 func (r *reconciler) mayLinger(w *want, t *api.Task, n *host) bool {
 	c, spec := r.cluster, w.service.GetSpec()
 	switch {

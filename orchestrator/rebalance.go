@@ -96,7 +96,7 @@ func (w *want) stays(t *api.Task) bool {
 }
 
 // gives reports which of two tasks of a slot gives way where only a rebalance tells them apart: the one that was there, or the new one if the
-// rebalance has paused. A paused rebalance has no say about the successor in a handover.
+// rebalance has paused. The successor in a handover does not give way to a paused rebalance.
 func (w *want) gives(t *api.Task) bool {
 	return w.service.GetUpdateStatus().GetRebalances() && w.stays(t) != w.paused && !(w.paused && t.GetMovingSinceNs() != 0)
 }

@@ -76,7 +76,8 @@ type Step []*api.Operation
 //     the slot stays as it is. One that its node stopped at the offline limit is always replaced.
 //   - A task whose node is removed or down is orphaned; one whose node is drained, in another zone or on its way there, without a constraint,
 //     in a zone that one of its secrets may not enter, or has another task with a port that both take is told to stop. Either is replaced at once, whatever the condition.
-//     With the order start-first, a task that an operator's plan moves stays until its successor takes connections, see mayLinger.
+//     With the order start-first, a task in a planned move stays until its successor takes
+//     connections, see mayLinger.
 //   - A task that is not what the service wants (changed) is replaced: at once where it does not run, else slot after slot, see roll.
 //     New ones that fail pause that or have the service rolled back, see judge. While it is paused, the service wants what worked before, and what runs stays.
 //     With the order start-first, the old task of a slot stays until the new one takes connections, see pair.

@@ -94,7 +94,7 @@ func (r *reconciler) failedSoon(w *want, t *api.Task) bool {
 }
 
 // late reports whether the task takes no connections though it has had warden.UpdateDeadline for that. An update waits no longer for one.
-// The time begins anew when the task gets a node, because its slot may have been a vacancy before.
+// The deadline restarts when the task gets a node, because its slot may have been a vacancy before.
 func (r *reconciler) late(w *want, t *api.Task) bool {
 	if t.GetMeta() == nil || t.GetStatus().GetState().Ended() || t.Serves() || rests(t) || w.blameless[t.GetId()] {
 		return false
@@ -119,7 +119,8 @@ func assignedAt(t *api.Task) int64 {
 
 // pair decides about a slot with several tasks that are to run: the wanted one is current. One that runs and is older stays beside it where the update starts new
 // tasks first: until the new one takes connections, and of the first ones until they have done so for as long as the update watches them.
-// One that has to leave its node is a matter for linger. If its node can keep it after all, it stays, and a successor that is not ready goes.
+// linger decides about a task that has to leave its node. If the node can keep the task after all,
+// the task stays, and a successor that is not ready is stopped.
 func (r *reconciler) pair(w *want, x *slot) {
 	if len(x.others) == 0 {
 		return

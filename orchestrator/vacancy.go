@@ -77,8 +77,9 @@ func (r *reconciler) findVacancies(w *want, slots []slot) {
 	}
 }
 
-// survey returns the wanted tasks that found no node and whose slots have no task that can stay, the
-// running tasks that an update has yet to replace, and whether any task takes connections.
+// survey sorts the tasks of a service. The homeless tasks are up to date, have found no node, and
+// share their slot with no task that can stay on its node. The older tasks are running, and the
+// update has yet to replace them. serves reports whether any task takes connections.
 func (r *reconciler) survey(w *want, slots []slot) (homeless, older []*api.Task, serves bool) {
 	for i := range slots {
 		x := &slots[i]
@@ -105,7 +106,7 @@ func (r *reconciler) survey(w *want, slots []slot) (homeless, older []*api.Task,
 	return homeless, older, serves
 }
 
-// foundNoNode reports whether the scheduler has looked for a node for the task, in vain.
+// foundNoNode reports whether the scheduler has tried to place the task and has found no node.
 func foundNoNode(t *api.Task) bool {
 	class := t.GetStatus().GetReasonClass()
 	return waiting(t) && class != "" && class != scheduler.ClassRefused
@@ -141,8 +142,8 @@ func (r *reconciler) wouldPlace(tasks []*api.Task) map[string]*api.Task {
 	return placed
 }
 
-// exchange returns a copy of tasks in which the values of with stand in for the tasks with their
-// keys as IDs. A nil value leaves the task out.
+// exchange returns a copy of tasks in which with[id] replaces the task with that ID. A nil value
+// leaves the task out.
 func exchange(tasks []*api.Task, with map[string]*api.Task) []*api.Task {
 	out := make([]*api.Task, 0, len(tasks))
 	for _, t := range tasks {

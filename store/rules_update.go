@@ -67,8 +67,8 @@ func (x *tx) proven(s *api.Service) bool {
 	})
 }
 
-// fallback reports whether the update to next may go back to what old asks for, although no task has
-// run that for long. That needs a service without an earlier version that worked, such as a new one.
+// fallback reports whether the update to next may return to the spec of old, although no task has
+// run this spec for long. The service must have no earlier version that worked, as when it is new.
 // One task that takes connections at its first attempt is then enough. If next asks for a rollback
 // on failure, it is also enough that no task has failed or lacked a node.
 func (x *tx) fallback(old, next *api.Service) bool {

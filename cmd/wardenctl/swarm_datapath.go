@@ -11,7 +11,7 @@ import (
 	"warden/api"
 )
 
-// dataPathFlag adds --data-path-port. The text of its default follows the help.
+// dataPathFlag adds --data-path-port. byDefault is appended to the flag's help.
 func dataPathFlag(flags *pflag.FlagSet, port *uint32, byDefault string) {
 	flagOf(flags, port, "data-path-port", "port", "UDP `PORT` for the traffic between nodes, which use the next port, too"+byDefault, parseDataPathPort)
 }

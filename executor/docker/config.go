@@ -213,7 +213,7 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 			host.DNSSearch = executor.NodeSearchDomains()
 		}
 		if len(host.DNSSearch) == 0 {
-			host.DNSSearch = []string{"."} // none: the engine's own default is no matter of this network
+			host.DNSSearch = []string{"."} // no domains; an empty list would mean the engine's default
 		}
 	} else {
 		for _, s := range k.DNSServers {

@@ -24,14 +24,14 @@ const (
 	handshakeBytes = 148
 )
 
-// contact is what a device knows of the way to one peer.
+// contact records where a device dials one peer, and whether the peer answers.
 type contact struct {
 	at    netip.AddrPort // where the device sends to
 	heard netip.AddrPort // where the peer's last packet came from
-	named netip.AddrPort // where managers saw the peer when at was chosen
+	named netip.AddrPort // where managers saw the peer when the endpoint was chosen
 
 	added      time.Time // when the device learned the peer's key
-	unanswered time.Time // since when the device has called at in vain; zero while it does not
+	unanswered time.Time // when the peer stopped answering there; zero if no answer is due
 	hasSession bool
 
 	received, sent int64 // bytes, as last read
@@ -45,7 +45,7 @@ func (d *device) contact(key wgtypes.Key) *contact {
 	return d.contacts[key]
 }
 
-// update takes in what the engine says of the peer. It reports whether a packet has arrived since
+// update records the engine's counters for the peer. It reports whether a packet has arrived since
 // the last call. The engine's counters restart at 0 when the peer is added again.
 func (c *contact) update(p wgtypes.Peer, now time.Time) (arrived bool) {
 	arrived = p.ReceiveBytes != c.received && p.ReceiveBytes > 0
@@ -119,7 +119,8 @@ func (t *Tunnels) endpoint(d *device, p *peer) netip.AddrPort {
 	return c.at
 }
 
-// usualAddress returns the one of a peer's addresses that a device has heard it from, or else the first.
+// usualAddress returns the peer's address from which a device has received packets, or else the
+// peer's most likely address.
 func (t *Tunnels) usualAddress(p *peer) netip.Addr {
 	all := addresses(t.self, p.NetworkPeer, t.pools)
 	for _, d := range slices.Backward(t.devices) {
@@ -159,7 +160,7 @@ func addresses(self, p *api.NetworkPeer, pools []string) (all []netip.Addr) {
 	if len(shared) == 0 {
 		return all
 	}
-	own = append(own, parseAll(self.GetSaidIps())...) // as Docker's bridge, which has one address on all hosts
+	own = append(own, parseAll(self.GetSaidIps())...) // Docker's bridge has the same address on all hosts
 	for _, ip := range parseAll(p.GetSaidIps()) {
 		isTask := slices.ContainsFunc(pools, func(text string) bool {
 			pool, err := netip.ParsePrefix(text)

@@ -97,7 +97,7 @@ func routeMTU(to netip.Addr) int {
 		return 0
 	}
 	link, err := netlink.LinkByIndex(routes[0].LinkIndex)
-	if err != nil || strings.HasPrefix(link.Attrs().Name, "wd") { // the MTU of Warden's own devices is the result
+	if err != nil || strings.HasPrefix(link.Attrs().Name, "wd") { // their MTU depends on this measurement
 		return 0
 	}
 	mtu := link.Attrs().MTU

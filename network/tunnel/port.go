@@ -25,7 +25,7 @@ type dataPath struct {
 
 const anotherPort = "`wardenctl swarm update --data-path-port PORT`"
 
-// setPath takes in the cluster's ports. Devices that have never listened move to these ports at once.
+// setPath records the cluster's ports. Devices that have never listened take these ports at once.
 func (t *Tunnels) setPath(path api.DataPath) {
 	if t.path.isKnown && t.path.DataPath != path {
 		t.path.changed, t.path.epoch = time.Now(), t.epoch
@@ -150,7 +150,7 @@ func (t *Tunnels) needsOldPort() bool {
 }
 
 // abandon replaces the newer device if peers cannot reach its port and the cluster has left that
-// port. An operator thus takes back a move to ports that a firewall closes.
+// port. This lets an operator undo a move to ports that a firewall blocks.
 func (t *Tunnels) abandon() error {
 	lost := t.newest()
 	if t.path.Has(lost.port) || len(t.stuck()) == 0 {

@@ -15,7 +15,8 @@
 // A change of the cluster's UDP ports is such a rotation: each new device takes one of the new ports.
 //
 // Package rules sets the addresses and routes of the devices. Keys returns a new key only after
-// Config.Prepare has given the key's device its address, so no peer sends to a device that drops.
+// Config.Prepare has given the key's device its address, so that no peer sends to a device that
+// would drop its packets.
 //
 // What must always hold: a private key exists only in memory and never leaves the host. As soon as Apply returns, no packet goes to or comes from a
 // node that the state does not name.
