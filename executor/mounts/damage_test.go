@@ -11,9 +11,9 @@ import (
 	"warden/taskspec"
 )
 
-// TestZoneFileLost: no zone gets data whose zone is unknown. The error must not advise deleting
+// TestZoneFileCutShort: no zone gets data whose zone is unreadable. The error must not advise deleting
 // the volume, and its advice works.
-func TestZoneFileLost(t *testing.T) {
+func TestZoneFileCutShort(t *testing.T) {
 	needsRoot(t)
 	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
 	in := func(zone string) taskspec.Mount {
@@ -25,7 +25,6 @@ func TestZoneFileLost(t *testing.T) {
 	}
 	file := filepath.Join(node.Volumes, "data", "zone")
 	for name, harm := range map[string]func() error{
-		"missing":            func() error { return os.Remove(file) },
 		"empty":              func() error { return os.Truncate(file, 0) },
 		"cut in the cluster": func() error { return os.Truncate(file, int64(len("on"))) },
 		"cut at the zone":    func() error { return os.Truncate(file, int64(len("one/"))) },

@@ -81,9 +81,8 @@ func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.
 	return data, nil, errors.Join(err, lock.Close())
 }
 
-// admit refuses a task of another zone or cluster than the one whose data the volume has. An empty
-// volume without a zone gets the task's zone. If a volume has data but no zone, an operator must
-// name the zone: the host may have moved since the data was written.
+// admit refuses a task of another zone or cluster than the one whose data the volume has. A volume
+// without ownerFile gets the task's zone: operators remove that file to hand the data over.
 func admit(path string, m taskspec.Mount) error {
 	mine, file := m.Cluster+"/"+m.Zone, filepath.Join(path, ownerFile)
 	text, err := os.ReadFile(file)
@@ -91,14 +90,14 @@ func admit(path string, m taskspec.Mount) error {
 	switch {
 	case missing && m.Zone == "":
 		return nil
-	case missing && isEmpty(filepath.Join(path, dataDir)):
+	case missing:
 		return durable.WriteFile(file, []byte(mine), 0o600)
-	case err != nil && !missing || owner == mine:
+	case err != nil || owner == mine:
 		return err
 	}
 	cluster, zone, _ := strings.Cut(owner, "/")
 	if zone == "" { // The advice below would destroy data that may be this zone's own.
-		return warden.Errorf(warden.CodeCorrupt, "", "the file that names the zone of volume %s is missing or damaged: if zone %s may have the volume's data, run `printf %s >%s` on the node", m.Source, m.Zone, mine, file)
+		return warden.Errorf(warden.CodeCorrupt, "", "the file that names the zone of volume %s is damaged: if zone %s may have the volume's data, run `printf %s >%s` on the node", m.Source, m.Zone, mine, file)
 	}
 	if cluster != m.Cluster {
 		zone += " of another cluster"

@@ -24,8 +24,7 @@ const (
 )
 
 // costs has the parts of a worker's state directory. TASK is the ID of its task, and N a number.
-// Package daemon harms the identity and the replicated state, package process harms task.json, and
-// package mounts harms the file zone.
+// Package daemon harms the identity and the replicated state, and package process harms task.json.
 var costs = map[string]cost{
 	"lock": elsewhere, "identity": elsewhere,
 
@@ -34,7 +33,7 @@ var costs = map[string]cost{
 	"tasks": elsewhere, "tasks/.layer-N": nothing, "tasks/images": nothing,
 
 	"tasks/.volumes": elsewhere, "tasks/.volumes/data": elsewhere, "tasks/.volumes/data/data": elsewhere,
-	"tasks/.volumes/data/labels.json": nothing, "tasks/.volumes/data/lock": nothing, "tasks/.volumes/data/zone": elsewhere,
+	"tasks/.volumes/data/labels.json": nothing, "tasks/.volumes/data/lock": nothing, "tasks/.volumes/data/zone": nothing,
 
 	"tasks/TASK": theTask, "tasks/TASK/lock": theTask, "tasks/TASK/health.json": theTask, "tasks/TASK/health.sock": theTask,
 	"tasks/TASK/log": nothing, "tasks/TASK/supervisor": nothing, "tasks/TASK/task.json": elsewhere,
