@@ -35,7 +35,7 @@ type Host struct {
 	isRelayed        bool   // it is not at the bridge itself, but at a relay
 	hasOwnDisk       bool
 	args, env        []string // of the daemon
-	patience         []string // the environment of callers
+	callerEnv        []string // the environment of callers
 	daemon           program
 	engine           *engine // nil without one
 }

@@ -245,14 +245,19 @@ func (s *Server) Open(address string) (to Answer, close func() error, err error)
 }
 
 // Patience has Hold, Load and Crowd wait this long for each answer, instead of 5 s.
-func (h *Host) Patience(d time.Duration) { h.patience = []string{"ECHO_TIMEOUT=" + d.String()} }
+func (h *Host) Patience(d time.Duration) {
+	h.callerEnv = append(h.callerEnv, "ECHO_TIMEOUT="+d.String())
+}
+
+// Pace has each of the four callers of Load wait this long between two calls, instead of 5 ms.
+func (h *Host) Pace(d time.Duration) { h.callerEnv = append(h.callerEnv, "ECHO_PACE="+d.String()) }
 
 // Hold opens a connection from the host and uses it. end ends it, and returns an error if it broke before.
 func (h *Host) Hold(address string) (end func() error) {
 	h.b.t.Helper()
 	log := filepath.Join(h.dir, fmt.Sprintf("hold-%d", time.Now().UnixNano()))
 	var p program
-	if err := p.start(h, "hold "+address, Program{Path: EchoPath, Argv: []string{"echo", "hold", address}, Env: h.patience, Log: log}); err != nil {
+	if err := p.start(h, "hold "+address, Program{Path: EchoPath, Argv: []string{"echo", "hold", address}, Env: h.callerEnv, Log: log}); err != nil {
 		h.b.t.Fatal(err)
 	}
 	said := func(want string) error {
@@ -299,7 +304,7 @@ func (h *Host) callers(args ...string) (end func() Load) {
 	what := strings.Join(args, " ")
 	log := filepath.Join(h.dir, fmt.Sprintf("%s-%d", args[0], time.Now().UnixNano()))
 	var p program
-	if err := p.start(h, what, Program{Path: EchoPath, Argv: append([]string{"echo"}, args...), Env: h.patience, Log: log}); err != nil {
+	if err := p.start(h, what, Program{Path: EchoPath, Argv: append([]string{"echo"}, args...), Env: h.callerEnv, Log: log}); err != nil {
 		h.b.t.Fatal(err)
 	}
 	const ready = "ready\n"

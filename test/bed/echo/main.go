@@ -37,12 +37,19 @@ const (
 	orders     = "/tmp/echo"
 	deafVar    = "ECHO_DEAF"    // names the environment variable of a server that takes no orders: /tmp is not its own
 	timeoutVar = "ECHO_TIMEOUT" // names the environment variable that changes timeout
+	paceVar    = "ECHO_PACE"    // names the environment variable that changes pace
 )
 
 // timeout is how long a caller waits for one answer.
 var timeout = 5 * time.Second
 
+// pace is how long each caller of load waits between two calls.
+var pace = 5 * time.Millisecond
+
 func main() {
+	if d, err := time.ParseDuration(os.Getenv(paceVar)); err == nil {
+		pace = d
+	}
 	if d, err := time.ParseDuration(os.Getenv(timeoutVar)); err == nil {
 		timeout = d
 	}
@@ -371,7 +378,7 @@ func load(address string, done <-chan struct{}) *result {
 				select {
 				case <-done:
 					return
-				case <-time.After(5 * time.Millisecond):
+				case <-time.After(pace):
 				}
 				start := time.Now()
 				answer, err := call("tcp", address)
