@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -40,8 +41,12 @@ func TestMain(m *testing.M) {
 		if err := json.Unmarshal([]byte(told), &c); err != nil {
 			panic(err)
 		}
-		notes := os.NewFile(powerloss.NoteFD, "notes")
-		err := sequences[c.Sequence](c.Base, func(format string, args ...any) { fmt.Fprintf(notes, format, args...) })
+		// Only a traced child is given NoteFD. In other children, the Go runtime has a file of its own
+		// there, which an os.File would close when it is collected.
+		note := func(format string, args ...any) {
+			_, _ = syscall.Write(powerloss.NoteFD, fmt.Appendf(nil, format, args...))
+		}
+		err := sequences[c.Sequence](c.Base, note)
 		if err != nil {
 			fmt.Println(err)
 			os.Exit(1)
