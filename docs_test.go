@@ -402,11 +402,12 @@ func steady(s string) string {
 var pause = regexp.MustCompile(`([;&]) sleep \d+$`)
 
 // network returns the first three numbers of loopback addresses that no other test has.
-func network(n int) string {
-	return fmt.Sprintf("127.%d.%d.", 1+(os.Getpid()/250+n)%250, 1+os.Getpid()%250)
+func network() string {
+	return fmt.Sprintf("127.%d.%d.", 1+os.Getpid()/250%250, 1+os.Getpid()%250)
 }
 
 // TestFirstScreen does what README.md tells newcomers to do first. Variables keep it off this machine's own daemon.
+// The host has no address but 127.0.0.1, like a new virtual machine without a network.
 func TestFirstScreen(t *testing.T) {
 	testcluster.Root(t)
 	t.Parallel()
@@ -420,8 +421,7 @@ func TestFirstScreen(t *testing.T) {
 		sh.end()
 		os.RemoveAll(dir)
 	})
-	sh.run(t, fmt.Sprintf("export WARDEN_STATE_DIR=%[1]s/state WARDEN_SOCKET=%[1]s/sock WARDEN_HOST=unix://%[1]s/sock WARDEN_EXECUTOR=process WARDEN_HOSTNAME=vm WARDEN_LISTEN=%s1:2377",
-		dir, network(1)))
+	sh.run(t, fmt.Sprintf("export WARDEN_STATE_DIR=%[1]s/state WARDEN_SOCKET=%[1]s/sock WARDEN_HOST=unix://%[1]s/sock WARDEN_EXECUTOR=process WARDEN_HOSTNAME=vm", dir))
 	for i, s := range transcript(t, "README.md") {
 		if i == 0 { // builds and installs; the test has its own programs
 			s.command = "export PATH=" + testcluster.Bin(t) + ":$PATH"
@@ -451,7 +451,7 @@ func TestTour(t *testing.T) {
 	})
 	unlockKey := ""
 	for i, s := range transcript(t, "docs/tour.md") {
-		s.command = strings.NewReplacer("/tmp/wd", dir, "127.66.7.", network(0)).Replace(s.command)
+		s.command = strings.NewReplacer("/tmp/wd", dir, "127.66.7.", network()).Replace(s.command)
 		switch {
 		case i == 0: // builds; the test has its own programs
 			s.command = "export PATH=" + testcluster.Bin(t) + ":$PATH"

@@ -67,6 +67,9 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 			}
 		}
 	}
+	// An address can be listed twice, and the node's second socket would find the port taken.
+	slices.SortFunc(addresses, netip.Addr.Compare)
+	addresses = slices.Compact(addresses)
 	for at, id := range want {
 		if _, ok := p.held[at]; ok {
 			continue
