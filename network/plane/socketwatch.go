@@ -12,7 +12,7 @@ import (
 	"warden"
 )
 
-// socketLook is how often the process looks whether its socket still has a name.
+// socketLook is the interval at which the process checks that its socket file still exists.
 const socketLook = time.Second
 
 // whileReachable returns a context that ends when the socket file was deleted or replaced. No

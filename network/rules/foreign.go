@@ -32,7 +32,7 @@ type placed struct {
 // commentText marks our rules in foreign chains.
 const commentText = "warden"
 
-// foreignTables returns the tables of others that filter what the host receives or forwards.
+// foreignTables returns the tables of other programs that filter incoming or forwarded packets.
 func (f *filter) foreignTables() (all []*foreignTable, err error) {
 	for _, family := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyINet} {
 		tables := map[string]*foreignTable{}
@@ -222,7 +222,7 @@ func attribute(m []byte, kind uint16) []byte {
 
 func textOf(m []byte, kind uint16) string { return unix.ByteSliceToString(attribute(m, kind)) }
 
-// numberOf returns an attribute of 32 bits, or 0.
+// numberOf returns the value of the 32-bit attribute of this kind in m, or 0 if m has none.
 func numberOf(m []byte, kind uint16) uint32 {
 	if data := attribute(m, kind); len(data) == 4 {
 		return binary.BigEndian.Uint32(data)

@@ -24,7 +24,8 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 )
 
-// verb has a warden binary be the process of one device. Its arguments are the device's name, MTU and UDP port.
+// verb is the hidden command that runs warden as the process of one device. Its arguments are the
+// device's name, MTU and UDP port.
 const verb = "internal-tunnel"
 
 // Files that the process is given.
