@@ -1,15 +1,17 @@
-# Two commands: `make demo` shows the main job, `make test` proves everything. Both set up what they need.
+# `make demo` shows the product at work, and `make test` runs all tests. Both install what they
+# need.
 
 GO      ?= go
 VERSION ?= $(shell git describe --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 PKGS    := ./...
-# Without the path of the source, what was compiled in one folder serves the next one, too.
+# With -trimpath, checkouts in different folders share the build cache.
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
 .PHONY: build demo test check bench fuzz soak generate setup clean
 
-# The daemon carries the small binary that its tasks run under (executor/process/helper); no source tree holds it: an overlay shows it to go build.
+# The daemon embeds the small binary that its tasks run under (executor/process/helper). That binary
+# is not in the source tree, so an overlay passes it to go build.
 HELPER = CGO_ENABLED=0 $(GO) build $(1) -ldflags '-s -w' -o $(2)/helper ./executor/process/helper \
 	&& printf '{"Replace":{"%s":"%s"}}' $(CURDIR)/executor/process/payload/helper $(abspath $(2))/helper >$(2)/overlay.json
 
@@ -19,13 +21,15 @@ build: ## static binaries into bin/
 	CGO_ENABLED=0 $(GO) build -overlay bin/.helper/overlay.json -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
 	@! grep -l $(TEST_CLOCK) bin/warden bin/wardenctl bin/.helper/helper || { echo 'build: the release has the clock that only tests may skew'; exit 1; }
 
-# PREFIX is where the files belong, DESTDIR a folder that stands for the root. Programs come from BIN, which `make build` fills.
+# PREFIX is the installation prefix, and DESTDIR is a staging root. The programs are taken from BIN,
+# which `make build` fills.
 PREFIX ?= /usr/local
 BIN    ?= bin
 ZSHDIR ?= $(PREFIX)/share/zsh/site-functions
 TO      = $(DESTDIR)$(PREFIX)
-# It needs no Go where they are there; in one call with build it waits for the new ones.
-install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,$(MAKECMDGOALS)) ## programs, systemd unit, manual pages and shell completion, below PREFIX
+# `make install`: programs, systemd unit, manual pages and shell completion, below PREFIX. It needs
+# no Go if the programs are already built. `make build install` installs the new build.
+install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,$(MAKECMDGOALS))
 	@set -e; umask 022; mkdir -p $(TO)/bin $(TO)/lib/systemd/system $(TO)/share/man/man1 $(TO)/share/bash-completion/completions $(TO)/share/fish/vendor_completions.d $(DESTDIR)$(ZSHDIR); \
 		install -m 755 $(BIN)/warden $(BIN)/wardenctl $(TO)/bin/; \
 		if [ -e $(BIN)/warden-kms ]; then install -m 755 $(BIN)/warden-kms $(TO)/bin/; fi; \
@@ -54,7 +58,8 @@ image: build ## an image of the two programs, for this machine's Docker Engine
 	@dist/image.sh bin $(IMAGE)
 .PHONY: image
 
-# The test build differs in two things: certificates may live for seconds (limits_wardentest.go), and tests can skew its clock (test/bed/clock).
+# The test build differs in two things: certificates may live for seconds (limits_wardentest.go),
+# and tests can skew its clock (test/bed/clock).
 TEST_BIN   ?= bin/test
 TEST_VERSION ?= test
 TEST_CLOCK := WARDEN_TEST_CLOCK
@@ -67,16 +72,26 @@ bin/test/warden: FORCE
 .PHONY: FORCE
 FORCE:
 
-# The test build of a released commit, for test/upgrade. A release never changes, so it is built once.
+# This target builds the programs for TestCore, with the limits and timers of a release. Only the
+# daemon is built with the race detector.
+RACE_BIN ?= bin/race
+bin/race/warden: FORCE
+	@mkdir -p $(RACE_BIN)/.helper
+	$(call HELPER,,$(RACE_BIN)/.helper)
+	$(GO) build -race -overlay $(RACE_BIN)/.helper/overlay.json -ldflags '-s -w -X main.version=race' -o $(RACE_BIN)/ ./cmd/warden
+	CGO_ENABLED=0 $(GO) build -ldflags '-s -w -X main.version=race' -o $(RACE_BIN)/ ./cmd/wardenctl
+
+# The test build of a released commit, for test/upgrade. A release never changes, so it is built
+# once.
 bin/released/%/warden:
 	@rm -rf bin/released/$* bin/.released-$* && mkdir -p bin/released bin/.released-$* && git archive $* | tar -x -C bin/.released-$*
 	@$(MAKE) -C bin/.released-$* TEST_BIN=$(CURDIR)/bin/.released-$*/out TEST_VERSION=$* bin/test/warden \
 		&& mv bin/.released-$*/out bin/released/$* && rm -rf bin/.released-$*
 
-# $(1): a program, $(2): the packages that have it
+# INSTALL installs the packages $(2) unless the program $(1) exists.
 INSTALL = command -v $(1) >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
 		&& (apt-get update -qq; RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(2) >/dev/null); } \
-		|| echo "setup: $(1) is missing, and installing it needs root and apt-get. Tests that need it are skipped"
+		|| echo "setup: $(1) is missing, and installing it needs root and apt-get. Tests that need it cannot run"
 
 setup: ## what the demo and the tests run as services
 	@$(call INSTALL,redis-server,redis-server redis-tools)
@@ -93,11 +108,14 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,pg_ctlcluster,postgresql)
 	@$(call INSTALL,mariadbd,mariadb-server)
 	@$(call INSTALL,rabbitmq-server,rabbitmq-server)
+	@$(call INSTALL,groff,groff-base)
 	@$(call INSTALL,linux.uml,user-mode-linux)
 	@test/e2e/firewalls.sh bin/firewalls
 
-setup-engine: ## the Docker Engine that tests start engines of their own with
+setup-engine: ## a running Docker Engine; some tests also start engines of their own
 	@$(call INSTALL,dockerd,docker.io containerd)
+	@docker version >/dev/null 2>&1 || { service docker start && timeout 60 sh -c 'until docker version >/dev/null 2>&1; do sleep 1; done'; } \
+		|| echo 'setup: no Docker Engine runs. Tests that need one cannot run'
 .PHONY: setup-engine
 
 setup-vm: setup ## qemu and Debian's stock kernel, for test/vm
@@ -107,14 +125,9 @@ setup-vm: setup ## qemu and Debian's stock kernel, for test/vm
 demo: setup build ## the main job, in about a minute
 	@./demo/demo.sh
 
-# A kernel with autogroups shares the processors among sessions (setsid). Each daemon and task has its own session. Each test program gets one, too:
-# otherwise all of them together get the share of one task. setpriv and timeout pass a Ctrl-C on.
-OWN_SESSION := setsid --fork --wait setpriv --pdeathsig INT timeout 0
-# $(1): the arguments of go test. Its tests, with all that they leave behind, get a folder for temporary files of their own.
-RUNTESTS = cd tools && $(GO) build -o ../bin/tools/ ./testreport && cd .. && WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/tools/testreport $(GO) test -vet=off -race -shuffle=on -json -exec '$(OWN_SESSION)' $(1)
-
-# Its folder is the root of their image.
-containers: build ## three managers and two workers as containers on this machine's Docker Engine, until Ctrl-C
+# `make containers`: three managers and two workers as containers on this machine's Docker Engine,
+# until Ctrl-C. The folder bin/containers is the root of their image.
+containers: build
 	@mkdir -p bin/containers/bin && cp bin/warden bin/wardenctl bin/containers/bin/
 	@CGO_ENABLED=0 $(GO) build -o bin/containers/bin/host ./test/bed/containers
 	@CGO_ENABLED=0 $(GO) build -o bin/containers/bin/app ./test/bed/testdata/app
@@ -122,31 +135,113 @@ containers: build ## three managers and two workers as containers on this machin
 	@test/bed/containers/containers.sh bin/containers
 .PHONY: containers
 
-# Property tests draw the same cases in each run. `make laws` draws new ones.
-test: export RAPID_SEED ?= 1
-test: setup setup-engine setup-vm check bin/test/warden ## everything
-	@$(call RUNTESTS,-count=1 -p 4 -parallel 4 -timeout 60m $(PKGS))
+# Every run of a commit meets the same cases in the same order. `make test SEED=2` meets others,
+# and `make laws` and `make soak` draw new ones each time.
+SEED ?= 1
+SEEDS = RAPID_SEED=$${RAPID_SEED:-$(SEED)} WARDEN_BED_SEED=$${WARDEN_BED_SEED:-$(SEED)}
 
-# One test until it fails or has passed 20 times: `make flake RUN=TestUnlock PKGS=./daemon`. The machine should have other work meanwhile.
+# A kernel with autogroups shares the processors among sessions (setsid). Each daemon and task has
+# its own session, so each test program needs one too, or all of them together would get the share
+# of one task. setpriv and timeout pass a Ctrl-C on.
+OWN_SESSION := setsid --fork --wait setpriv --pdeathsig INT timeout 0
+# Each test program uses two threads (-cpu). Each program that a test starts uses one thread
+# (GOMAXPROCS). Dozens of those programs run at once, and with more threads the idle ones would
+# waste processor time searching for work.
+GOTEST = $(GO) test -json -vet=off -count=1 -shuffle=$(SEED) -timeout 60m -cpu 2 -parallel 4 -exec "$(OWN_SESSION) env GOMAXPROCS=1"
+# Without these options, a program that is built with -race sleeps for a second before it exits, and
+# maps new memory for each large allocation.
+RACE_OPTIONS := atexit_sleep_ms=0,clear_shadow_mmap_threshold=1073741824
+# REPORT takes quoted commands as arguments and runs them side by side.
+REPORT = $(SEEDS) GORACE=$(RACE_OPTIONS) WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/tools/testreport -skips test/skips.txt
+
+# In these packages the product runs in other processes, so the race detector would see only the
+# harness. The harness runs under the race detector in test/bed. The slowest package comes first.
+STORIES := test/e2e test/upgrade test/adversary test/history test/proxy
+GUESTS  := test/guest test/vm
+# Each of these packages can fill the processors by itself, so they run one after the other.
+# test/powerloss stops its daemons at every system call, and each stop is slow on busy processors.
+# That package is last, so that it usually starts after the stories have ended.
+GREEDY  := executor/docker executor/process test/bed test/powerloss
+# These packages mostly wait, so they start first among the remaining packages.
+SLOW    := network/tunnel network/plane orchestrator daemon manager control
+# These tests repeat sequential work thousands of times, which the race detector makes several times
+# as slow. Other tests run the same code under the detector.
+BULK_TESTS := Script FullSize Log Snapshots KeyFile CrashLoopsCostTheLogLittle RolloutLaws VacancyLaws AddressLaws \
+	EveryBitFlipIsRefused ForgedBoxesAreRefused Seal KeyFormats ControlSeedsReachEveryMethod
+BULK_NAMES  = Test($(subst $() ,|,$(BULK_TESTS)))
+BULK        = ^$(BULK_NAMES)$$
+BULK_IN     = $(addprefix ./,$(sort $(dir $(shell git grep -lwE '^func $(BULK_NAMES)' '*_test.go'))))
+OTHERS      = $(filter-out $(addprefix warden/,$(1)),$(shell $(GO) list ./...))
+RACE_TEST   = $(GOTEST) -race -skip "$(BULK)"
+
+# Three groups run side by side, so that the processors have work while clusters wait for timers.
+# Running more tests at once would not shorten the run, and would make daemons miss their deadlines.
+test: setup setup-engine setup-vm bin/tools/testreport bin/test/warden ## everything
+	@$(REPORT) '$(RACE_TEST) -p 1 $(GREEDY:%=./%)' \
+		'failed=0; $(GOTEST) -p 2 $(STORIES:%=./%) || failed=1; \
+		$(RACE_TEST) -p 4 $(SLOW:%=./%) $(call OTHERS,$(STORIES) $(GUESTS) $(GREEDY) $(SLOW)) || failed=1; exit $$failed' \
+		'failed=0; $(GOTEST) -p 2 $(GUESTS:%=./%) || failed=1; $(MAKE_CHECK) || failed=1; \
+		$(GOTEST) -run "$(BULK)" $(BULK_IN) || failed=1; \
+		(cd tools && $(GOTEST) -race ./...) || failed=1; (cd kms && $(GOTEST) ./...) || failed=1; \
+		(cd test/bench/peers && $(GOTEST) -short ./...) || failed=1; exit $$failed'
+MAKE_CHECK = $(MAKE) --no-print-directory check
+
+# These packages run real tasks, devices or daemons in most of their tests.
+HEAVY := test/% executor/docker executor/process network/tunnel network/plane network/rules
+# These tests take long, or need the programs built, or more property cases than -short draws.
+NOT_QUICK := ^Test(Script|FullSize|Tour|FirstScreen|DocumentedCommandsExist|LawsAreReached)$$
+quick: ## the unit tests, without the race detector; Go skips the packages that have not changed
+	@$(SEEDS) $(GO) test -short -vet=off -p 6 -skip '$(NOT_QUICK)' $(call OTHERS,$(HEAVY))
+.PHONY: quick
+
+# `make flake RUN=TestUnlock PKGS=./daemon` repeats a test until it fails or has passed 20 times.
+# The machine should have other work meanwhile.
 RUN   ?= .
 TIMES ?= 20
-flake: setup setup-engine setup-vm bin/test/warden ## the same tests TIMES times
-	@$(call RUNTESTS,-failfast -count=$(TIMES) -timeout 2h -run '$(RUN)' $(PKGS))
+flake: export FLAKE_RUN = $(value RUN)
+# `make flake`: the same tests TIMES times.
+flake: setup setup-engine setup-vm bin/tools/testreport bin/test/warden
+	@$(REPORT) '$(GOTEST) -race -failfast -count=$(TIMES) -timeout 2h -run "$$FLAKE_RUN" $(PKGS)'
 
-check: peers-check ## formatting, vet, lint, generated code fresh
-	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run gofmt'; exit 1; }
+# `make check`: formatting, vet, lint, generated code, and the comparison with the releases.
+check: compat bin/tools/comments
+	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run make format'; exit 1; }
+	bin/tools/comments
 	$(GO) vet $(PKGS)
-	$(GO) vet -tags wardentest . ./daemon ./manager
-	cd tools && $(GO) vet ./... && $(GO) test -vet=off -race ./...
+	$(GO) vet -tags wardentest . ./cmd/wardenctl ./daemon ./manager
+	cd tools && $(GO) vet ./...
+	cd test/bench/peers && $(GO) vet ./...
 	cd tools && $(GO) build -o ../bin/tools/ honnef.co/go/tools/cmd/staticcheck && cd .. && bin/tools/staticcheck $(PKGS)
-	cd kms && $(GO) vet ./... && ../bin/tools/staticcheck ./... && $(GO) test -vet=off -count=1 ./...
+	cd kms && $(GO) vet ./... && ../bin/tools/staticcheck ./...
 	@rm -rf bin/_fresh && mkdir -p bin/_fresh && cp api/*.proto bin/_fresh/ && (cd tools && $(GO) run ./genproto ../bin/_fresh) \
 		&& for f in bin/_fresh/*.go; do cmp -s $$f api/$$(basename $$f) || { echo "check: api/$$(basename $$f) is not what its definition generates: run make generate"; exit 1; }; done
+
+format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
+	gofmt -w $$(git ls-files '*.go')
+	bin/tools/comments -w
+.PHONY: format
+
+# To add a release, add its commit to this line, run `make compat`, and commit the new file in
+# tools/compat/released.
+RELEASES := d63bde1 be0a581
+# `make compat`: what the releases offered is still there: Go names, flags, columns, proto fields.
+compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt)
+	bin/tools/compat $(RELEASES)
+.PHONY: compat
+
+bin/tools/comments bin/tools/compat bin/tools/testreport: FORCE
+	cd tools && $(GO) build -o ../bin/tools/ ./$(@F)
+
+# The commands and flags of a release. A release never changes, so they are recorded only if the
+# file is missing.
+tools/compat/released/%.txt: | bin/tools/compat
+	bin/tools/compat -record $* >bin/compat-$*.txt && mv bin/compat-$*.txt $@
 
 generate: ## the Go code of api/*.proto
 	cd tools && $(GO) run ./genproto ../api
 
-# One line a benchmark and run, for benchstat: `make bench BENCH=Join COUNT=10 >old.txt`. docs/benchmarks.md says what each one measures.
+# The output has one line per benchmark and run, for benchstat:
+# `make bench BENCH=Join COUNT=10 >old.txt`. docs/benchmarks.md says what each benchmark measures.
 BENCH     ?= .
 COUNT     ?= 1
 BENCHTIME ?= 1s
@@ -154,52 +249,62 @@ bench: ## every benchmark
 	@$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -count $(COUNT) -timeout 2h $(PKGS) | grep -v -e 'no test files' -e '^PASS' -e '^ok '
 
 PEERS ?=
-peers: ## Warden and SwarmKit at the same work, in turns: a table, also as bin/peers.md, and a chart, bin/peers.svg. `make peers PEERS=-quick`
+# `make peers` runs the same workloads on Warden and SwarmKit in turn. It prints a table, saves it
+# as bin/peers.md, and draws the chart bin/peers.svg. `make peers PEERS=-quick` is shorter.
+peers:
 	@mkdir -p bin && cd test/bench/peers && $(GO) build -o ../../../bin/peers . && ../../../bin/peers -svg ../../../bin/peers.svg -md ../../../bin/peers.md $(PEERS)
 .PHONY: peers
 
-peers-check: ## vet, and the tests that run no cluster, of test/bench/peers, which is a module of its own
+peers-check: ## vet and the short tests of test/bench/peers, which is a module of its own
 	cd test/bench/peers && $(GO) vet ./... && $(GO) test -vet=off -short ./...
 .PHONY: peers-check
 
-guest: setup bin/test/warden ## the tests RUN of the process executor, else all, on a kernel with cgroup v2, with systemd and without
+# `make guest` runs the process executor's tests on a kernel with cgroup v2, with and without
+# systemd. RUN selects tests; the default is all.
+guest: setup bin/test/warden
 	@WARDEN_GUEST_RUN='$(RUN)' WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/guest -run TestAll -count=1 -v -timeout 4h
 .PHONY: guest
 
-vm: setup-vm bin/test/warden ## the README's first screen and a long story of three nodes, on Debian's kernels 6.1 and 6.12, with each rp_filter
+# `make vm`: the README's first screen and a long story of three nodes, on Debian's kernels 6.1 and
+# 6.12, with each rp_filter.
+vm: setup-vm bin/test/warden
 	@test/vm/kernel.sh linux-image-6.12-amd64 bin/kernels/linux-image-6.12-amd64
 	@WARDEN_VM_LONG=1 WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/vm -run 'TestLong/$(RUN)' -count=1 -v -timeout 4h
 .PHONY: vm
 
-# Each target begins with its seeds, with what test/fuzz/testdata has for it, and with what earlier runs found (in Go's build cache).
+# Each fuzz target starts from its seeds, its inputs in fuzz/testdata, and the inputs that earlier
+# runs left in Go's build cache.
 FUZZTIME ?= 30s
 FUZZ     ?= .
 fuzz: ## every fuzz target for FUZZTIME
-	@set -e; targets=$$($(GO) test ./test/fuzz -list '^Fuzz'); for t in $$(echo "$$targets" | grep '^Fuzz' | grep -e '$(FUZZ)'); do \
-		echo "== $$t"; $(GO) test ./test/fuzz -run '^$$' -fuzz "^$$t\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x; done
+	@set -e; targets=$$($(GO) test ./fuzz -list '^Fuzz'); for t in $$(echo "$$targets" | grep '^Fuzz' | grep -e '$(FUZZ)'); do \
+		echo "== $$t"; $(GO) test ./fuzz -run '^$$' -fuzz "^$$t\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x; done
 
 # A failure prints its seed. `RAPID_SEED=N make laws` repeats it.
 CHECKS    ?= 2000
 LAW_FILES  = $(shell git grep -l 'rapid\.Check' '*_test.go')
 LAWS       = $(shell awk -F '[ ()]' '/^func /{name=$$2} /rapid\.Check/{print name}' $(LAW_FILES) | paste -sd '|')
 laws: setup ## every property test with CHECKS new cases
-	@RAPID_CHECKS=$(CHECKS) RAPID_NOFAILFILE=true $(GO) test -count=1 -timeout 2h -run '^($(LAWS))$$' $(addprefix ./,$(sort $(dir $(LAW_FILES))))
+	@RAPID_CHECKS=$(CHECKS) RAPID_NOFAILFILE=true $(GO) test -count=1 -shuffle=on -timeout 2h -run '^($(LAWS))$$' $(addprefix ./,$(sort $(dir $(LAW_FILES))))
 .PHONY: laws
 
 SOAK ?= 30m
 soak: bin/test/warden ## random calls on clusters under faults, one run after the other, for SOAK
-	@WARDEN_SOAK=$(SOAK) WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/history -race -count=1 -run TestSoak -v -timeout 0
+	@WARDEN_SOAK=$(SOAK) WARDEN_BED_SEED=$${WARDEN_BED_SEED:-random} WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/history -race -count=1 -run TestSoak -v -timeout 0
 
-powerloss: ## a kill after every call that changes a file, and all losses of power, where `make test` draws some
+# `make powerloss` tests a kill after every call that changes a file, and every possible power loss.
+# `make test` tries only a sample.
+powerloss:
 	@WARDEN_POWERLOSS_ALL=1 $(GO) test ./test/powerloss -race -count=1 -v -timeout 2h
 .PHONY: powerloss
 
-# Of what fuzzing has found on this machine so far, KEEP inputs a target, small ones to large ones, become seeds that every test run tries.
+# `make corpus` keeps KEEP inputs per target, from small to large, out of those that fuzzing has
+# found on this machine. They become seeds that every test run tries.
 KEEP ?= 40
-corpus: ## stores inputs that `make fuzz` found in test/fuzz/testdata
-	@set -e; for dir in $$($(GO) env GOCACHE)/fuzz/warden/test/fuzz/*/; do to=test/fuzz/testdata/fuzz/$$(basename $$dir); rm -rf $$to; mkdir -p $$to; \
+corpus: ## stores inputs that `make fuzz` found in fuzz/testdata
+	@set -e; for dir in $$($(GO) env GOCACHE)/fuzz/warden/fuzz/*/; do to=fuzz/testdata/fuzz/$$(basename $$dir); rm -rf $$to; mkdir -p $$to; \
 		find $$dir -type f -size -8k -printf '%s %p\n' | sort -n | cut -d' ' -f2 >$$to/.all; n=$$(wc -l <$$to/.all); \
-		awk -v n=$$n -v keep=$(KEEP) 'NR == 1 || int(NR*keep/n) > int((NR-1)*keep/n)' $$to/.all | xargs -r cp -t $$to; rm $$to/.all; done; du -sh test/fuzz/testdata
+		awk -v n=$$n -v keep=$(KEEP) 'NR == 1 || int(NR*keep/n) > int((NR-1)*keep/n)' $$to/.all | xargs -r cp -t $$to; rm $$to/.all; done; du -sh fuzz/testdata
 .PHONY: corpus
 
 clean:

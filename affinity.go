@@ -10,17 +10,21 @@ const (
 	affinityHint = "write service==NAME, service.labels.KEY==VALUE or container.labels.KEY==VALUE"
 )
 
-// Affinity names tasks that others want to be with on a node, or not: those of a service, or those with a label. Comparable.
+// Affinity selects the tasks that another task wants to share a node with, or wants to avoid. It
+// selects either the tasks of a service or the tasks with a label. Affinity values are comparable.
 type Affinity struct{ key, value string }
 
-// CutAffinity reads KEY==VALUE unchecked; spaces around key and value do not count. What is no affinity names no tasks. It is for the apply, in which all
-// versions have to agree: what is printable differs between versions of Unicode. Pure.
+// CutAffinity splits KEY==VALUE without validating it, and trims spaces around the key and the
+// value. A malformed affinity matches no tasks. Code that applies commands uses it instead of
+// ParseAffinity, because replicas of all versions must agree, and the set of printable characters
+// differs between Unicode versions. Pure.
 func CutAffinity(s string) Affinity {
 	key, value, _ := strings.Cut(s, "==")
 	return Affinity{strings.Trim(key, " "), strings.Trim(value, " ")}
 }
 
-// ParseAffinity is CutAffinity for what operators write. Errors: CodeInvalid. Inverse of String. Pure.
+// ParseAffinity parses and validates an affinity that an operator has written. It is the inverse of
+// String. Errors: CodeInvalid. Pure.
 func ParseAffinity(s string) (Affinity, error) {
 	a := CutAffinity(s)
 	refuse := func(format string) (Affinity, error) {
@@ -51,10 +55,11 @@ func ParseAffinity(s string) (Affinity, error) {
 	return a, nil
 }
 
-// String returns the one spelling of the affinity. Inverse of ParseAffinity.
+// String returns the canonical form of the affinity. It is the inverse of ParseAffinity.
 func (a Affinity) String() string { return a.key + "==" + a.value }
 
-// Names reports whether it means the tasks of a service with the name and labels, which have labels of their own. Pure.
+// Names reports whether the affinity matches a task. service and labels are the name and the labels
+// of the task's service, and own holds the task's container labels. Pure.
 func (a Affinity) Names(service string, labels, own map[string]string) bool {
 	if a.key == serviceKey {
 		return a.value == service

@@ -71,8 +71,9 @@ var (
 	quoted   = regexp.MustCompile("`([^`]+)`")
 )
 
-// TestInvariantsNameTheirTests wants a line for each of I1 to I12 in docs/security.md, a test on it that is named after the
-// invariant, and each test and benchmark that any document names in the tree.
+// TestInvariantsNameTheirTests wants a line for each of I1 to I12 in docs/invariants.md, a test on
+// it that is named after the invariant, and each test and benchmark that any document names in the
+// tree.
 func TestInvariantsNameTheirTests(t *testing.T) {
 	exists := map[string]bool{}
 	sources(t, func(path, text string) {
@@ -83,7 +84,7 @@ func TestInvariantsNameTheirTests(t *testing.T) {
 		}
 	})
 	lines := map[string]string{}
-	for line := range strings.Lines(section(t, document(t, "docs/security.md"), "Invariants")) {
+	for line := range strings.Lines(document(t, "docs/invariants.md")) {
 		if cells := strings.Split(line, "|"); len(cells) > 3 {
 			lines[strings.TrimSpace(cells[1])] = cells[3]
 		}
@@ -124,10 +125,12 @@ func documents(t *testing.T) (paths []string) {
 var (
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#+ (.+)$`)
-	page    = regexp.MustCompile(`[\w./-]+\.md\b|\b[A-Z]{4,} §`) // a name in capitals with a section is a page, too
+	// a name in capitals with a section is a page, too
+	page = regexp.MustCompile(`[\w./-]+\.md\b|\b[A-Z]{4,} §`)
 )
 
-// anchors returns what links can name on a page: its headings in lower case, with hyphens for spaces and without punctuation.
+// anchors returns what links can name on a page: its headings in lower case, with hyphens for
+// spaces and without punctuation.
 func anchors(text string) map[string]bool {
 	found := map[string]bool{}
 	for _, m := range heading.FindAllStringSubmatch(text, -1) {
@@ -144,9 +147,8 @@ func anchors(text string) map[string]bool {
 	return found
 }
 
-// TestLinksLead wants the file, and the heading, that each link of a document names, and a link in README.md to each page.
+// TestLinksLead wants the file, and the heading, that each link of a document names.
 func TestLinksLead(t *testing.T) {
-	linked := map[string]bool{"README.md": true}
 	for _, path := range documents(t) {
 		for _, m := range link.FindAllStringSubmatch(document(t, path), -1) {
 			if strings.Contains(m[1], "://") {
@@ -162,12 +164,6 @@ func TestLinksLead(t *testing.T) {
 			} else if anchor != "" && !anchors(document(t, to))[anchor] {
 				t.Errorf("%s links to %s, which has no such heading", path, m[1])
 			}
-			linked[to] = linked[to] || path == "README.md"
-		}
-	}
-	for _, path := range documents(t) {
-		if !linked[path] {
-			t.Errorf("README.md has no link to %s", path)
 		}
 	}
 }
@@ -176,7 +172,8 @@ func TestLinksLead(t *testing.T) {
 func TestCitedPagesExist(t *testing.T) {
 	cited := func(path, comment string) {
 		for _, name := range page.FindAllString(comment, -1) {
-			if _, err := os.Stat(name); err != nil && !strings.Contains(name, "bin/") { // what the build makes
+			// what the build makes
+			if _, err := os.Stat(name); err != nil && !strings.Contains(name, "bin/") {
 				t.Errorf("%s cites %q, which is no page of this tree", path, name)
 			}
 		}
@@ -220,26 +217,62 @@ func TestNamedFilesExist(t *testing.T) {
 	}
 }
 
-// TestFiguresStandInBenchmarks wants each figure of README.md as docs/benchmarks.md has it.
-func TestFiguresStandInBenchmarks(t *testing.T) {
-	rows := 0
-	for line := range strings.Lines(section(t, document(t, "README.md"), "Figures")) {
-		row := strings.TrimSuffix(strings.TrimSpace(line), "|")
-		if !strings.HasPrefix(row, "| ") || strings.Trim(row, "| ") == "" {
-			continue
+// maxPage is the size in bytes above which a page is likely to hold more than one topic.
+const maxPage = 20_000
+
+// TestPagesAreShortAndListed wants each page to be short, and in the README's table of pages.
+func TestPagesAreShortAndListed(t *testing.T) {
+	table := section(t, document(t, "README.md"), "Pages")
+	for _, path := range documents(t) {
+		if size := len(document(t, path)); size > maxPage {
+			t.Errorf("%s has %d bytes, want at most %d: give a topic its own page", path, size, maxPage)
 		}
-		rows++
-		if !strings.Contains(document(t, "docs/benchmarks.md"), "\n"+row+"|") {
-			t.Errorf("README.md has %q, docs/benchmarks.md has not", row)
+		if path != "README.md" && !strings.Contains(table, "]("+path+")") {
+			t.Errorf("the table of pages in README.md has no link to %s", path)
 		}
-	}
-	if rows == 0 {
-		t.Error("README.md has no figures")
 	}
 }
 
-// TestDependenciesAreExplained wants a row in docs/dependencies.md for each module of go.mod that our own code imports, and no
-// row for another.
+// tableRows returns the cells of each table row in text. It leaves out the rows with an empty first
+// cell and the separators below the headers.
+func tableRows(text string) (all [][]string) {
+	for line := range strings.Lines(text) {
+		if row, ok := strings.CutPrefix(line, "| "); ok && !strings.HasPrefix(strings.TrimSpace(row), "|") {
+			cells := strings.Split(row, "|")
+			for i := range cells {
+				cells[i] = strings.TrimSpace(cells[i])
+			}
+			all = append(all, cells)
+		}
+	}
+	return all
+}
+
+// TestFiguresHaveOneSource wants each figure of README.md to be the only one that
+// docs/benchmarks.md and docs/comparison.md have for that measurement.
+func TestFiguresHaveOneSource(t *testing.T) {
+	measured := map[string][]string{}
+	for _, row := range tableRows(document(t, "docs/benchmarks.md")) {
+		measured[row[0]] = append(measured[row[0]], row[1])
+	}
+	for _, row := range tableRows(document(t, "docs/comparison.md")) {
+		// Warden's value and its unit
+		measured[row[0]] = append(measured[row[0]], row[2]+" "+row[1])
+	}
+	quotes := tableRows(section(t, document(t, "README.md"), "Figures"))
+	if len(quotes) == 0 {
+		t.Error("README.md has no figures")
+	}
+	for _, row := range quotes {
+		// The comparison repeats Warden's value for each rival.
+		if got := slices.Compact(measured[row[0]]); !slices.Equal(got, row[1:2]) {
+			t.Errorf("the figures for %q = %q, README.md has %q", row[0], got, row[1])
+		}
+	}
+}
+
+// TestDependenciesAreExplained wants a row in docs/dependencies.md for each module of go.mod that
+// our own code imports, and no row for another.
 func TestDependenciesAreExplained(t *testing.T) {
 	imported := map[string]bool{}
 	sources(t, func(path, text string) {
@@ -275,8 +308,9 @@ func TestDependenciesAreExplained(t *testing.T) {
 	}
 }
 
-// TestDocumentedCommandsExist takes every command of a transcript, and every command line that a document quotes, to
-// the help of the real program: the command must be there, and each flag in its help.
+// TestDocumentedCommandsExist takes every command of a transcript, and every command line that a
+// document quotes, to the help of the real program: the command must be there, and each flag in its
+// help.
 func TestDocumentedCommandsExist(t *testing.T) {
 	t.Parallel()
 	bin := testcluster.Bin(t)
@@ -306,7 +340,8 @@ func TestDocumentedCommandsExist(t *testing.T) {
 
 var program = regexp.MustCompile(`(?:^|[|&;!] *|\bdo )(wardenctl|warden) ([^|&;]*)`)
 
-// commandLines returns the calls of our programs in transcripts (lines that begin with "# " in a block of code) and in quotes.
+// commandLines returns the calls of our programs in a document's blocks of code, with or without
+// the prompt "# ", and in its quotes.
 func commandLines(text string) (calls [][]string) {
 	add := func(line string) {
 		for _, m := range program.FindAllStringSubmatch(line, -1) {
@@ -318,9 +353,9 @@ func commandLines(text string) (calls [][]string) {
 		switch {
 		case strings.HasPrefix(line, "```"):
 			inBlock = !inBlock
-		case inBlock && strings.HasPrefix(line, "# "):
+		case inBlock:
 			add(strings.TrimPrefix(line, "# "))
-		case !inBlock:
+		default:
 			for _, m := range quoted.FindAllStringSubmatch(line, -1) {
 				add(m[1])
 			}
@@ -391,6 +426,41 @@ func transcript(t *testing.T, path string) (steps []step) {
 	return steps
 }
 
+var (
+	shellBlock = regexp.MustCompile("(?s)\n```sh\n(.*?)```")
+	prints     = regexp.MustCompile("`([^`]+)` prints `([^`]+)`")
+)
+
+// firstScreen returns the steps of the example in README.md. Before its first heading, the README
+// has three blocks of commands, which install, run and test Warden. A sentence of the form
+// "`COMMAND` prints `TEXT`" gives the output of the step that begins with COMMAND.
+func firstScreen(t *testing.T) (steps []step) {
+	t.Helper()
+	screen, _, _ := strings.Cut(document(t, "README.md"), "\n## ")
+	blocks := shellBlock.FindAllStringSubmatch(screen, -1)
+	if len(blocks) != 3 || blocks[0][1] != "make build install\n" || blocks[2][1] != "make test\n" {
+		t.Fatalf("README.md begins with the blocks %q, want those that install, run and test", blocks)
+	}
+	for line := range strings.Lines(blocks[1][1]) {
+		if strings.HasPrefix(line, "#") {
+			t.Fatalf("README.md has %q, which a shell takes for a comment", line)
+		}
+		steps = append(steps, step{command: strings.TrimSpace(line)})
+	}
+	outputs := prints.FindAllStringSubmatch(screen, -1)
+	if len(outputs) < 2 {
+		t.Fatalf("README.md gives the outputs %q, want those of the logs and of curl", outputs)
+	}
+	for _, m := range outputs {
+		i := slices.IndexFunc(steps, func(s step) bool { return strings.HasPrefix(s.command, m[1]) })
+		if i < 0 {
+			t.Fatalf("README.md gives the output of %q, which its example does not run", m[1])
+		}
+		steps[i].shown = append(steps[i].shown, m[2])
+	}
+	return steps
+}
+
 // varying is what differs from run to run: IDs and their prefixes, keys, times.
 var varying = regexp.MustCompile(`WDN[A-Z]+-1-[0-9a-z-]+|\b[0-9a-z]{25}\b|\b[0-9a-z]{12}\b|unlock key [0-9a-z]{10}|\d{4}-\d\d-\d\dT[0-9:]+Z|(\d+ |less than a |about a )(second|minute)s? ago`)
 
@@ -406,8 +476,9 @@ func network() string {
 	return fmt.Sprintf("127.%d.%d.", 1+os.Getpid()/250%250, 1+os.Getpid()%250)
 }
 
-// TestFirstScreen does what README.md tells newcomers to do first. Variables keep it off this machine's own daemon.
-// The host has no address but 127.0.0.1, like a new virtual machine without a network.
+// TestFirstScreen does what README.md tells newcomers to do first. Variables keep it off this
+// machine's own daemon. The host has no address but 127.0.0.1, like a new virtual machine without a
+// network.
 func TestFirstScreen(t *testing.T) {
 	testcluster.Root(t)
 	t.Parallel()
@@ -422,10 +493,8 @@ func TestFirstScreen(t *testing.T) {
 		os.RemoveAll(dir)
 	})
 	sh.run(t, fmt.Sprintf("export WARDEN_STATE_DIR=%[1]s/state WARDEN_SOCKET=%[1]s/sock WARDEN_HOST=unix://%[1]s/sock WARDEN_EXECUTOR=process WARDEN_HOSTNAME=vm", dir))
-	for i, s := range transcript(t, "README.md") {
-		if i == 0 { // builds and installs; the test has its own programs
-			s.command = "export PATH=" + testcluster.Bin(t) + ":$PATH"
-		}
+	sh.run(t, "export PATH="+testcluster.Bin(t)+":$PATH") // instead of the installation
+	for _, s := range firstScreen(t) {
 		s.command = pause.ReplaceAllLiteralString(s.command, "& until wardenctl status | grep -q ^State; do sleep 0.1; done >/dev/null 2>&1")
 		sh.step(t, s)
 	}
@@ -466,8 +535,8 @@ func TestTour(t *testing.T) {
 	}
 }
 
-// step runs a command of a transcript, wants to see what is shown there, in this order, and returns all that it printed. Lists of tasks and
-// logs may take a while to show it.
+// step runs a command of a transcript, wants to see what is shown there, in this order, and returns
+// all that it printed. Lists of tasks and logs may take a while to show it.
 func (sh *shell) step(t *testing.T, s step) (out string) {
 	t.Helper()
 	testcluster.Await(t, 40*time.Second, func() error {

@@ -6,10 +6,11 @@ import (
 	"fmt"
 )
 
-// Code is one of a closed list of error kinds. It is what crosses the wire; docs/errors.md has a row for each.
+// Code is the kind of an error, from a closed list. Codes are sent over the wire. docs/errors.md
+// has a row for each.
 type Code string
 
-// The codes. A test wants each of them documented.
+// The error codes. A test checks that each one is documented.
 const (
 	CodeInternal      Code = "internal"      // a bug or a broken machine
 	CodeInvalid       Code = "invalid"       // input that is malformed or out of bounds
@@ -18,45 +19,47 @@ const (
 	CodeAmbiguous     Code = "ambiguous"     // a prefix fits several objects
 	CodeExists        Code = "exists"        // the name is taken
 	CodeConflict      Code = "conflict"      // the object has changed meanwhile
-	CodeInUse         Code = "in-use"        // something else still needs it
+	CodeInUse         Code = "in-use"        // another object still needs this one
 	CodeDenied        Code = "denied"        // the subject may not do this
-	CodeUnauthentic   Code = "unauthentic"   // a proof, MAC, chain or signature does not hold
-	CodeUnknownToken  Code = "unknown-token" // this cluster has no such token, or the token's secret is wrong
-	CodeExpired       Code = "expired"       // token or certificate is past its end
-	CodeClock         Code = "clock"         // a clock is out
+	CodeUnauthentic   Code = "unauthentic"   // a proof, MAC, chain or signature is invalid
+	CodeUnknownToken  Code = "unknown-token" // no such token, or its secret is wrong
+	CodeExpired       Code = "expired"       // the token or certificate has expired
+	CodeClock         Code = "clock"         // a clock is wrong
 	CodeUsedUp        Code = "used-up"       // the token has no uses left
 	CodeRevoked       Code = "revoked"       // the token was revoked
-	CodeBinding       Code = "binding"       // the token is bound to another host name or address
-	CodeWrongRoot     Code = "wrong-root"    // the other side does not present the pinned root
-	CodeWrongCluster  Code = "wrong-cluster" // it belongs to another cluster
+	CodeBinding       Code = "binding"       // the token is for another host name or address
+	CodeWrongRoot     Code = "wrong-root"    // the peer does not present the pinned root
+	CodeWrongCluster  Code = "wrong-cluster" // a certificate or peer is from another cluster
 	CodeEvicted       Code = "evicted"       // the node was removed and cannot come back
-	CodeWrongRole     Code = "wrong-role"    // the record does not have the role that this needs
+	CodeWrongRole     Code = "wrong-role"    // the node does not have the required role
 	CodeWrongKey      Code = "wrong-key"     // the leaf's key is not the recorded one
-	CodeWrongZone     Code = "wrong-zone"    // the zone forbids it
+	CodeWrongZone     Code = "wrong-zone"    // the zone forbids the request
 	CodeNoFit         Code = "no-fit"        // the node no longer fits the task
-	CodeLimited       Code = "limited"       // too many attempts; later
-	CodeTooLarge      Code = "too-large"     // a size or count is over its bound
+	CodeLimited       Code = "limited"       // too many attempts; retry later
+	CodeTooLarge      Code = "too-large"     // a size or count exceeds its limit
 	CodeLocked        Code = "locked"        // the manager needs the unlock key
 	CodeWrongUnlock   Code = "wrong-unlock"  // this unlock key does not open this manager
 	CodeUninitialized Code = "uninitialized" // the daemon belongs to no cluster
 	CodeInitialized   Code = "initialized"   // the daemon belongs to a cluster already
-	CodeNotManager    Code = "not-manager"   // only a manager can answer this
-	CodeNotLeader     Code = "not-leader"    // only the leader can answer this
-	CodeNoLeader      Code = "no-leader"     // the managers have no leader now
-	CodeNoQuorum      Code = "no-quorum"     // the step would lose the majority
-	CodeUnavailable   Code = "unavailable"   // not reachable, or not yet ready; trying again may help
+	CodeNotManager    Code = "not-manager"   // only a manager can answer the call
+	CodeNotLeader     Code = "not-leader"    // only the leader can answer the call
+	CodeNoLeader      Code = "no-leader"     // the managers currently have no leader
+	CodeNoQuorum      Code = "no-quorum"     // the change would lose the managers' quorum
+	CodeUnavailable   Code = "unavailable"   // unreachable or not ready; a retry may help
 	CodeTimeout       Code = "timeout"       // no answer in time; the outcome may be unknown
-	CodeCorrupt       Code = "corrupt"       // a record or file fails authentication or does not parse
-	CodeForeign       Code = "foreign"       // a record or file belongs to another node, place or cluster
-	CodePermissions   Code = "permissions"   // a file with keys is readable to others
-	CodeUnsupported   Code = "unsupported"   // this machine or version cannot do it
+	CodeCorrupt       Code = "corrupt"       // stored data fails authentication or parsing
+	CodeForeign       Code = "foreign"       // stored data is for another node, place or cluster
+	CodePermissions   Code = "permissions"   // other users can read a file with keys
+	CodeUnsupported   Code = "unsupported"   // this machine or version lacks the feature
 )
 
-// Reason says why something is decided as it is: Class, one word of a closed set, for programs, and Text for people. No program reads Text.
+// Reason explains a decision. Class is a word from a closed set, for programs. Text is for people,
+// and no program may parse it.
 type Reason struct{ Class, Text string }
 
-// Error is an error with a code. Op is the gerund of what was tried and the identifier; Err the cause; HintText what to do.
-// None of them ever holds a secret.
+// Error is an error with a code. Op says what was attempted, as a gerund with an identifier, such
+// as "joining 10.0.0.5:2377". Err is the cause, and HintText tells the user what to do. No field
+// may contain a secret.
 type Error struct {
 	Code     Code
 	Op       string
@@ -78,12 +81,13 @@ func (e *Error) Error() string {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Errorf returns an Error of the code; format and args make the cause and may wrap with %w.
+// Errorf returns an Error with the given code. The cause is built by fmt.Errorf, so format may use
+// %w.
 func Errorf(code Code, op, format string, args ...any) error {
 	return &Error{Code: code, Op: op, Err: fmt.Errorf(format, args...)}
 }
 
-// Wrap adds op to err and keeps its code and hint. nil stays nil.
+// Wrap adds op to err and keeps its code and hint. It returns nil if err is nil.
 func Wrap(op string, err error) error {
 	if err == nil {
 		return nil
@@ -91,7 +95,7 @@ func Wrap(op string, err error) error {
 	return &Error{Code: CodeOf(err), Op: op, Err: err, HintText: HintOf(err)}
 }
 
-// Recode gives err another code and op, and keeps it as the cause. nil stays nil.
+// Recode wraps err with op and a different code. It returns nil if err is nil.
 func Recode(code Code, op string, err error) error {
 	if err == nil {
 		return nil
@@ -99,7 +103,7 @@ func Recode(code Code, op string, err error) error {
 	return &Error{Code: code, Op: op, Err: err, HintText: HintOf(err)}
 }
 
-// Hint adds what the user can do. nil stays nil.
+// Hint adds to err a hint that tells the user what to do. It returns nil if err is nil.
 func Hint(err error, hint string) error {
 	if err == nil {
 		return nil
@@ -107,8 +111,9 @@ func Hint(err error, hint string) error {
 	return &Error{Code: CodeOf(err), Err: err, HintText: hint}
 }
 
-// CodeOf returns the code of the outermost Error in err: CodeTimeout for a context's deadline, CodeUnavailable for its
-// cancellation, CodeInternal for other errors, "" for nil.
+// CodeOf returns the code of the outermost Error in err's chain. If there is none, it returns
+// CodeTimeout for a context's deadline, CodeUnavailable for a context's cancellation, and
+// CodeInternal for other errors. It returns "" for nil.
 func CodeOf(err error) Code {
 	if err == nil {
 		return ""
@@ -140,7 +145,8 @@ func HintOf(err error) string {
 	return ""
 }
 
-// Refusal reports whether the code says that a rule forbids the request, which the CLI ends with exit code 3.
+// Refusal reports whether the code means that a rule forbids the request. The command line exits
+// with status 3 for such errors.
 func (c Code) Refusal() bool {
 	switch c {
 	case CodeDenied, CodeUnauthentic, CodeUnknownToken, CodeExpired, CodeClock, CodeUsedUp, CodeRevoked, CodeBinding, CodeWrongRoot,

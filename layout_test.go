@@ -11,8 +11,9 @@ import (
 	"testing"
 )
 
-// may lists, for each package of the product, the packages of this module that it may import. "." is the root. What is below test/
-// has no row: it may import anything, and no row names it. Test files may import more, too.
+// may lists, for each package of the product, the packages of this module that it may import. "."
+// is the root. The package fuzz and the packages below test/ have no row: they may import anything,
+// and no row names them. Test files may import more, too.
 var may = map[string]string{
 	".":                    "",
 	"taskspec":             ".",
@@ -25,6 +26,8 @@ var may = map[string]string{
 	"internal/tally":       ". api",
 	"internal/manpage":     ".",
 	"internal/thread":      "",
+	"internal/netdump":     "",
+	"internal/drain":       "",
 	"internal/netns":       "internal/thread",
 	"internal/systemd":     ".",
 	"internal/cgroups":     ". internal/systemd",
@@ -39,16 +42,20 @@ var may = map[string]string{
 	"tokens":               ". internal/sensitive",
 	"policy":               ".",
 	"scheduler":            ".",
+	"servicespec":          ". api scheduler taskspec",
+	"convergence":          ". api",
+	"clusterhealth":        ". api",
 	"store/sealedlog":      ".",
 	"store/rafttransport":  ".",
-	"store":                ". api taskspec store/sealedlog store/rafttransport internal/tally",
+	"store":                ". api store/state store/sealedlog store/rafttransport internal/tally",
+	"store/state":          ". api taskspec",
 	"store/storetest":      ". api secrets store internal/keyset internal/sensitive",
 	"door":                 ". ca",
 	"join":                 ". advertise api ca tokens",
 	"dispatcher":           ". api taskspec store policy network/feed internal/sensitive internal/tally",
 	"network":              ". api",
 	"network/feed":         ". api network store",
-	"network/rules":        ". api network internal/thread",
+	"network/rules":        ". api network internal/netdump internal/thread",
 	"network/tunnel":       ". api network internal/cgroups internal/systemd",
 	"network/names":        ". api network internal/netns",
 	"network/ready":        ". api internal/netns",
@@ -56,16 +63,16 @@ var may = map[string]string{
 	"tmpfsmount":           ". taskspec internal/sensitive internal/thread",
 	"executor":             ". taskspec internal/sensitive",
 	"executor/confine":     "",
-	"executor/health":      ". executor executor/confine taskspec",
+	"executor/health":      ". executor executor/confine taskspec internal/drain",
 	"executor/mounts":      ". taskspec internal/durable internal/thread",
 	"executor/refresh":     ". executor taskspec tmpfsmount internal/durable internal/thread",
-	"executor/process":     ". executor executor/confine executor/health executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/sensitive internal/durable internal/netns internal/systemd internal/thread",
+	"executor/process":     ". executor executor/confine executor/health executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain internal/sensitive internal/durable internal/netns internal/systemd internal/thread",
 	"executor/docker":      ". executor executor/confine executor/health executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns internal/sensitive internal/thread",
 	"executor/conformance": ". executor taskspec internal/sensitive",
 	"image":                ". internal/durable internal/sensitive",
 	"agent":                ". api taskspec executor internal/sensitive internal/tally",
 	"orchestrator":         ". api store scheduler internal/tally",
-	"control":              ". api taskspec autolock store policy scheduler secrets tokens internal/sensitive internal/tally",
+	"control":              ". api taskspec autolock store policy scheduler secrets servicespec tokens internal/sensitive internal/tally",
 	"internal/allowance":   ".",
 	"liveness":             ". api ca store store/rafttransport internal/allowance",
 	"clusterkeys":          ". api ca ca/hsm secrets store internal/sensitive",
@@ -75,10 +82,10 @@ var may = map[string]string{
 	"manager":              ". admission advertise api ca clusterkeys control dispatcher door image join liveness membership orchestrator peers store store/sealedlog store/rafttransport internal/tally",
 	"metrics":              ". api internal/plainhttp",
 	"internal/plainhttp":   ".",
-	"daemon":               ". advertise api agent network/plane autolock ca clusterkeys door executor join manager peers policy tokens internal/courier internal/durable internal/sensitive internal/tally internal/plainhttp metrics",
+	"daemon":               ". advertise api agent network/plane autolock ca clusterkeys door executor join manager peers policy tokens internal/courier internal/durable internal/netdump internal/sensitive internal/tally internal/plainhttp metrics",
 	"internal/collector":   "",
 	"cmd/warden":           ". api daemon image taskspec network/plane network/tunnel executor executor/health executor/mounts executor/docker executor/process internal/collector internal/manpage internal/prompt internal/sensitive",
-	"cmd/wardenctl":        ". api taskspec autolock ca ca/pemfile dockerview internal/courier internal/durable internal/manpage internal/prompt internal/sensitive",
+	"cmd/wardenctl":        ". api taskspec autolock ca ca/pemfile clusterhealth convergence dockerview scheduler servicespec internal/courier internal/durable internal/manpage internal/prompt internal/sensitive",
 
 	"executor/process/helper": "executor/process",
 }
@@ -98,7 +105,7 @@ func TestImports(t *testing.T) {
 	for line := range strings.Lines(string(out)) {
 		words := strings.Fields(line)
 		pkg := short(words[0])
-		if strings.HasPrefix(pkg, "test/") {
+		if pkg == "fuzz" || strings.HasPrefix(pkg, "test/") {
 			continue
 		}
 		ok, known := may[pkg]
@@ -107,6 +114,9 @@ func TestImports(t *testing.T) {
 			continue
 		}
 		for _, dep := range words[1:] {
+			if pkg == "store/state" && strings.HasPrefix(dep, "github.com/hashicorp/raft") {
+				t.Errorf("%s must not import raft", pkg)
+			}
 			if dep != "warden" && !strings.HasPrefix(dep, "warden/") {
 				continue
 			}

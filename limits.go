@@ -2,107 +2,128 @@ package warden
 
 import "time"
 
-// Bounds that several packages share. What concerns one package alone stands beside its use, never above these.
+// Limits that several packages share. A limit that only one package needs is declared beside its
+// use, and must not exceed these.
 const (
-	NameMax            = 63        // characters of a name of a zone, service or secret
-	HostnameMax        = 253       // characters
-	IDPrefixMin        = 4         // characters of an ID that stand for it: `secret rm db`, said again, must not remove a secret whose ID begins with db
-	LabelsMax          = 64        // labels of one object
-	LabelKeyMax        = 128       // bytes
-	LabelValueMax      = 512       // bytes
-	ConstraintsMax     = 32        // of a service
-	ConstraintMax      = 256       // bytes
-	GenericKindsMax    = 32        // kinds of generic resources of a node or task
-	GenericMax         = 1_000_000 // generic resources of one kind
-	EnvMax             = 256       // variables of a service
-	EnvBytesMax        = 32 << 10  // of one variable
-	CommandArgsMax     = 256       // words
-	CommandBytesMax    = 64 << 10  // of all words
-	SecretRefsMax      = 64        // secrets of a service, and configs
-	SecretBytesMax     = 500 << 10 // value of one secret version
-	SecretVersionsMax  = 100       // of one secret or config
-	TaskSecretsMax     = 4 << 20   // bytes of all secrets of one task
-	ConfigBytesMax     = 1_024_000 // content of one config version
-	LoginBytesMax      = 32 << 10  // password for a registry; some give access tokens for passwords
-	TaskConfigsMax     = 16 << 20  // bytes of all configs of one task
-	ReplicasMax        = 100_000   // of a service
-	ZonesMax           = 256       // of a cluster, and zones named by one secret
-	ServicesMax        = 10_000    // of a cluster
-	SecretsMax         = 10_000    // of a cluster, and configs
-	NodesMax           = 10_000    // of a cluster
-	TokensMax          = 1_000     // outstanding
-	TokenTextMax       = 256       // bytes of a join token's text
-	UnlockKeyTextMax   = 128       // bytes
-	CSRBytesMax        = 8 << 10   // DER
-	CertBytesMax       = 8 << 10   // DER, one certificate
-	ChainMax           = 4         // certificates in a chain
-	HandoversMax       = 8         // earlier roots of a cluster, and earlier keys of a manager, from which a node finds the present one
-	JoinFrameMax       = 16 << 10  // request at the join door
-	JoinReplyMax       = 256 << 10 // reply at the join door
-	CommandBytes       = 1 << 20   // a command in the log
+	NameMax     = 63  // characters in the name of a zone, service or secret
+	HostnameMax = 253 // characters
+	// IDPrefixMin is the length of the shortest prefix that may stand for an ID. Without it,
+	// repeating `secret rm db` could remove a secret whose ID begins with "db".
+	IDPrefixMin       = 4
+	LabelsMax         = 64        // labels of one object
+	LabelKeyMax       = 128       // bytes
+	LabelValueMax     = 512       // bytes
+	ConstraintsMax    = 32        // constraints of a service
+	ConstraintMax     = 256       // bytes of one constraint
+	GenericKindsMax   = 32        // kinds of generic resources of a node or task
+	GenericMax        = 1_000_000 // generic resources of one kind
+	EnvMax            = 256       // environment variables of a service
+	EnvBytesMax       = 32 << 10  // bytes of one environment variable
+	CommandArgsMax    = 256       // words of a command
+	CommandBytesMax   = 64 << 10  // bytes of all words of a command
+	SecretRefsMax     = 64        // secrets of a service; configs have the same limit
+	SecretBytesMax    = 500 << 10 // bytes of one secret version
+	SecretVersionsMax = 100       // versions of one secret or config
+	TaskSecretsMax    = 4 << 20   // bytes of all secrets of one task
+	ConfigBytesMax    = 1_024_000 // bytes of one config version
+	LoginBytesMax     = 32 << 10  // bytes of a registry password, which may be an access token
+	TaskConfigsMax    = 16 << 20  // bytes of all configs of one task
+	ReplicasMax       = 100_000   // replicas of a service
+	ZonesMax          = 256       // zones of a cluster, or zones named by one secret
+	ServicesMax       = 10_000    // services of a cluster
+	SecretsMax        = 10_000    // secrets of a cluster; configs have the same limit
+	NodesMax          = 10_000    // nodes of a cluster
+	TokensMax         = 1_000     // outstanding join tokens
+	TokenTextMax      = 256       // bytes of a join token's text
+	UnlockKeyTextMax  = 128       // bytes
+	CSRBytesMax       = 8 << 10   // bytes of a CSR in DER
+	CertBytesMax      = 8 << 10   // bytes of one certificate in DER
+	ChainMax          = 4         // certificates in a chain
+	// HandoversMax limits the earlier roots of a cluster, and the earlier keys of a manager, from
+	// which a node can follow handovers to the current one.
+	HandoversMax       = 8
+	JoinFrameMax       = 16 << 10  // bytes of a join request
+	JoinReplyMax       = 256 << 10 // bytes of a join reply
+	CommandBytes       = 1 << 20   // bytes of a command in the log
 	CommandOpsMax      = 2_000     // operations in a command
 	RequestIDMax       = 64        // bytes
-	RequestsKept       = 10_000    // results of request IDs that are replicated
-	MessageMax         = 4 << 20   // a gRPC message
-	KeyFileMax         = 256 << 10 // a node's key file
+	RequestsKept       = 10_000    // request IDs whose results the replicated state keeps
+	MessageMax         = 4 << 20   // bytes of a gRPC message
+	KeyFileMax         = 256 << 10 // bytes of a node's key file
 	TailLogMax         = 100_000   // lines of a log that one call can ask for
 	LogLineMax         = 16 << 10  // bytes; longer lines are split
 	TaskLogMax         = 10 << 20  // bytes kept per task on its node, in two files
 	AssignTasksMax     = 4_096     // tasks assigned to one node
-	ManagersMax        = 15        // of a cluster
-	WatchKeysMax       = 10_000    // changes that a watcher holds before it is told to resync
+	ManagersMax        = 15        // managers of a cluster
+	WatchKeysMax       = 10_000    // changes queued for a watcher before it must resync
 	TaskHistoryPerSlot = 3         // ended tasks kept for a slot
-	NetworksMax        = 4_096     // of a cluster
-	VolumesMax         = 100_000   // of a cluster
+	NetworksMax        = 4_096     // networks of a cluster
+	VolumesMax         = 100_000   // volumes of a cluster
 	TaskNetworksMax    = 32        // networks of a task
-	AliasesMax         = 32        // further names of a service in one network
+	AliasesMax         = 32        // aliases of a service in one network
 	PortsMax           = 64        // published ports of a service
-	HostPortsMax       = 64        // services of a zone's nodes that tasks may call
-	ZoneImagesMax      = 256       // patterns of images that a zone allows
+	HostPortsMax       = 64        // ports on a zone's nodes that tasks may connect to
+	ZoneImagesMax      = 256       // image patterns that a zone allows
 	AddedIPsMax        = 16        // addresses that operators add to a node
-	AddressPoolsMax    = 64        // of a cluster
-	LimitNanoCPUsMin   = 10e6      // the lowest limit of CPU: the kernel counts in milliseconds of 100
-	LimitHostMin       = 2 << 20   // bytes, the lowest limit of memory with which a program of the host starts
-	LimitImageMin      = 6 << 20   // bytes, the lowest that a Docker Engine takes
+	AddressPoolsMax    = 64        // address pools of a cluster
+	LimitNanoCPUsMin   = 10e6      // lowest CPU limit; the kernel's minimum is 1 ms per 100 ms
+	LimitHostMin       = 2 << 20   // lowest memory limit, in bytes, at which a host program starts
+	LimitImageMin      = 6 << 20   // lowest memory limit, in bytes, that a Docker Engine accepts
 )
 
-// Times.
+// Lifetimes, timeouts and intervals.
 const (
-	TokenTTLDefault  = time.Hour
-	TokenTTLMin      = time.Second
-	TokenTTLMax      = 30 * 24 * time.Hour
-	TokenKept        = 24 * time.Hour // how long an ended token is remembered, so that its use is explained
-	LeafTTLDefault   = 90 * 24 * time.Hour
-	LeafTTLMax       = 397 * 24 * time.Hour
-	IssuedMax        = 32             // certificates of a node that can be revoked; the newest. It has two or three that have not expired, and more only while it renews without end
-	CRLTTL           = 24 * time.Hour // how long outsiders may go by a revocation list
-	LeafBackdate     = 5 * time.Minute
-	CATTL            = 20 * 365 * 24 * time.Hour // root
-	IssuingTTL       = 10 * 365 * 24 * time.Hour
-	ExpiredKept      = 90 * 24 * time.Hour // how long past its end a leaf with the recorded key may still ask for its renewal
-	ApprovalTTL      = 24 * time.Hour      // how long an operator's approval lets a node renew after that
-	RotationDefault  = 24 * time.Hour      // how long a root rotation waits for nodes
-	RotationMax      = 366 * 24 * time.Hour
-	SkewWarn         = 5 * time.Second  // shown by status
-	SkewMax          = 10 * time.Second // managers whose clocks are at most this far apart have the same time
-	RenewSpread      = 45 * time.Second // renewals after a change of expiry policy are spread over this
+	TokenTTLDefault = time.Hour
+	TokenTTLMin     = time.Second
+	TokenTTLMax     = 30 * 24 * time.Hour
+	// TokenKept is how long a token is remembered after it has ended, so that an attempt to use it
+	// gets a precise error.
+	TokenKept      = 24 * time.Hour
+	LeafTTLDefault = 90 * 24 * time.Hour
+	LeafTTLMax     = 397 * 24 * time.Hour
+	// IssuedMax is how many of a node's newest certificates are remembered for revocation. A node
+	// normally has two or three unexpired ones, and more only if it keeps renewing.
+	IssuedMax    = 32
+	CRLTTL       = 24 * time.Hour // lifetime of a revocation list
+	LeafBackdate = 5 * time.Minute
+	CATTL        = 20 * 365 * 24 * time.Hour // lifetime of a root
+	IssuingTTL   = 10 * 365 * 24 * time.Hour
+	// ExpiredKept is how long after its leaf has expired a node with the recorded key may still
+	// renew the leaf without an operator's approval.
+	ExpiredKept     = 90 * 24 * time.Hour
+	ApprovalTTL     = 24 * time.Hour // how long an operator's approval to renew stays valid
+	RotationDefault = 24 * time.Hour // how long a root rotation waits for nodes
+	RotationMax     = 366 * 24 * time.Hour
+	SkewWarn        = 5 * time.Second  // clock skew from which the status warns
+	SkewMax         = 10 * time.Second // clock skew up to which managers agree on the time
+	// RenewSpread is the period over which nodes spread their renewals after the lifetime of leaves
+	// has changed.
+	RenewSpread      = 45 * time.Second
 	HandshakeTimeout = 10 * time.Second
-	JoinTimeout      = 30 * time.Second // whole exchange at the join door
-	HeartbeatPeriod  = 3 * time.Second  // on a session
-	ReportPeriod     = time.Second      // between managers
-	DescribePeriod   = 30 * time.Second // a node's description is stored so often at most, but for the first few
-	HeartbeatMissed  = 10 * time.Second // a session without an answer for this long is dead
-	NodeDownAfter    = 12 * time.Second // without a session for this long a node is down and its tasks move
-	LeasePush        = 3 * time.Second  // a manager that is further behind than this pushes nothing
-	LeaseHold        = 15 * time.Second // … and than this closes its sessions
-	RestartDelayMin  = time.Second      // back-off of failing tasks: first delay
-	RestartDelayMax  = 2 * time.Minute  // … and longest that it grows to
-	RestartPauseMax  = 8784 * time.Hour // 366 days, the longest that a service may ask for: periodic jobs do
+	JoinTimeout      = 30 * time.Second // for the whole exchange at the join door
+	HeartbeatPeriod  = 3 * time.Second  // between heartbeats on a session
+	ReportPeriod     = time.Second      // between the reports that managers exchange
+	// DescribePeriod is the shortest interval at which a node's description is stored, after an
+	// initial burst.
+	DescribePeriod  = 30 * time.Second
+	HeartbeatMissed = 10 * time.Second // a session without an answer for this long is dead
+	// NodeDownAfter is how long a node may be without a session before it counts as down and its
+	// tasks move.
+	NodeDownAfter   = 12 * time.Second
+	LeasePush       = 3 * time.Second  // a manager that lags by more sends nothing to nodes
+	LeaseHold       = 15 * time.Second // a manager that lags by more closes its sessions
+	RestartDelayMin = time.Second      // first backoff delay of a failing task
+	RestartDelayMax = 2 * time.Minute  // longest backoff delay of a failing task
+	// RestartPauseMax, 366 days, is the longest restart delay that a service may ask for. Periodic
+	// jobs use such long delays.
+	RestartPauseMax  = 8784 * time.Hour
 	StopGraceDefault = 10 * time.Second
 	StopGraceMax     = 10 * time.Minute
-	UpdateMonitor    = 5 * time.Second  // a new task must run for this long before it counts as up
-	UpdateDeadline   = 10 * time.Minute // a new task that takes no connections by then has failed
-	UpdateDelayMax   = 24 * time.Hour   // from one updated task running to the next being replaced
+	UpdateMonitor    = 5 * time.Second  // how long a new task must run to count as up
+	UpdateDeadline   = 10 * time.Minute // a new task fails if it accepts no connections by then
+	// UpdateDelayMax limits the delay between one updated task running and the next task being
+	// replaced.
+	UpdateDelayMax = 24 * time.Hour
 )
 
 // Ports and names.
@@ -112,10 +133,15 @@ const (
 	SecretsDir      = "/run/secrets"
 	DefaultSocket   = "/run/warden/warden.sock"
 	DefaultStateDir = "/var/lib/warden"
-	TunnelPort      = 51820  // UDP, the default data path port: the tunnels between nodes use this port and the next one
-	PassPort        = 7790   // UDP, inside the tunnels: nodes pass callers from outside the cluster on to each other
-	ChosenPortMin   = 30_000 // of the published ports that the cluster chooses
-	ChosenPortMax   = 32_767
+	// TunnelPort is the default UDP data path port. The tunnels between nodes use this port and the
+	// next one.
+	TunnelPort = 51820
+	// PassPort is the UDP port, inside the tunnels, on which nodes forward the traffic of outside
+	// clients to each other.
+	PassPort = 7790
+	// The range from which the cluster chooses published ports.
+	ChosenPortMin = 30_000
+	ChosenPortMax = 32_767
 )
 
 // ALPN protocol names of the doors.

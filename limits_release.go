@@ -4,20 +4,24 @@ package warden
 
 import "time"
 
-// LeafTTLMin is the shortest life of a node leaf that an operator can set. The test build (tag wardentest) lowers it.
+// LeafTTLMin is the shortest lifetime that an operator can set for the leaves of nodes. The test
+// build (tag wardentest) lowers it.
 const LeafTTLMin = time.Hour
 
-// PinStale is how long after the last contact with any manager a node still insists on the key hashes that it was told. The
-// test build shortens it.
+// PinStale is how long after its last contact with a manager a node still accepts only the pinned
+// keys of managers. The test build shortens it.
 const PinStale = 10 * time.Minute
 
-// OfflineLimitMin is the shortest time without a manager after which a zone can have the tasks of a node end. A node that loses its
-// manager without a word notices after 15 s, may dial the dead one once more for HandshakeTimeout, and waits up to 5 s before it tries again: half
-// of this is enough for a change of leader, or for a manager that restarts. The test build lowers it.
+// OfflineLimitMin is the lowest offline limit of a zone, that is, of the time after which a node
+// without a manager stops its tasks. A node notices a silent manager after 15 s. It may then dial
+// that manager once more for HandshakeTimeout, and waits up to 5 s before the next attempt. So half
+// of this limit is enough for a change of leader or the restart of a manager. The test build lowers
+// it.
 const OfflineLimitMin = time.Minute
 
-// Snapshots of the replicated state: how often it is looked whether one is due, after how many entries it is, and how many
-// entries are kept behind it for followers that lag. The test build takes them early, so that tests meet them.
+// Snapshots of the replicated state. Every SnapshotInterval, a manager takes a snapshot if the log
+// has grown by SnapshotThreshold entries. It keeps SnapshotTrailing older entries for followers
+// that lag. The test build lowers these values, so that tests exercise snapshots.
 const (
 	SnapshotInterval  = 30 * time.Second
 	SnapshotThreshold = 2048

@@ -4,18 +4,20 @@ package warden
 
 import "time"
 
-// The tag wardentest makes the test build. It is no flag and no variable, since those would be in a release, too.
+// The tag wardentest selects the test build. It is a build tag because a flag or an environment
+// variable would also be present in a release.
 
-// LeafTTLMin in the test build: short enough to see several renewals in one test.
+// LeafTTLMin is short in the test build, so that one test can see several renewals.
 const LeafTTLMin = 5 * time.Second
 
-// PinStale in the test build.
+// PinStale is shortened in the test build; see limits_release.go.
 const PinStale = 5 * time.Second
 
-// OfflineLimitMin in the test build: longer than a node takes to hear from a manager again that was restarted.
+// OfflineLimitMin is short in the test build, but still longer than a node needs to reconnect to a
+// restarted manager.
 const OfflineLimitMin = 5 * time.Second
 
-// Snapshots in the test build.
+// The test build takes snapshots early; see limits_release.go.
 const (
 	SnapshotInterval  = 2 * time.Second
 	SnapshotThreshold = 64

@@ -1,38 +1,75 @@
 package warden
 
-// ApplyVersion is the newest set of rules of the replicated state that this build knows. All managers must judge a command alike, so
-// a rule that differs from released ones asks for the version that the cluster record has (store.View.ApplyVersion), and so
-// does whoever writes a field or a value that an older rule would refuse or ignore. The leader raises the record's version
-// when every manager supports it.
+// ApplyVersion is the newest version of the rules of the replicated state that this build knows.
+// Version 1 is the rules of the first release. The constants below say what each later version
+// adds.
 //
-//	1  the rules of the first release
-//	2  see the rules that ask for it: grep "version() >= 2" store
-//	3  networks, addresses and published ports
-//	4  what a task's program finds around it (api.Container), configs, volumes, where tasks run (api.Placement), further addresses of nodes, which operators add,
-//	   how long the tasks of a zone go on without a manager, nodes that move to another zone in steps, and roots that change
-//	5  see the constants below
+// All managers must judge a command alike. A rule that differs from a released rule therefore takes
+// effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
+// that writes a field or a value that an older rule would refuse or ignore must check that version
+// too. The leader raises the version in the record when every manager supports the new one.
 const ApplyVersion = 5
 
-// The versions from which on the state has a feature. What an operator asks for is refused before, and a node that knows a lower version does not
-// honour it.
+// Each constant is the first apply version that has a feature. In a cluster with a lower version,
+// an operator's request for the feature is refused. A node that knows only a lower version does not
+// honour the feature. Code compares versions with these constants and never with a bare number.
 const (
-	NetworksVersion   = 3 // networks, addresses and published ports
-	ContainersVersion = 4 // what a task's program finds around it, configs, volumes, logins for registries, where tasks run
-	AddressesVersion  = 4 // further addresses of nodes
-	MovesVersion      = 4 // nodes are drained and wiped before they change their zone
-	ServingVersion    = 4 // certificates of workers are for server authentication, too
-	OfflineVersion    = 4 // zones whose tasks end on a node that is cut off for too long
-	ApprovalsVersion  = 4 // approvals of nodes that were away for long
-	RootsVersion      = 4 // root rotation, and root keys outside the state
+	// UpdatesVersion records the progress of a service's update, the spec that worked before the
+	// update, and the time when a task began to run.
+	UpdatesVersion = 2
+	// WithdrawVersion lets a node withdraw a join that it could not finish. A joining manager
+	// receives no data of the managers until its first session has described it.
+	WithdrawVersion = 2
+	// HostnamesVersion lets the host name of a node follow the name that the node reports. A token
+	// that is bound to a host name matches that name in upper or lower case.
+	HostnamesVersion = 2
+	// RestartDelayVersion allows restart delays up to RestartPauseMax instead of RestartDelayMax.
+	RestartDelayVersion = 2
 
-	DataPathVersion    = 5 // the UDP ports of the tunnels are a setting of the cluster
-	ResetTimeVersion   = 5 // operators can take the cluster's time back
-	HandoverVersion    = 5 // a task that has to leave its node runs until its successor is ready
-	FallbackVersion    = 5 // an update can go back to a version that has not yet run for long
-	GatewayVersion     = 5 // a host entry of a task can stand for the task's node
-	SilentPortsVersion = 5 // a task's status names the published ports on which nothing listens
+	// NetworksVersion adds networks, addresses and published ports.
+	NetworksVersion = 3
 
-	// OutsidersVersion brings what programs outside the cluster need: stored revocation lists, the
-	// CAs above the root, DNS names in leaves, and directory-name constraints.
+	// ContainersVersion adds the settings of a task's container (api.Container), configs, volumes,
+	// logins for registries, the task policies of zones, and control over where tasks run
+	// (api.Placement, generic resources and rebalancing).
+	ContainersVersion = 4
+	// RollbackVersion adds rollbacks, and the monitor period, order, failure action and failure
+	// ratio of an update.
+	RollbackVersion = 4
+	// ModesVersion adds global services and jobs.
+	ModesVersion = 4
+	// RefreshVersion lets a running task receive new versions of its secrets and configs in place.
+	RefreshVersion = 4
+	// StateTimesVersion records when a task entered each of its states.
+	StateTimesVersion = 4
+	// AddressesVersion lets operators add further addresses to a node.
+	AddressesVersion = 4
+	// MovesVersion drains and wipes a node before the node changes its zone.
+	MovesVersion = 4
+	// ServingVersion makes the certificates of workers valid for server authentication too, and
+	// records the certificates that were issued to each node.
+	ServingVersion = 4
+	// OfflineVersion lets a zone limit how long its tasks keep running on a node that cannot reach
+	// a manager.
+	OfflineVersion = 4
+	// ApprovalsVersion lets operators approve the return of a node that was away for a long time.
+	ApprovalsVersion = 4
+	// RootsVersion adds root rotation, and root keys that are kept outside the state.
+	RootsVersion = 4
+
+	// DataPathVersion makes the UDP ports of the tunnels a setting of the cluster.
+	DataPathVersion = 5
+	// ResetTimeVersion lets operators set the cluster's time back.
+	ResetTimeVersion = 5
+	// HandoverVersion keeps a task that must leave its node running until its successor is ready.
+	HandoverVersion = 5
+	// FallbackVersion lets an update return to a spec that has not yet run for long.
+	FallbackVersion = 5
+	// GatewayVersion lets a host entry of a task stand for the task's node.
+	GatewayVersion = 5
+	// SilentPortsVersion lets a task's status list the published ports on which nothing listens.
+	SilentPortsVersion = 5
+	// OutsidersVersion adds the features that programs outside the cluster need: stored revocation
+	// lists, the CAs above the root, DNS names in leaves, and directory-name constraints.
 	OutsidersVersion = 5
 )

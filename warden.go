@@ -1,8 +1,8 @@
-// Package warden is the vocabulary that all packages share: identifiers, roles, error codes and bounds. It also has the
-// few small functions that most packages need.
+// Package warden defines the vocabulary that all packages share: identifiers, roles, error codes
+// and limits. It also has the few small functions that most packages need.
 //
-// It imports the standard library only and does no I/O but drawing random identifiers. Nothing here knows of
-// protobuf, TLS or raft.
+// It imports only the standard library, and does no I/O except to read random bytes for
+// identifiers. It knows nothing about protobuf, TLS or raft.
 package warden
 
 import (
@@ -19,10 +19,11 @@ import (
 	"unicode/utf8"
 )
 
-// HostImage is the image of the node's own programs. Every other name is that of an image of a registry or of the node's engine.
+// HostImage is the image name that stands for the node's own programs. Every other name refers to
+// an image in a registry or in the node's engine.
 const HostImage = "host"
 
-// Kinds of images: what runs the one need not run the other.
+// The kinds of images. An executor that can run one kind may be unable to run the other.
 const (
 	KindHost  = "host"
 	KindImage = "image"
@@ -39,15 +40,16 @@ func KindOf(image string) string {
 // IDLength is the length of an ID in characters: 128 random bits in base36.
 const IDLength = 25
 
-// NewID returns a random identifier: 128 bits from crypto/rand in lower-case base36, padded to IDLength characters.
-// Safe for concurrent use.
+// NewID returns a random identifier: 128 bits from crypto/rand in lower-case base36, padded to
+// IDLength characters. Safe for concurrent use.
 func NewID() string {
 	var b [16]byte
 	rand.Read(b[:]) // never fails (crypto/rand since Go 1.24)
 	return Base36(b[:], IDLength)
 }
 
-// Base36 returns b as a big-endian number in lower-case base36, padded with zeros to width characters.
+// Base36 returns b as a big-endian number in lower-case base36, padded with zeros to width
+// characters.
 func Base36(b []byte, width int) string {
 	s := new(big.Int).SetBytes(b).Text(36)
 	if len(s) < width {
@@ -56,7 +58,8 @@ func Base36(b []byte, width int) string {
 	return s
 }
 
-// ParseBase36 is the inverse of Base36: exactly size bytes, one spelling. Errors: CodeInvalid.
+// ParseBase36 is the inverse of Base36. It accepts only the canonical form, and returns exactly
+// size bytes. Errors: CodeInvalid.
 func ParseBase36(s string, size, width int) ([]byte, error) {
 	if len(s) != width || strings.ToLower(s) != s {
 		return nil, Errorf(CodeInvalid, "parsing base36", "want %d lower-case characters, got %d", width, len(s))
@@ -80,8 +83,9 @@ func ValidID(s string) bool { return idPattern.MatchString(s) }
 
 var namePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9._-]*[a-z0-9])?$`)
 
-// CheckName refuses a name that is not 1 to NameMax characters of a-z, 0-9, '.', '_' and '-', with a letter or digit at both
-// ends. Names are never normalized. kind is for the message. Errors: CodeInvalid.
+// CheckName checks that s has 1 to NameMax characters of a-z, 0-9, '.', '_' and '-', begins and
+// ends with a letter or digit, and does not contain "..". Names are never normalized. kind names
+// the type of object in the error. Errors: CodeInvalid.
 func CheckName(kind, s string) error {
 	if len(s) > NameMax || !namePattern.MatchString(s) || strings.Contains(s, "..") {
 		return Hint(Errorf(CodeInvalid, "checking the name of the "+kind, "%q is not a valid name", Clip(s)),
@@ -90,8 +94,8 @@ func CheckName(kind, s string) error {
 	return nil
 }
 
-// CheckText refuses a text that is longer than max bytes (CodeTooLarge) or has control characters (CodeInvalid). what is for the
-// message, which does not show the text.
+// CheckText refuses a text that is longer than max bytes (CodeTooLarge) or has control characters
+// (CodeInvalid). The error refers to the text by the argument what, and does not quote it.
 func CheckText(what, s string, max int) error {
 	if len(s) > max {
 		return Errorf(CodeTooLarge, "", "%s has %d bytes; the limit is %d", what, len(s), max)
@@ -102,13 +106,14 @@ func CheckText(what, s string, max int) error {
 	return nil
 }
 
-// CheckLabels refuses labels that are too many or too long (CodeTooLarge), and such without a key or with control characters
-// (CodeInvalid). what is for the message.
+// CheckLabels refuses too many or too long labels (CodeTooLarge), and labels with an empty key or
+// control characters (CodeInvalid). The error refers to the labels by the argument what.
 func CheckLabels(what string, labels map[string]string) error {
 	if len(labels) > LabelsMax {
 		return Errorf(CodeTooLarge, "", "%d %s; the limit is %d", len(labels), what, LabelsMax)
 	}
-	for _, k := range slices.Sorted(maps.Keys(labels)) { // so that all managers find the same fault first
+	// Sort the keys, so that all managers report the same error.
+	for _, k := range slices.Sorted(maps.Keys(labels)) {
 		if k == "" {
 			return Errorf(CodeInvalid, "", "one of the %s has no key", what)
 		}
@@ -122,12 +127,14 @@ func CheckLabels(what string, labels map[string]string) error {
 	return nil
 }
 
-// Printable reports whether s is valid UTF-8 without control characters or others that nobody sees.
+// Printable reports whether s is valid UTF-8 without control characters or other invisible
+// characters.
 func Printable(s string) bool {
 	return utf8.ValidString(s) && strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) < 0
 }
 
-// Clip returns what a message quotes of a text: of more than 80 bytes the beginning, in whole characters, and "…".
+// Clip shortens s for quoting in a message. If s has more than 80 bytes, Clip cuts it at a
+// character boundary and appends "…".
 func Clip(s string) string {
 	const most = 80
 	if len(s) <= most {
@@ -150,7 +157,7 @@ func Cut(s string, max int) string {
 // FormatTime returns a time as messages show it: UTC, in whole seconds.
 func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// Sleep waits for d, and reports false where ctx ended first.
+// Sleep waits for d and returns true. It returns false early if ctx ends.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -162,7 +169,8 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// FormatSpan writes the length of a time for messages, without its sign: to the second, or in days from two days on.
+// FormatSpan formats the absolute value of d for messages. It uses whole days for two days or more,
+// and otherwise rounds to seconds.
 func FormatSpan(d time.Duration) string {
 	const day = 24 * time.Hour
 	if d = d.Abs(); d >= 2*day {
@@ -171,7 +179,9 @@ func FormatSpan(d time.Duration) string {
 	return d.Round(time.Second).String()
 }
 
-// FormatSkew says how a clock that is ahead by d relates to another: "5m0s ahead of", "72h0m0s behind". Scripts read the duration in `wardenctl status`.
+// FormatSkew describes a clock that is ahead of another by d, as in "5m0s ahead of" or "72h0m0s
+// behind". Scripts parse this duration in the output of `wardenctl status`, so its format must not
+// change.
 func FormatSkew(d time.Duration) string {
 	if d = d.Round(time.Second); d < 0 {
 		return d.Abs().String() + " behind"
@@ -179,5 +189,6 @@ func FormatSkew(d time.Duration) string {
 	return d.String() + " ahead of"
 }
 
-// Nanos is t.UnixNano for times that others have chosen: after the year 2262 it stays at its maximum. A certificate that never ends says 9999.
+// Nanos is like t.UnixNano, but saturates for times after the year 2262 instead of overflowing. Use
+// it for times from outside: a certificate without an expiry has the year 9999.
 func Nanos(t time.Time) int64 { return int64(t.Sub(time.Unix(0, 0))) }

@@ -1,10 +1,13 @@
-// Package admission admits a host as a node if it joins with a valid token, and renews the certificates of nodes.
+// Package admission admits a host as a node if it joins with a valid token, and renews the
+// certificates of nodes.
 //
-// Other packages make the decisions: tokens decides what a token allows, ca what a certificate may contain, and the store's rules what is
-// recorded. Package join exchanges the messages with a joining host. Package dispatcher decides when a certificate is renewed.
+// Other packages make the decisions. Package tokens decides what a token allows, package ca what a
+// certificate may contain, and the store's rules what is recorded. Package join exchanges the
+// messages with a joining host. Package dispatcher decides when a certificate is renewed.
 //
-// What must always hold: role and zone come from the token or the record, never from the node (I1). A join or a renewal that is repeated has
-// the effect of one. A key becomes a node's only by a command that replaces the key that asked for it, and after a handshake has proved it.
+// Invariants: a node's role and zone come from the token or the record, never from the node (I1).
+// Joins and renewals are idempotent. A node's key is replaced only at the request of a session with
+// the current key, and only after a handshake has proved that the node has the new key.
 package admission
 
 import (
@@ -24,20 +27,24 @@ import (
 	"warden/tokens"
 )
 
-// Config is what a Registrar needs of its manager. All fields are required.
+// Config holds the dependencies of a Registrar. All fields are required.
 type Config struct {
-	NodeID  string // of this manager
-	Store   *store.Store
-	Keys    *clusterkeys.Keys
-	Propose func(context.Context, *api.Command) (*api.Result, error) // commits a command, here or on the leader
-	CatchUp func(context.Context) error                              // returns when the replica has what the leader had committed after the call
+	NodeID string // this manager's node ID
+	Store  *store.Store
+	Keys   *clusterkeys.Keys
+	// Propose commits a command, directly or through the leader.
+	Propose func(context.Context, *api.Command) (*api.Result, error)
+	// CatchUp waits until the replica has applied everything that the leader had committed at some
+	// moment after the call.
+	CatchUp func(context.Context) error
 	Logger  *slog.Logger
 }
 
-// Registrar admits nodes and renews their certificates. Any manager can. Safe for concurrent use.
+// Registrar admits nodes and renews their certificates. It works on any manager, not only on the
+// leader. Safe for concurrent use.
 type Registrar struct {
 	cfg        Config
-	unfinished allowance.Allowance // renewals that were not finished
+	unfinished allowance.Allowance // rate limit for restarting unfinished renewals
 }
 
 // New returns a registrar.
@@ -45,8 +52,8 @@ func New(cfg Config) *Registrar {
 	return &Registrar{cfg: cfg, unfinished: allowance.Allowance{Burst: unfinishedBurst, Period: unfinishedPeriod}}
 }
 
-// Token is what the join door asks for a token ID. A replica may be behind the leader that minted the token: a miss is
-// looked up again after it has caught up.
+// Token returns the key and the rule of a token, for the join door. The replica may be behind the
+// leader that minted the token, so after a miss Token catches up and looks again.
 func (r *Registrar) Token(id string) (key [32]byte, rule tokens.Rule, ok bool) {
 	t := r.cfg.Store.View().Token(id)
 	if t == nil {
@@ -63,7 +70,9 @@ func (r *Registrar) Token(id string) (key [32]byte, rule tokens.Rule, ok bool) {
 	rule = tokens.Rule{
 		Role: t.Role.Word(), Zone: t.Zone, Hostname: t.Hostname, CIDR: t.Cidr,
 		ExpiresAt: time.Unix(0, t.ExpiresNs),
-	} // not its uses: a repeated join takes none, so admit and the apply count them
+		// The rule omits the uses, because a repeated join needs none. Admit and the store check
+		// them.
+	}
 	if t.RevokedNs != 0 {
 		rule.RevokedAt = time.Unix(0, t.RevokedNs)
 	}
@@ -73,7 +82,7 @@ func (r *Registrar) Token(id string) (key [32]byte, rule tokens.Rule, ok bool) {
 	return key, rule, true
 }
 
-// joined returns the node that joined with this token and key, nil where none did.
+// joined returns the node that joined with this token and key, or nil.
 func joined(v *store.View, tokenID string, keyHash [32]byte) *api.Node {
 	for _, n := range v.NodesByKey(keyHash[:]) {
 		if n.TokenId == tokenID && bytes.Equal(n.JoinKeyHash, keyHash[:]) {
@@ -83,14 +92,17 @@ func joined(v *store.View, tokenID string, keyHash [32]byte) *api.Node {
 	return nil
 }
 
-// Admit creates the node that a valid token admits and issues its leaf, in one command with the token's use. Role and zone
-// come from the token (I1). A repeat of a join gets the same node and leaf.
+// Admit creates a node for a valid token and issues its leaf. One command records both the node and
+// the use of the token. Role and zone come from the token (I1). A repeated join gets the same node
+// and leaf.
 func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant, error) {
 	if a.Approve {
 		return r.approve(ctx, a)
 	}
 	op := "admitting a node by token " + a.TokenID
-	v := r.cfg.Store.View() // one: the use that a repeat finds taken may be its own
+	// Use one view for all checks. Otherwise a repeated join could miss its own node, and then find
+	// the token used up by that node.
+	v := r.cfg.Store.View()
 	if n := joined(v, a.TokenID, a.KeyHash); n != nil {
 		if a.Withdraw {
 			return r.withdraw(ctx, n)
@@ -149,14 +161,15 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 		}
 	}
 	if n.Role == api.Role_ROLE_MANAGER {
-		n.Address = a.Advertise // the join door has checked and completed it
+		n.Address = a.Advertise // The join door has checked and completed the address.
 	}
 	if err := issueFirst(authority, n, a, v); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	res, err := r.cfg.Propose(ctx, &api.Command{
-		Actor:     &api.Actor{Kind: "node", Name: n.Id, Via: r.cfg.NodeID},
-		RequestId: warden.NewID(), // a repeat that crosses this one is told by its key, which no two nodes share
+		Actor: &api.Actor{Kind: "node", Name: n.Id, Via: r.cfg.NodeID},
+		// A concurrent repeat of this join is detected by its key, which no two nodes can share.
+		RequestId: warden.NewID(),
 		Operations: []*api.Operation{
 			{Of: &api.Operation_UseToken{UseToken: &api.UseToken{TokenId: t.Id}}},
 			store.Put(n, 0),
@@ -166,7 +179,7 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	if err != nil && code != warden.CodeWrongKey && code != warden.CodeUsedUp {
 		return nil, warden.Wrap(op, err)
 	}
-	// Whichever of several repeats was committed is the join.
+	// If the join was sent several times concurrently, answer with the node that was committed.
 	if serr := r.Seen(ctx, res); serr != nil {
 		return nil, warden.Wrap(op, serr)
 	}
@@ -179,12 +192,12 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 		return nil, warden.Hint(warden.Errorf(warden.CodeWrongKey, op, "the key of the request belongs to another node"),
 			"a node joins with a new key each time: run the join again")
 	}
-	return r.grant(ctx, first, a) // package join logs it, or the loss of the reply
+	return r.grant(ctx, first, a) // Package join logs the join, or the loss of the reply.
 }
 
-// withdraw takes the node's join back, which could not finish it.
+// withdraw cancels the join of a node that could not finish joining.
 func (r *Registrar) withdraw(ctx context.Context, n *api.Node) (*api.JoinGrant, error) {
-	if r.cfg.Store.View().ApplyVersion() < 2 {
+	if r.cfg.Store.View().ApplyVersion() < warden.WithdrawVersion {
 		return nil, warden.Errorf(warden.CodeUnsupported, "taking back the join of node "+n.Id, "a manager runs an earlier version, which does not support this")
 	}
 	_, err := r.cfg.Propose(ctx, &api.Command{
@@ -198,7 +211,8 @@ func (r *Registrar) withdraw(ctx context.Context, n *api.Node) (*api.JoinGrant, 
 	return &api.JoinGrant{NodeId: n.Id, Withdrawn: true}, nil
 }
 
-// grant answers the join of a node that is recorded. If the issuing CA was replaced meanwhile, the node gets a leaf of the new one: the chain of the old one is gone.
+// grant builds the reply to the join of a recorded node. If the issuing CA was replaced meanwhile,
+// grant issues a new leaf, because the chain of the old CA is gone.
 func (r *Registrar) grant(ctx context.Context, n *api.Node, a join.Admission) (*api.JoinGrant, error) {
 	for id := n.Id; ; {
 		v := r.cfg.Store.View()
@@ -209,7 +223,9 @@ func (r *Registrar) grant(ctx context.Context, n *api.Node, a join.Admission) (*
 		if n = v.Node(id); n == nil {
 			return nil, warden.Errorf(warden.CodeEvicted, "admitting node "+id, "it was removed")
 		}
-		if n.LeafGeneration == v.Cluster().IssuingGeneration || n.Description != nil || len(n.NextKeyHash) > 0 || !bytes.Equal(n.KeyHash, a.KeyHash[:]) { // or it has got its first leaf
+		// No new leaf is needed if the leaf is from the current CA. Nor is one needed if the node
+		// has had a session or begun a renewal, which shows that it received its first leaf.
+		if n.LeafGeneration == v.Cluster().IssuingGeneration || n.Description != nil || len(n.NextKeyHash) > 0 || !bytes.Equal(n.KeyHash, a.KeyHash[:]) {
 			return &api.JoinGrant{
 				ClusterId: v.Cluster().Id, NodeId: n.Id, Chain: authority.Chain(n.Leaf), Role: n.LeafRole, Zone: n.LeafZone,
 				Lock: clusterkeys.LockStateOf(v.Cluster()), Managers: peers.List(v),
@@ -241,8 +257,8 @@ func issueFirst(authority *ca.Authority, n *api.Node, a join.Admission, v *store
 	return nil
 }
 
-// issueInto issues the leaf that n's record describes, and sets it there. Only the CSR's public key is used. known is the newest apply version that the node
-// knows.
+// issueInto issues the leaf that the record n describes, and stores the leaf in n. Only the CSR's
+// public key is used. known is the newest apply version that the node supports.
 func issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, v *store.View, known uint32, now time.Time) (*ca.Vetted, error) {
 	vetted, err := authority.Vet(ca.Request{
 		Parsed: csr, NodeID: n.Id, Role: n.LeafRole.Word(), Zone: n.LeafZone, TTL: time.Duration(v.Cluster().LeafTtlNs),

@@ -13,7 +13,9 @@ import (
 	"warden/store"
 )
 
-// approve lets a token stand for the operator who approves a node that was away for long. The token must be one of the node's role and zone, and pays a use.
+// approve approves a node that has been away for a long time, with a token instead of an operator's
+// command. The token must match the node's role and zone. The approval consumes one use of the
+// token.
 func (r *Registrar) approve(ctx context.Context, a join.Admission) (*api.JoinGrant, error) {
 	op := "approving a node by token " + a.TokenID
 	for {

@@ -8,8 +8,9 @@ import (
 	"warden/store"
 )
 
-// Move is the dispatcher's Config.Move: it commits that the node is in its next zone. n is its record from before the node was asked whether anything of
-// its zone is left. Errors: CodeConflict if the record has changed since: it may have got tasks.
+// Move commits that the node is in its next zone. It implements dispatcher.Config.Move. n is the
+// node's record from before the wipe. Move returns CodeConflict if the record has changed since,
+// because the node may have received tasks meanwhile.
 func (r *Registrar) Move(ctx context.Context, n *api.Node) error {
 	next := api.Clone(n)
 	next.Zone = n.NextZone

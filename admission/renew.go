@@ -15,15 +15,17 @@ import (
 	"warden/store"
 )
 
-// How often a node can have its renewal begun anew before the last is finished, at one manager: each makes a key and an entry in the log. A
-// manager that is killed or cut off in the midst of one leaves one.
+// These constants limit how often a node can restart an unfinished renewal at one manager, because
+// each attempt creates a key and a log entry. An honest node also has an unfinished renewal if its
+// manager is killed or cut off in the middle of it.
 const (
 	unfinishedBurst  = 8
 	unfinishedPeriod = 30 * time.Second
 )
 
-// Renew is the dispatcher's Config.Issue: commit the hash of the node's next key, then hand out the leaf for it. keyHash is
-// the key that the session is authenticated by: it must be the recorded one, which ties a renewal to the key it replaces.
+// Renew commits the hash of the node's next key, and then returns a leaf for that key. It
+// implements dispatcher.Config.Issue. keyHash identifies the key that authenticated the session.
+// That key must be the recorded one, which ties each renewal to the key that it replaces.
 func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, csr []byte, reason string) (*api.InstallRequest, error) {
 	op := "renewing the leaf of node " + nodeID
 	parsed, err := ca.ParseCSR(csr)
@@ -39,7 +41,9 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		if n == nil || !bytes.Equal(n.KeyHash, keyHash[:]) {
 			return nil, warden.Errorf(warden.CodeWrongKey, op, "the session's key is not the recorded one")
 		}
-		if err := v.CheckTime(time.Now()); err != nil { // the attempt would fail, and must not count against the node's limit
+		// Check the time first, so that an attempt that is bound to fail does not count against the
+		// node's limit.
+		if err := v.CheckTime(time.Now()); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 		if len(n.NextKeyHash) > 0 && first {
@@ -95,7 +99,8 @@ func knownVersion(n *api.Node) uint32 {
 	return 0
 }
 
-// Prove commits a node's next key as its current one, when a handshake has proved that the node has it.
+// Prove commits a node's next key as its current key. Call it after a handshake has proved that the
+// node has the key.
 func (r *Registrar) Prove(ctx context.Context, id ca.Identity) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -120,8 +125,9 @@ func (r *Registrar) Prove(ctx context.Context, id ca.Identity) error {
 	}
 }
 
-// Seen waits until the view shows what the command came to, applied or refused: on the leader it does already. A result that
-// the leader gave in an error only (nil) is in the view once it has caught up.
+// Seen waits until the view includes the command that produced res, whether the command was applied
+// or refused. On the leader it returns at once. If res is nil because the leader returned only an
+// error, Seen catches up with the leader instead.
 func (r *Registrar) Seen(ctx context.Context, res *api.Result) error {
 	switch {
 	case res == nil:
@@ -132,7 +138,7 @@ func (r *Registrar) Seen(ctx context.Context, res *api.Result) error {
 	return r.cfg.Store.WaitApplied(ctx, res.Index)
 }
 
-// command returns a command of this package's own.
+// command returns a command whose author is this manager's renewal component.
 func (r *Registrar) command(op *api.Operation) *api.Command {
 	return store.Command(store.System("renewal", r.cfg.NodeID), op)
 }

@@ -1,8 +1,10 @@
-// Package advertise decides which address other nodes dial to reach a node. It turns what the user or the node gave into HOST:PORT, or refuses
-// it with the reason. It is used at an init, on both sides of a join, and at a promotion.
+// Package advertise decides which address other nodes dial to reach a node. It turns the input of a
+// user or a node into HOST:PORT, or refuses the input with a reason. It is used at an init, on both
+// sides of a join, and at a promotion.
 //
-// An address proves nothing: the node that answers is identified by its pinned key (package door). Host names are stored as they are and
-// resolved at each dial. The caller checks whether a name can be resolved.
+// An address proves nothing: the node that answers is identified by its pinned key (package door).
+// Host names are stored as they are and resolved at each dial. The caller checks whether a name can
+// be resolved.
 package advertise
 
 import (
@@ -17,21 +19,22 @@ import (
 	"warden"
 )
 
-// Host is what decides where an address leaves something open.
+// Host holds the facts about a host that are used to complete a partial address.
 type Host struct {
-	Port       string      // where it listens, for an address without a port; empty: there must be one
-	Listen     netip.Addr  // where it listens; invalid: everywhere, or not known
-	Interfaces []Interface // of the host that the address is for; nil where another host decides
-	Seen       netip.Addr  // where its connections come from, as another host sees them
+	Port       string      // the default port; if empty, an address must include a port
+	Listen     netip.Addr  // the IP address that the host listens on; invalid if all or unknown
+	Interfaces []Interface // the host's interfaces; nil if this code runs on another host
+	Seen       netip.Addr  // the source of the host's connections, as another host sees it
 }
 
-// textMax is how long an address may be, in bytes: what a node's record takes.
+// textMax is the maximum length of an address in a node's record, in bytes.
 const textMax = 300
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9._-]*[A-Za-z0-9_])?$`)
 
-// Address returns HOST:PORT for what was given: the name of an interface, an IP address or a host name, each with or without a port, a port
-// alone (":2377"), or nothing. Errors: CodeInvalid with a hint. Pure.
+// Address completes given to HOST:PORT. given is an interface name, an IP address or a host name,
+// each with an optional port. It can also be only a port (":2377"), or empty. Errors: CodeInvalid
+// with a hint. Pure.
 func (h Host) Address(given string) (string, error) {
 	host, port, err := h.split(given)
 	if err != nil {
@@ -59,8 +62,8 @@ func (h Host) Address(given string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// Open is Address, but leaves it to whoever sees the node's connections to say where they come from: ":2377" where no host was given, and
-// it listens everywhere.
+// Open is like Address, but returns only the port (":2377") if given has no host and the node
+// listens on all addresses. The manager then fills in the address that the node connects from.
 func (h Host) Open(given string) (string, error) {
 	host, port, err := h.split(given)
 	if err == nil && host == "" && !h.Listen.IsValid() {
@@ -74,7 +77,8 @@ func (h Host) Has(ip netip.Addr) bool {
 	return ip.IsLoopback() || slices.ContainsFunc(h.Interfaces, func(i Interface) bool { return slices.Contains(i.Addrs, ip) })
 }
 
-// Names reports whether it names a host rather than an IP address. address is HOST:PORT.
+// Names reports whether the HOST in address, which is HOST:PORT, is a host name rather than an IP
+// address.
 func Names(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	_, err := netip.ParseAddr(host)
@@ -88,7 +92,8 @@ func join(ip netip.Addr, port string) string {
 	return net.JoinHostPort(ip.String(), port)
 }
 
-// Refuse returns an error that says why an address is no good, and what would be.
+// Refuse returns a CodeInvalid error for an unusable address, with a hint that says which addresses
+// would work.
 func (h Host) Refuse(format string, args ...any) error {
 	hint := "give --advertise-addr as HOST:PORT or :PORT, where other nodes can reach this manager"
 	if h.Interfaces != nil {
@@ -100,13 +105,14 @@ func (h Host) Refuse(format string, args ...any) error {
 	return warden.Hint(warden.Errorf(warden.CodeInvalid, "checking the advertised address", format, args...), hint)
 }
 
-// split takes what was given apart. host is empty where none was.
+// split splits given into host and port, and fills in the default port. host is empty if given has
+// none.
 func (h Host) split(given string) (host, port string, err error) {
 	if len(given) > textMax {
 		return "", "", h.Refuse("it is too long")
 	}
 	host, port, serr := net.SplitHostPort(given)
-	if serr != nil { // perhaps without a port
+	if serr != nil { // given may lack a port.
 		if h.Port == "" {
 			return "", "", h.Refuse("%.64q is not HOST:PORT", given)
 		}
@@ -121,7 +127,8 @@ func (h Host) split(given string) (host, port string, err error) {
 	return host, port, nil
 }
 
-// own returns the host's one address for others. Loopback it is only where there is nothing else.
+// own returns the IP address at which other nodes reach the host, or an error if there are several.
+// It falls back to loopback only if the host has no other address.
 func (h Host) own() (netip.Addr, error) {
 	for _, ip := range []netip.Addr{h.Listen, h.Seen} {
 		if ip.IsValid() {

@@ -107,7 +107,8 @@ func TestOpen(t *testing.T) {
 	}
 }
 
-// TestFollow: what others are told to dial after a restart, or after the host's addresses have changed.
+// TestFollow: what others are told to dial after a restart, or after the host's addresses have
+// changed.
 func TestFollow(t *testing.T) {
 	const all = "0.0.0.0:2377"
 	own := func(address string) advertise.Kept { return advertise.Kept{Listen: all, Own: address} }

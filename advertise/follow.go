@@ -7,17 +7,20 @@ import (
 	"strings"
 )
 
-// Kept is what a manager keeps of its address across restarts, to tell an address that moved from one that others translate.
+// Kept is the data about its address that a manager stores across restarts. The manager uses it to
+// distinguish an address that the host has lost from the address of a NAT.
 type Kept struct {
-	Advertise string // what the daemon was told to advertise
-	Listen    string // where it listened
-	Own       string // the address in force when the host last had it itself; before it was known, all that the host had
+	Advertise string // the daemon's --advertise
+	Listen    string // the daemon's --listen
+	// Own is the advertised address as of the last time that the host itself had that address.
+	// Until the advertised address is known, Own lists all addresses of the host.
+	Own string
 }
 
-// Had reports whether the host had the address itself.
+// Had reports whether address was one of the host's own addresses.
 func (k Kept) Had(address string) bool { return slices.Contains(strings.Fields(k.Own), address) }
 
-// All returns every address at which the host could be reached, for Kept.
+// All returns every address at which the host could be reached, separated by spaces, for Kept.Own.
 func (h Host) All() string {
 	if h.Listen.IsValid() {
 		return join(h.Listen, h.Port)
@@ -31,12 +34,16 @@ func (h Host) All() string {
 	return strings.Join(all, " ")
 }
 
-// Follow returns where others reach, from now on, a manager that they are told to dial at address, HOST:PORT. was is what was kept of it,
-// now what the daemon was told this time; h is made of the latter.
+// Follow returns the address that a manager should advertise from now on. address is the HOST:PORT
+// that it has advertised so far. was holds the stored settings, and now holds the daemon's current
+// settings, on which h is based too. Pure.
 //
-// A new --advertise counts. Otherwise a host name stays, and so does an IP address that the host has, or never had: somebody translates it.
-// One that the host had and has no more gives way to where it listens, or to the address of it that is most like the old one. Errors:
-// CodeInvalid where a new --advertise is no good, with the address that holds all the same. Pure.
+// A changed --advertise takes precedence. Otherwise a host name stays. An IP address stays if the
+// host has it, or never had it, which indicates a NAT. An IP address that the host has lost is
+// replaced by the listen address, or else by the host's most similar address.
+//
+// If a changed --advertise is unusable, Follow returns CodeInvalid together with the address to use
+// instead.
 func (h Host) Follow(address string, was, now Kept) (string, error) {
 	var refused error
 	if now.Advertise != was.Advertise && now.Advertise != "" {
@@ -63,7 +70,7 @@ func (h Host) Follow(address string, was, now Kept) (string, error) {
 	}
 	if next, err := h.Address(now.Advertise); now.Advertise != "" && err == nil {
 		if host, _, _ := net.SplitHostPort(next); host != ip.String() {
-			return next, refused // the interface has another address
+			return next, refused // The advertised interface has a new address.
 		}
 	}
 	if h.Listen.IsValid() {
@@ -72,10 +79,12 @@ func (h Host) Follow(address string, was, now Kept) (string, error) {
 	if next := nearest(candidates(h.Interfaces), ip); next.IsValid() {
 		ip = next
 	}
-	return join(ip, port), refused // where the host has none it will have one again
+	// A host without any address keeps the old one until it gets a new one.
+	return join(ip, port), refused
 }
 
-// nearest returns the candidate that shares the longest prefix with ip; the zero address where there is none.
+// nearest returns the candidate that shares the longest prefix with ip, or the zero address if
+// there are no candidates.
 func nearest(found []candidate, ip netip.Addr) netip.Addr {
 	for bits := ip.BitLen(); bits >= 0; bits-- {
 		prefix, _ := ip.Prefix(bits)
@@ -85,7 +94,7 @@ func nearest(found []candidate, ip netip.Addr) netip.Addr {
 			}
 		}
 	}
-	if len(found) > 0 { // of the other family
+	if len(found) > 0 { // All candidates are of the other IP family.
 		return found[0].ip
 	}
 	return netip.Addr{}

@@ -20,14 +20,14 @@ type Interface struct {
 	Addrs []netip.Addr
 }
 
-// Reach says whom the addresses of an interface can be meant for.
+// Reach classifies an interface by who can reach its addresses.
 type Reach int
 
-// In the order in which interfaces are asked for the address of a host.
+// The kinds of interfaces, in order of preference for the advertised address.
 const (
-	Outward Reach = iota // a card, or what stands for one
-	Pair                 // one end of a veth pair: within a container it is all that there is
-	Inward               // a bridge for what runs on this host, such as docker0
+	Outward Reach = iota // a network card or an equivalent device
+	Pair                 // one end of a veth pair, often a container's only interface
+	Inward               // a bridge for local containers or VMs, such as docker0
 )
 
 // candidate is an address that a host can be reached at.
@@ -36,8 +36,9 @@ type candidate struct {
 	of string
 }
 
-// candidates returns the addresses that nodes on other hosts may reach this one at: of the first kind of interfaces that has any, IPv4
-// before IPv6. Loopback, link-local addresses and bridges are none.
+// candidates returns the addresses at which other hosts may reach this host. They all come from the
+// most preferred kind of interface that has any, and are IPv6 only if that kind has no IPv4
+// address. Loopback addresses, link-local addresses and inward bridges are excluded.
 func candidates(all []Interface) []candidate {
 	for _, reach := range []Reach{Outward, Pair} {
 		for _, v4 := range []bool{true, false} {
@@ -65,7 +66,8 @@ func list(found []candidate) string {
 	return strings.Join(all, ", ")
 }
 
-// address returns the one address of an interface that was asked for by its name, whatever kind it is of.
+// address returns the address of an interface that the user has named, whatever the interface's
+// Reach is. It fails if the interface has no address, or several global ones.
 func (i Interface) address() (netip.Addr, error) {
 	const op = "finding the address of an interface"
 	for _, fits := range []func(netip.Addr) bool{
@@ -100,11 +102,11 @@ func Interfaces() ([]Interface, error) {
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
-	all := []Interface{} // not nil: this host decides, also where it has none
+	all := []Interface{} // Never nil, because a nil Host.Interfaces stands for another host.
 	for _, i := range found {
 		addrs, err := i.Addrs()
 		if err != nil || i.Flags&net.FlagUp == 0 {
-			continue // or it went away meanwhile
+			continue // The interface is down or has just disappeared.
 		}
 		own := Interface{Name: i.Name, Reach: reach[i.Index]}
 		for _, a := range addrs {
@@ -125,10 +127,12 @@ const (
 	iflaInfoKind = 1
 )
 
-// outwardPorts are kinds of interfaces over which a bridge leads out of this host: a card has none.
+// outwardPorts are the kinds of bridge ports that connect a bridge to the outside. A physical card
+// has the empty kind.
 var outwardPorts = []string{"", "bond", "team", "vlan"}
 
-// reaches asks the kernel what kind each interface is of, by its index. Not /sys: it may show those of another network namespace.
+// reaches returns the Reach of the interfaces by index. It uses netlink, because /sys may show the
+// interfaces of another network namespace.
 func reaches() (map[int]Reach, error) {
 	rib, err := syscall.NetlinkRIB(syscall.RTM_GETLINK, syscall.AF_UNSPEC)
 	if err != nil {
@@ -166,7 +170,7 @@ func reaches() (map[int]Reach, error) {
 			leadsOut[bridge] = true
 		}
 	}
-	for index := range leadsOut { // the card's own address is on the bridge then
+	for index := range leadsOut { // Such a bridge carries the address of its network card.
 		all[index] = Outward
 	}
 	return all, nil

@@ -1,16 +1,25 @@
-// Package agent is the node's side of the session: it dials a manager, receives tasks, runs them through the executor and
-// reports their states.
+// Package agent is the node's side of a session with a manager. It dials a manager, receives tasks,
+// runs them through the executor and reports their states.
 //
-// It does no TLS and keeps no identity (Config.Dial, Renew and Install do), writes nothing to disk, and calls no manager: on
-// the connection that it dialled it only serves (I5). It does not restart tasks: a task is started once.
+// The agent does not handle TLS or the node's identity; Config.Dial, Config.Renew and
+// Config.Install do. It writes nothing to disk. It never calls a manager, but only serves the
+// manager's calls on the connection that it dialled (invariant I5). It starts each task once and
+// never restarts it.
 //
-// Invariants: nothing of an assignment set that breaks a rule is applied. A task runs only in this node's zone and only with
-// secrets that this node was given for it (the node's share of I6). Secrets are held in memory while they are assigned, and
-// passed to the executor; they are wiped after. The end of Run leaves tasks and their secrets as they are (I7); StopAll and
-// Evict leave none. States of a task move forward only.
+// Invariants:
+//   - If an assignment set breaks a rule, no part of the set is applied.
+//   - A task runs only in this node's zone, and only with the secrets that this node was given for
+//     it. This is the node's part of invariant I6.
+//   - Secrets are held in memory while they are assigned, are passed to the executor, and are wiped
+//     afterwards.
+//   - When Run returns, tasks keep running with their secrets (invariant I7). StopAll and Evict
+//     remove all tasks and secrets.
+//   - The state of a task only moves forward.
 //
-// It trusts the manager that Dial authenticated to say what to run, within the bounds that Assignment checks, and the
-// executor to keep tasks apart. If it hears no manager for longer than its zone allows, the tasks end. Reference: api/node.proto.
+// The agent trusts the manager that Dial authenticated to decide what runs, within the limits that
+// Assignment checks. It trusts the executor to isolate tasks from each other. If the node has no
+// contact with a manager for longer than its zone allows, the agent stops the tasks. The protocol
+// is defined in api/node.proto.
 package agent
 
 import (
@@ -31,76 +40,88 @@ import (
 	"warden/internal/sensitive"
 )
 
-// Times and numbers that nothing else depends on.
+// Timeouts and limits that only this package depends on.
 const (
 	dialBackoffMin = 100 * time.Millisecond
 	dialBackoffMax = 5 * time.Second
-	silenceMax     = 15 * time.Second // without a Describe for this long the session is closed
-	evictGrace     = 2 * time.Second  // for tasks to end when all have to go
-	evictTimeout   = time.Minute      // for all tasks to be gone before an evicted node forgets its identity anyway
-	startsMax      = 8                // tasks being started at once
-	textMax        = 1 << 10          // bytes of a report's message, and of its error
+	silenceMax     = 15 * time.Second // a session is closed after this long without a heartbeat
+	evictGrace     = 2 * time.Second  // grace period of the tasks in StopAll
+	// evictTimeout is how long an evicted node waits for its tasks to be removed. After that, it
+	// deletes its identity anyway.
+	evictTimeout = time.Minute
+	startsMax    = 8       // maximum number of tasks that start at once
+	textMax      = 1 << 10 // maximum bytes of a report's message, and of its error
 )
 
-// Config is what an Agent needs of the rest. All fields but Network and Offline are required; the functions may be called at once from several
-// goroutines.
+// Config holds the dependencies of an Agent. All fields except Network and Offline are required.
+// The functions must be safe for concurrent use.
 type Config struct {
 	NodeID    string
 	ClusterID string
-	Zone      func() string // in the node's own leaf, at the time of the call
+	Zone      func() string // returns the zone in the node's current leaf certificate
 	Executor  executor.Executor
-	Network   Network // nil: this node connects no tasks
-	Offline   Offline // nil: tasks go on without a manager for ever
+	Network   Network // nil if this node cannot connect tasks to networks
+	Offline   Offline // if nil, tasks keep running indefinitely without a manager
 	Describe  func() *api.NodeDescription
-	// Dial picks the next manager and returns its node ID; the agent backs off. silent is the manager that has just stopped answering, or "".
-	Dial    func(ctx context.Context, silent string) (net.Conn, string, error)
-	Renew   func() (csr []byte, err error)  // makes a pending key
-	Install func(*api.InstallRequest) error // durable when it returns; the agent then redials
+	// Dial connects to the next manager and returns its node ID. The agent handles backoff. silent
+	// is the ID of the manager that has just stopped answering, or "".
+	Dial func(ctx context.Context, silent string) (net.Conn, string, error)
+	// Renew creates a pending key and returns its CSR.
+	Renew func() (csr []byte, err error)
+	// Install stores a new leaf durably before it returns. The agent then dials again.
+	Install func(*api.InstallRequest) error
 
-	SetManagers func(*api.ManagerList)  // the list has changed
-	Evicted     func(*api.EvictRequest) // called once, after all tasks were stopped and wiped; Run returns after it
-	Logger      *slog.Logger
+	// SetManagers is called when the list of managers has changed.
+	SetManagers func(*api.ManagerList)
+	// Evicted is called once, after all tasks were stopped and wiped. Run then returns.
+	Evicted func(*api.EvictRequest)
+	Logger  *slog.Logger
 }
 
 // Agent holds the tasks of this node. Safe for concurrent use.
 type Agent struct {
 	cfg     Config
-	starts  chan struct{}  // semaphore of startsMax
-	lives   sync.WaitGroup // goroutines of tasks
+	starts  chan struct{}  // semaphore with capacity startsMax
+	lives   sync.WaitGroup // counts the goroutines of tasks
 	parted  chan struct{}  // closed when the leader knows that this node has left
-	secrets heldSecrets    // of its tasks
+	secrets heldSecrets    // the secrets and configs of this node's tasks
 
 	partOnce sync.Once     // closes parted
-	sessions atomic.Uint64 // made so far
-	waiting  atomic.Bool   // for an approval, as a manager last said
+	sessions atomic.Uint64 // number of sessions opened so far
+	waiting  atomic.Bool   // the last manager said that this node needs approval
 
-	keeping  sync.Mutex // held across SetManagers and SetLimit; taken before mu
-	mu       sync.Mutex // guards all below; never held across a call of executor or Config
-	adopted  bool
-	closed   bool            // StopAll was called: no new tasks
-	life     context.Context // that tasks live under: Run's, or StopAll's; nil: nobody attends them
-	runEnded chan struct{}   // closed when the Run that set life has ended
-	changed  chan struct{}   // closed and replaced when a task has ended or is gone; see wake
+	// keeping is held across calls of SetManagers and SetLimit. It is locked before mu.
+	keeping sync.Mutex
+	// mu guards all fields below. It is never held during a call to the executor or to a function
+	// of Config.
+	mu      sync.Mutex
+	adopted bool
+	closed  bool // StopAll was called, so no new tasks are accepted
+	// life is the context of the tasks' goroutines. Run or StopAll sets it. It is nil while neither
+	// supervises the tasks.
+	life     context.Context
+	runEnded chan struct{} // closed when the Run that set life has ended
+	changed  chan struct{} // closed and replaced when a task ends or is removed; see wake
 	parting  parting
 	tasks    map[string]*task
 	watchers map[*watcher]struct{}
-	session  *session // the present one: its sets count
+	session  *session // the current session, whose assignment sets are applied
 	next     *session // a newer one that has not sent a set yet
 
-	hostForbidden bool               // tasks that would share the node's network are refused
-	nodeAddress   string             // at which tasks with their own network reach this node
-	taskPolicy    *api.TaskPolicy    // … and those that it does not allow
-	feeding       *feeding           // nil: no manager sends sets of the network
-	connection    *api.NetworkReport // as the network last said it; replaced, never changed
-	plane         bool               // the network's process runs
-	planes        uint64             // how many of them have been seen
+	hostForbidden bool               // refuse tasks that would share the node's network
+	nodeAddress   string             // where tasks with their own network reach this node
+	taskPolicy    *api.TaskPolicy    // refuse tasks that this policy does not allow
+	feeding       *feeding           // the current stream of network sets, or nil
+	connection    *api.NetworkReport // the latest network report; replaced, never modified
+	plane         bool               // whether the network process is running
+	planes        uint64             // number of network processes seen so far
 }
 
-// watcher is one Watch stream: what it has not been told yet. Guarded by Agent.mu.
+// watcher holds the updates that one Watch stream has yet to send. It is guarded by Agent.mu.
 type watcher struct {
 	wake    chan struct{} // capacity 1
 	pending map[string]*api.TaskStatus
-	parting parting // as told; used by the stream alone
+	parting parting // the last stage that was sent; only the stream uses it
 }
 
 // New returns an Agent without tasks.
@@ -112,10 +133,12 @@ func New(cfg Config) *Agent {
 		tasks: map[string]*task{}, secrets: heldSecrets{values: map[string]sensitive.Bytes{}}, watchers: map[*watcher]struct{}{}, connection: &api.NetworkReport{}}
 }
 
-// Run adopts the tasks that a former daemon left, then keeps a session with one manager after the other until ctx ends or
-// the node is evicted. Tasks stay as they are when ctx ends. Only one Run at a time. Errors: the cause of ctx; CodeEvicted;
-// the executor's where it can't tell which tasks exist, since then any could be started twice; CodeConflict where it runs
-// already. After StopAll it returns at once.
+// Run adopts the tasks that an earlier daemon left behind. It then keeps a session open, with one
+// manager at a time, until ctx ends or the node is evicted. Tasks keep running when ctx ends. After
+// StopAll, Run returns nil at once.
+//
+// Run returns the cause of ctx, or CodeEvicted, or CodeConflict if another Run is active. It also
+// fails if the executor cannot list the existing tasks, because a task could then be started twice.
 func (a *Agent) Run(ctx context.Context) error {
 	if err := a.adopt(ctx); err != nil {
 		return err
@@ -123,10 +146,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	life, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ended := make(chan struct{})
-	cut := a.cfg.Offline.Await(atOnce, nil) // from before the daemon started
+	// The offline limit may have been reached before the daemon started.
+	cut := a.cfg.Offline.Await(atOnce, nil)
 	a.cutOff(cut)
 	a.mu.Lock()
-	if a.closed { // it left, or was evicted, as soon as it had started
+	if a.closed { // the node left or was evicted right after it started
 		a.mu.Unlock()
 		return nil
 	}
@@ -140,7 +164,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.mu.Unlock()
 
-	a.lives.Go(func() { a.watchOffline(life, cut) }) // ends with life
+	a.lives.Go(func() { a.watchOffline(life, cut) }) // ends when life is cancelled
 	a.watchNetwork(life)
 	err := a.dial(ctx)
 
@@ -154,7 +178,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	return err
 }
 
-// adopt takes over what the executor still has. Once.
+// adopt takes over the tasks that the executor already has. After one success, it is a no-op.
 func (a *Agent) adopt(ctx context.Context) error {
 	a.mu.Lock()
 	done := a.adopted
@@ -187,8 +211,9 @@ func (a *Agent) adopt(ctx context.Context) error {
 	return nil
 }
 
-// dial keeps a session until ctx ends or the node is evicted. A session over which the node was given a new leaf is served on
-// until the next one, which shows that leaf, has taken over.
+// dial keeps a session open until ctx ends or the node is evicted. When a session delivers a new
+// leaf, dial opens the next session with that leaf. The old session is served until the new one has
+// taken over.
 func (a *Agent) dial(parent context.Context) error {
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
@@ -200,7 +225,7 @@ func (a *Agent) dial(parent context.Context) error {
 		silent = ""
 		if err == nil {
 			s := newSession(a, manager)
-			sessions.Go(func() { // ends with conn or ctx
+			sessions.Go(func() { // ends when conn closes or ctx ends
 				defer close(s.done)
 				if evict := a.serve(ctx, s, conn); evict != nil {
 					order.Store(evict)
@@ -232,7 +257,7 @@ func (a *Agent) dial(parent context.Context) error {
 	return context.Cause(parent)
 }
 
-// Redial closes the present session; the next manager is dialled.
+// Redial closes the current session, so that the agent dials the next manager.
 func (a *Agent) Redial() {
 	a.mu.Lock()
 	s := a.session
@@ -249,7 +274,8 @@ func (a *Agent) Tasks() []string {
 	return slices.Sorted(maps.Keys(a.tasks))
 }
 
-// Session returns the manager of the present session and since when, or "" where there is none.
+// Session returns the manager ID and the start time of the current session. The ID is "" if there
+// is no session.
 func (a *Agent) Session() (managerID string, since time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -259,8 +285,9 @@ func (a *Agent) Session() (managerID string, since time.Time) {
 	return a.session.manager, a.session.since
 }
 
-// StopAll stops and wipes every task and secret, with Run or after it, and returns when nothing is left; the agent takes no
-// more tasks. Errors: CodeTimeout or CodeUnavailable where ctx ends first, with the number of tasks that are left.
+// StopAll stops all tasks, wipes them and their secrets, and returns when nothing is left. The
+// agent accepts no more tasks afterwards. StopAll may be called during or after Run. If ctx ends
+// first, it returns CodeTimeout or CodeUnavailable with the number of remaining tasks.
 func (a *Agent) StopAll(ctx context.Context) error {
 	a.mu.Lock()
 	a.closed = true
@@ -270,15 +297,17 @@ func (a *Agent) StopAll(ctx context.Context) error {
 	}
 	a.mu.Lock()
 	for _, t := range a.tasks {
-		if (t.stopping || t.isIll) && t.exec != nil { // perhaps with a longer grace: told to hurry
-			go t.exec.Stop(ctx, evictGrace) // ends with the task or ctx; live looks after the outcome
+		// A task that is already stopping may have a longer grace period, so shorten it.
+		if (t.stopping || t.isIll) && t.exec != nil {
+			// The goroutine ends when the task or ctx ends. task.live handles the outcome.
+			go t.exec.Stop(ctx, evictGrace)
 		}
 		t.grace = evictGrace
 		t.order(true)
 	}
 	for len(a.tasks) > 0 && ctx.Err() == nil {
 		own := a.life == nil
-		if own { // Run does not run: attend the tasks from here
+		if own { // Run is not active, so supervise the tasks from here
 			life, cancel := context.WithCancel(ctx)
 			defer cancel()
 			a.life, a.runEnded = life, nil
@@ -305,7 +334,8 @@ func (a *Agent) StopAll(ctx context.Context) error {
 	return nil
 }
 
-// release ends what StopAll took over: the tasks that are left live on unattended.
+// release ends the supervision that StopAll took over. Any remaining tasks keep running
+// unsupervised.
 func (a *Agent) release() {
 	a.lives.Wait()
 	a.mu.Lock()
@@ -313,14 +343,15 @@ func (a *Agent) release() {
 	a.mu.Unlock()
 }
 
-// spawn makes the task live. Called with mu held.
+// spawn starts the task's goroutine, unless it is already running or a.life is nil. The caller
+// holds mu.
 func (a *Agent) spawn(t *task) {
 	if t.living || a.life == nil {
 		return
 	}
 	t.living = true
 	life := a.life
-	a.lives.Go(func() { // ends with life, or with the task
+	a.lives.Go(func() { // ends when life is cancelled or the task is removed
 		t.live(life)
 		a.mu.Lock()
 		t.living = false
@@ -328,7 +359,7 @@ func (a *Agent) spawn(t *task) {
 	})
 }
 
-// forget is the last of a task.
+// forget removes a wiped task from the agent.
 func (a *Agent) forget(t *task) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -337,20 +368,20 @@ func (a *Agent) forget(t *task) {
 	a.cfg.Logger.Info("removed task", "task_id", t.id)
 }
 
-// tell makes the task's status pending in all watchers. Called with mu held.
+// tell queues the task's status on every Watch stream. The caller holds mu.
 func (a *Agent) tell(t *task) {
 	for w := range a.watchers {
 		w.add(t)
 	}
 }
 
-// add makes the task's status pending. Called with Agent.mu held.
+// add queues the task's status for sending. The caller holds Agent.mu.
 func (w *watcher) add(t *task) {
 	w.pending[t.id] = t.status
 	w.poke()
 }
 
-// poke wakes the stream, which then sends what is pending.
+// poke wakes the stream, which then sends the pending updates.
 func (w *watcher) poke() {
 	select {
 	case w.wake <- struct{}{}:
@@ -358,7 +389,7 @@ func (w *watcher) poke() {
 	}
 }
 
-// reportable makes a text fit for a report: valid UTF-8, at most textMax bytes.
+// reportable returns s as valid UTF-8 of at most textMax bytes, for use in a report.
 func reportable(s string) string {
 	return warden.Cut(strings.ToValidUTF8(s, ""), textMax)
 }

@@ -12,32 +12,34 @@ import (
 	"warden/taskspec"
 )
 
-// Bounds of what a manager may send besides those in package warden.
+// Limits on what a manager may send, in addition to the limits in package warden.
 const (
 	addressMax           = warden.HostnameMax + 6 // host:port
-	keyHashesMax         = 2                      // current and next
+	keyHashesMax         = 2                      // the current key and the next key
 	distrustedIssuersMax = 1024
-	modeDefault          = 0o400
-	configModeDefault    = 0o444
 )
 
-// Assignment is what one session has assigned to a node: the sum of its sets. The zero value but for NodeID is a session
-// before its first set. Not safe for concurrent use.
+// Assignment is the accumulated result of the assignment sets of one session. Before the first set,
+// only NodeID and OwnZone are filled in. An Assignment is not safe for concurrent use.
 //
-// A session starts with one or more sets of which the last is marked complete: what none of them names ends on the node.
-// Each later set changes that.
+// A session begins with one or more sets, the last of which is marked complete. The node then ends
+// every task that these sets do not name. Each later set is an incremental change.
 type Assignment struct {
-	NodeID   string // this node's: tasks of another are refused
-	OwnZone  string // in this node's own leaf: tasks of another zone, and secrets that may not enter it, are refused (I6)
-	Sequence uint64 // of the last set taken
-	Complete bool   // the complete set has been taken
+	// NodeID is this node's ID. Tasks for another node are refused.
+	NodeID string
+	// OwnZone is the zone in this node's leaf. Tasks of another zone are refused, and so are
+	// secrets that may not enter this zone (invariant I6).
+	OwnZone  string
+	Sequence uint64 // sequence number of the last accepted set
+	Complete bool   // whether the set marked complete has been accepted
 	Zone     string
 	Tasks    map[string]*api.Task // by ID
-	Secrets  map[string]bool      // "<secret id>@<version>" of those that the node holds, configs among them
+	Secrets  map[string]bool      // secrets and configs that the node holds, as "<id>@<version>"
 }
 
-// Take checks the set against what came before and adds it; on an error nothing is changed. Values of secrets are not kept.
-// Errors: CodeInvalid, CodeTooLarge, CodeWrongZone, CodeForeign. Pure.
+// Take validates the set against the earlier sets and adds it to a. On an error, a is unchanged.
+// Take does no I/O and does not keep the values of secrets. Errors: CodeInvalid, CodeTooLarge,
+// CodeWrongZone, CodeForeign.
 func (a *Assignment) Take(set *api.AssignmentSet) error {
 	next, err := a.plus(set)
 	if err != nil {
@@ -77,7 +79,7 @@ func (a *Assignment) plus(set *api.AssignmentSet) (*Assignment, error) {
 func (a *Assignment) secrets(set *api.AssignmentSet) error {
 	for _, id := range set.GetRemoveSecrets() {
 		if !a.Secrets[id] {
-			return invalid("it removes a secret version that this node does not have")
+			return invalid("the set removes a secret version that this node does not have")
 		}
 		delete(a.Secrets, id)
 	}
@@ -105,7 +107,7 @@ func (a *Assignment) tasks(set *api.AssignmentSet) error {
 	touched := make(map[string]bool, len(set.GetRemoveTasks())+len(set.GetPutTasks()))
 	for _, id := range set.GetRemoveTasks() {
 		if a.Tasks[id] == nil {
-			return invalid("it removes a task that is not assigned to this node")
+			return invalid("the set removes a task that is not assigned to this node")
 		}
 		delete(a.Tasks, id)
 		touched[id] = true
@@ -131,7 +133,7 @@ func (a *Assignment) tasks(set *api.AssignmentSet) error {
 	if len(a.Tasks) > warden.AssignTasksMax {
 		return tooLarge("the number of tasks")
 	}
-	for _, task := range a.Tasks { // those of earlier sets too: the zone may have changed
+	for _, task := range a.Tasks { // includes tasks of earlier sets, as the zone may have changed
 		if zone := task.GetSpec().GetZone(); zone != a.Zone || zone != a.OwnZone {
 			return warden.Errorf(warden.CodeWrongZone, "", "task %s is for zone %q, but the node is in zone %q and its certificate names zone %q", task.GetId(), zone, a.Zone, a.OwnZone)
 		}
@@ -139,8 +141,9 @@ func (a *Assignment) tasks(set *api.AssignmentSet) error {
 	return nil
 }
 
-// sameSpec reports whether the specs are the same, but for the time to stop, which an order to stop may set anew, and newer versions of secrets and
-// configs that are replaced in place.
+// sameSpec reports whether the two tasks have the same spec. Two differences are allowed: an order
+// to stop may set a new grace period, and secrets and configs that are replaced in place may have
+// newer versions.
 func sameSpec(old, next *api.Task) bool {
 	spec := old.GetSpec()
 	if grace := next.GetSpec().GetStopGraceNs(); spec != nil && spec.GetStopGraceNs() != grace && next.GetDesiredState() == api.TaskState_TASK_SHUTDOWN {
@@ -150,7 +153,7 @@ func sameSpec(old, next *api.Task) bool {
 	return api.MayRefresh(spec, next.GetSpec())
 }
 
-// checkTask refuses a task that is not this node's or not well-formed.
+// checkTask refuses a task that is malformed or belongs to another node.
 func (a *Assignment) checkTask(task *api.Task) error {
 	id, spec := task.GetId(), task.GetSpec()
 	if !warden.ValidID(id) {
@@ -176,7 +179,8 @@ func (a *Assignment) checkTask(task *api.Task) error {
 	return nil
 }
 
-// checkManagers bounds the list; nil is a list that has not changed.
+// checkManagers checks the size and form of the list. A nil list is valid, and means that the list
+// has not changed.
 func checkManagers(list *api.ManagerList) error {
 	if len(list.GetManagers()) > warden.ManagersMax {
 		return tooLarge("the number of managers")

@@ -13,7 +13,7 @@ import (
 	"warden/api"
 )
 
-// TestAssignmentRules: a set that breaks one rule is refused with its code, and changes nothing.
+// A set that breaks a rule is refused with the right error code, and changes nothing.
 func TestAssignmentRules(t *testing.T) {
 	secretID := strings.Repeat("s", warden.IDLength)
 	ref := func(target string) *api.SecretReference {
@@ -108,8 +108,8 @@ func TestAssignmentRules(t *testing.T) {
 	}
 }
 
-// TestAssignmentLaws: sets that a careful manager sends are taken, and sum up to what it meant; a task that was told to stop
-// is never told to run.
+// Valid sets are accepted and add up to the assignment that the manager intended. A set that tells
+// a stopped task to run again is refused.
 func TestAssignmentLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, want := &agent.Assignment{NodeID: self, OwnZone: "default"}, map[string]*api.Task{}

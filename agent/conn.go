@@ -5,7 +5,8 @@ import (
 	"sync"
 )
 
-// once is a listener of one connection that exists already. Its second Accept waits for Close.
+// once is a net.Listener that yields a single, existing connection. A second Accept blocks until
+// Close is called.
 type once struct {
 	conn   *watched
 	given  chan net.Conn // holds the connection until it is accepted
@@ -20,7 +21,8 @@ func newOnce(conn net.Conn) *once {
 	return l
 }
 
-// Accept returns the connection, and then net.ErrClosed once Close was called.
+// Accept returns the connection on the first call. Later calls return net.ErrClosed once Close is
+// called.
 func (l *once) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.given:
@@ -30,23 +32,24 @@ func (l *once) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends Accept; the connection stays.
+// Close unblocks Accept. It does not close the connection.
 func (l *once) Close() error {
 	l.close.Do(func() { close(l.closed) })
 	return nil
 }
 
-// Addr returns the connection's own end.
+// Addr returns the local address of the connection.
 func (l *once) Addr() net.Addr { return l.conn.LocalAddr() }
 
-// watched is a connection that says when it was closed here: gRPC closes it at its first error.
+// watched is a connection that signals when it is closed locally. gRPC closes a connection on its
+// first error, so the signal also reveals a broken connection.
 type watched struct {
 	net.Conn
 	once   sync.Once
 	closed chan struct{}
 }
 
-// Close closes the connection, and the channel with it.
+// Close closes the connection and the channel w.closed.
 func (w *watched) Close() error {
 	w.once.Do(func() { close(w.closed) })
 	return w.Conn.Close()

@@ -6,13 +6,13 @@ import (
 	"warden/api"
 )
 
-// Times that the shortest offline limit has to leave room for.
+// The shortest offline limit must leave room for these timeouts.
 const (
 	SilenceMax     = silenceMax
 	DialBackoffMax = dialBackoffMax
 )
 
-// Assign serves a stream of assignment sets as a session of its own.
+// Assign serves a stream of assignment sets in a new session.
 func (a *Agent) Assign(stream grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
 	return newSession(a, "manager").Assign(stream)
 }

@@ -5,7 +5,8 @@ import (
 	"warden/internal/tally"
 )
 
-// Facts returns the states of this node's tasks, and of its session whether and since when there is one.
+// Facts fills f with the number of tasks in each state, the state of the network, and whether and
+// since when the node has a session.
 func (a *Agent) Facts(f *api.NodeFacts) {
 	n := map[api.TaskState]uint64{}
 	a.mu.Lock()

@@ -13,16 +13,16 @@ import (
 	"warden/executor"
 )
 
-// fakeExecutor is a machine: what it runs outlives the agents that use it.
+// fakeExecutor simulates a machine. Its tasks outlive the agents that use it.
 type fakeExecutor struct {
 	mu      sync.Mutex
 	tasks   map[string]*fakeTask
-	started []string                     // IDs, in order
+	started []string                     // IDs of the started tasks, in order
 	secrets map[string]map[string]string // by task ID: values by target
-	files   []executor.SecretFile        // of all starts
-	hold    chan struct{}                // Start of image "slow" waits for it
-	fail    error                        // what Adopt gives
-	deleted []string                     // volumes
+	files   []executor.SecretFile        // the secret files of all started tasks
+	hold    chan struct{}                // blocks the start of the image "slow" until it is closed
+	fail    error                        // the error that Adopt returns
+	deleted []string                     // names of the deleted volumes
 }
 
 var _ executor.Executor = (*fakeExecutor)(nil)
@@ -35,8 +35,9 @@ func (e *fakeExecutor) Name() string                                   { return 
 func (e *fakeExecutor) SecretMounts() string                           { return "detached" }
 func (e *fakeExecutor) Ability(string) (a executor.Ability, able bool) { return a, false }
 
-// Start runs an image: "host" until it is stopped, "exit0" and "exit3" not at all, "invalid" and "broken" can't be started,
-// "slow" when it is let.
+// Start starts a task whose behaviour depends on its image. "host" runs until it is stopped.
+// "exit0" and "exit3" exit at once. "invalid" and "broken" fail to start. "slow" starts only after
+// e.hold is closed.
 func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Task, error) {
 	e.mu.Lock()
 	e.started = append(e.started, s.TaskID)
@@ -118,12 +119,12 @@ type fakeTask struct {
 	ended    chan struct{}
 	exit     executor.Exit // set before ended is closed
 	stubborn bool          // ends only when it is killed
-	own      time.Duration // its spec's grace
-	grace    time.Duration // of the last Stop; guarded by e.mu
-	signals  []string      // of refreshes; guarded by e.mu
+	own      time.Duration // the grace period in the task's spec
+	grace    time.Duration // grace period of the last Stop; guarded by e.mu
+	signals  []string      // signals sent by Refresh; guarded by e.mu
 
-	health chan executor.Health // what the checks of image "checked" say; else nil
-	known  executor.Health      // what they said last; guarded by e.mu
+	health chan executor.Health // results of health checks; nil unless the image is "checked"
+	known  executor.Health      // the latest result; guarded by e.mu
 }
 
 func (t *fakeTask) end(x executor.Exit) {
@@ -136,7 +137,7 @@ func (t *fakeTask) end(x executor.Exit) {
 func (t *fakeTask) ID() string    { return t.id }
 func (t *fakeTask) Netns() string { return "/netns/" + t.id }
 
-// Refresh replaces the values of the secrets, and notes the signals.
+// Refresh replaces the values of the secrets, and records the signal of each changed secret.
 func (t *fakeTask) Refresh(_ context.Context, secrets, configs []executor.SecretFile) error {
 	t.e.mu.Lock()
 	defer t.e.mu.Unlock()
@@ -183,7 +184,8 @@ func (t *fakeTask) Stop(ctx context.Context, grace time.Duration) error {
 	return nil
 }
 
-// Health says what the test sends; nothing for a task without a health check.
+// Health passes the results that the test sends on t.health to f. It returns at once for a task
+// without a health check.
 func (t *fakeTask) Health(ctx context.Context, f func(executor.Health)) error {
 	if t.health == nil {
 		return nil
@@ -191,7 +193,9 @@ func (t *fakeTask) Health(ctx context.Context, f func(executor.Health)) error {
 	t.e.mu.Lock()
 	known := t.known
 	t.e.mu.Unlock()
-	for f(known); ; f(known) {
+	// A caller whose context has ended asks only for the last result. That caller must not take a
+	// result that the test is sending.
+	for f(known); ctx.Err() == nil; f(known) {
 		select {
 		case known = <-t.health:
 			t.e.mu.Lock()
@@ -201,6 +205,7 @@ func (t *fakeTask) Health(ctx context.Context, f func(executor.Health)) error {
 			return nil
 		}
 	}
+	return nil
 }
 
 func (t *fakeTask) Logs(ctx context.Context, o executor.LogOptions, f func(executor.Line) error) error {

@@ -9,15 +9,15 @@ import (
 	"warden/executor"
 )
 
-// healthOf returns what is known of the health of a task.
+// healthOf returns the last known health of a task, without waiting for a check.
 func healthOf(e executor.Task) (known executor.Health) {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = e.Health(ended, func(h executor.Health) { known = h }) // check comes back to an error
+	_ = e.Health(ended, func(h executor.Health) { known = h }) // task.check retries after an error
 	return known
 }
 
-// check has the health of the running task checked until ctx ends, or the task is told to stop.
+// check runs the health checks of the running task until ctx ends or the task is told to stop.
 func (t *task) check(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	settled := onClose(ctx, t.stop, cancel)
@@ -26,7 +26,7 @@ func (t *task) check(ctx context.Context) {
 	t.insist(ctx, "checking the health of a task", func() error { return t.exec.Health(ctx, t.feel) })
 }
 
-// feel takes over what the checks of the task say.
+// feel records a result of the task's health checks, and reports any change to the managers.
 func (t *task) feel(h executor.Health) {
 	t.a.mu.Lock()
 	t.health = h
@@ -44,8 +44,9 @@ func (t *task) feel(h executor.Health) {
 	t.retell()
 }
 
-// serves reports whether the network may lead connections to the task. A health check decides alone;
-// without one, the ports on which the task listens decide. Called with Agent.mu held.
+// serves reports whether the network may route connections to the task. If the task has a health
+// check, only that check decides. Otherwise the ports on which the task listens decide. The caller
+// holds Agent.mu.
 func (t *task) serves() bool {
 	if t.health.State == executor.HealthUnchecked {
 		return t.listening.GetReady()
@@ -53,7 +54,7 @@ func (t *task) serves() bool {
 	return t.listening != nil && t.health.State == executor.HealthHealthy
 }
 
-// problem says what is wrong with a task that runs. Called with Agent.mu held.
+// problem describes what is wrong with a running task, or returns "". The caller holds Agent.mu.
 func (t *task) problem() string {
 	switch {
 	case t.isIll:
@@ -68,7 +69,9 @@ func (t *task) problem() string {
 
 func (t *task) illness() string { return reportable("unhealthy: " + t.health.Failure) }
 
-// retell tells the managers what has changed of a task that runs, or is about to be healthy for the first time. Called with Agent.mu held.
+// retell recomputes the task's status and reports it to the managers if it has changed. It applies
+// only to a task that is running or is waiting for its first successful health check. The caller
+// holds Agent.mu.
 func (t *task) retell() {
 	state := t.status.GetState()
 	if state != api.TaskState_TASK_RUNNING && (state != api.TaskState_TASK_STARTING || t.health.State == executor.HealthUnchecked) {

@@ -8,8 +8,9 @@ import (
 	"warden/store"
 )
 
-// TestHealth: a task with a health check runs once it is healthy, also for managers that know no health; a daemon that starts again interrupts
-// nothing; and one that becomes unhealthy ends as failed, with the reason.
+// A task with a health check is reported as running only once it is healthy, so that this also
+// works with managers that know nothing of health. A restart of the daemon does not disturb the
+// task. A task that becomes unhealthy ends as failed, with the reason.
 func TestHealth(t *testing.T) {
 	var web, slow *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {

@@ -23,22 +23,23 @@ import (
 
 var self = strings.Repeat("n", warden.IDLength)
 
-// host is an agent whose manager is the test: each dial gives a client.
+// host is an agent for which the test plays the manager. Each dial sends a client for the new
+// session on clients.
 type host struct {
 	*agent.Agent
 	t       *testing.T
 	exec    *fakeExecutor
 	clients chan api.SessionClient
-	pruned  atomic.Bool // it has removed all images
-	refuse  bool        // dials fail
+	pruned  atomic.Bool // whether the agent has removed all images
+	refuse  bool        // makes all dials fail
 
 	mu      sync.Mutex // guards the fields below
 	dials   []time.Time
-	silent  []string // the argument of each dial
+	silent  []string // the argument silent of each dial
 	evicted []*api.EvictRequest
 }
 
-// dialled returns when the agent has dialled.
+// dialled returns the times of the agent's dials.
 func (h *host) dialled() []time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -92,7 +93,7 @@ func (h *host) dial(_ context.Context, silent string) (net.Conn, string, error) 
 	return near, "manager", nil
 }
 
-// start runs the agent until the test ends, or the function it returns is called.
+// start runs the agent until the test ends or stop is called.
 func (h *host) start() (stop func() error) {
 	ctx, cancel := context.WithCancel(h.t.Context())
 	done := make(chan error, 1)
@@ -107,7 +108,8 @@ func put(image string, id byte) *api.Task {
 		Spec: &api.TaskSpec{Image: image, Zone: "default"}}
 }
 
-// assign opens a stream and sends sets; it returns the error of the first that is not acknowledged.
+// assign opens a stream and sends the sets. It returns the error of the first set that is not
+// acknowledged.
 func assign(t *testing.T, client api.SessionClient, sets ...*api.AssignmentSet) (grpc.BidiStreamingClient[api.AssignmentSet, api.AssignmentAck], error) {
 	t.Helper()
 	stream, err := client.Assign(t.Context(), grpc.WaitForReady(true))
@@ -134,7 +136,8 @@ func push(stream grpc.BidiStreamingClient[api.AssignmentSet, api.AssignmentAck],
 	return nil
 }
 
-// TestSilentManager: without a Describe for 15 s the session is closed; with them it stays.
+// The agent closes a session after 15 s without a Describe, and keeps it open while the calls
+// continue.
 func TestSilentManager(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -164,7 +167,7 @@ func TestSilentManager(t *testing.T) {
 	})
 }
 
-// TestBackoff: failing dials are spaced from 100 ms to 5 s, with jitter.
+// The delay between failing dials grows from 100 ms to 5 s, with jitter.
 func TestBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -185,7 +188,8 @@ func TestBackoff(t *testing.T) {
 	})
 }
 
-// TestBadSets: each breaks one rule; nothing of it is applied and the stream ends with its code.
+// Each set breaks one rule. No part of the set is applied, and the stream ends with the right error
+// code.
 func TestBadSets(t *testing.T) {
 	other, zone := put("host", 'b'), put("host", 'b')
 	other.NodeId = strings.Repeat("o", warden.IDLength)
@@ -218,7 +222,7 @@ func TestBadSets(t *testing.T) {
 	}
 }
 
-// TestStates: the way of each kind of task, as a Watch stream tells it, and that none is started twice.
+// A Watch stream reports the right states for each kind of task, and no task is started twice.
 func TestStates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -292,7 +296,7 @@ func TestStates(t *testing.T) {
 	})
 }
 
-// TestStopWhileStarting: an order to stop ends a start that hangs.
+// An order to stop cancels a start that hangs.
 func TestStopWhileStarting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -315,7 +319,7 @@ func TestStopWhileStarting(t *testing.T) {
 	})
 }
 
-// TestManyStarts: more tasks than may be started at once all start in the end.
+// The agent limits the number of concurrent starts, and eventually starts all tasks.
 func TestManyStarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -339,8 +343,8 @@ func TestManyStarts(t *testing.T) {
 	})
 }
 
-// TestEvictOrders: another node's evict is refused; this node's stops even a stubborn task with a short grace, wipes it, and
-// ends Run.
+// An eviction order for another node is refused. An order for this node stops even a stubborn task
+// after a short grace period, wipes it, and ends Run.
 func TestEvictOrders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -371,7 +375,7 @@ func TestEvictOrders(t *testing.T) {
 	})
 }
 
-// TestEvictHurriesATaskThatStops with a long grace already.
+// StopAll shortens the grace period of a task that is already stopping.
 func TestEvictHurriesATaskThatStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -397,7 +401,7 @@ func TestEvictHurriesATaskThatStops(t *testing.T) {
 	})
 }
 
-// TestStopAllReports what is left when its context ends first.
+// If its context ends first, StopAll reports how many tasks are left.
 func TestStopAllReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -414,8 +418,8 @@ func TestStopAllReports(t *testing.T) {
 	})
 }
 
-// TestInstall: a refused leaf leaves the session; an installed one is answered, and then the node redials at once. Until the
-// next session has sent its first set the old one counts.
+// A refused leaf does not end the session. After the node has installed a leaf, it replies and
+// dials again at once. The old session stays in charge until the new one has sent its first set.
 func TestInstall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -474,7 +478,7 @@ func TestInstall(t *testing.T) {
 	})
 }
 
-// TestAdoptFails: an agent that can't tell which tasks exist runs none.
+// An agent that cannot list the existing tasks fails without dialling a manager.
 func TestAdoptFails(t *testing.T) {
 	h := newHost(t)
 	h.exec.fail = warden.Errorf(warden.CodeCorrupt, "reading tasks", "no")
@@ -483,7 +487,8 @@ func TestAdoptFails(t *testing.T) {
 	}
 }
 
-// TestLogs: of an unknown task, too many lines, and a followed log that ends with the session.
+// Logs refuses an unknown task and a request for too many lines. A followed log ends with its
+// session.
 func TestLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)

@@ -8,17 +8,18 @@ import (
 	"warden/executor"
 )
 
-// Images lists the images of this node, or removes those that no task has and that the manager does not want to keep.
+// Images lists the images of this node. With Prune set, it instead removes the images that no task
+// uses and that the request does not ask to keep.
 func (s *session) Images(ctx context.Context, req *api.ImagesRequest) (*api.ImagesReply, error) {
 	images, able := s.a.cfg.Executor.(executor.Images)
 	if !able {
-		return nil, warden.Errorf(warden.CodeUnsupported, "", "this node runs only programs of its own, no images")
+		return nil, warden.Errorf(warden.CodeUnsupported, "", "this node runs only host programs and has no images")
 	}
 	reply := &api.ImagesReply{}
 	found, err := []executor.Image(nil), error(nil)
 	if req.GetPrune() {
 		found, reply.FreedBytes, err = images.PruneImages(ctx, req.GetKeep())
-		s.a.cfg.Logger.Info("removed images that nobody needs", "manager_id", s.manager, "images", len(found), "bytes", reply.FreedBytes)
+		s.a.cfg.Logger.Info("removed unused images", "manager_id", s.manager, "images", len(found), "bytes", reply.FreedBytes)
 	} else {
 		found, err = images.ListImages(ctx)
 	}

@@ -11,21 +11,26 @@ import (
 	"warden/api"
 )
 
-// partingMax is how long a node that leaves waits for a manager to confirm that the leader knows. A manager of an earlier version never does.
+// partingMax is how long a leaving node waits for a manager to confirm that the leader knows of its
+// departure. Managers of older releases never confirm.
 const partingMax = 3 * time.Second
 
-// parting is how far a node is on its way out of the cluster.
+// parting is the stage that a node has reached in leaving the cluster.
 type parting int
 
 const (
 	staying parting = iota
-	leaving         // nothing new is for it
-	left            // nothing runs on it any more
+	leaving         // the node accepts no new tasks
+	left            // all tasks of the node are gone
 )
 
-// Leave is StopAll for a node that leaves the cluster by itself: its manager is told before, so that no new tasks come, and after, so that
-// the leader gives its tasks to others at once. told is false where no manager has confirmed that within partingMax: the cluster finds out when
-// the node's heartbeats stay away. Errors: those of StopAll; the node is still leaving then, and Leave may be called again.
+// Leave calls StopAll for a node that leaves the cluster voluntarily. It notifies the manager
+// beforehand, so that no new tasks arrive, and afterwards, so that the leader reassigns the tasks
+// at once.
+//
+// told is false if no manager confirms the departure within partingMax. The cluster then notices it
+// from the missing heartbeats. Leave returns the errors of StopAll. After an error the node is
+// still leaving, and Leave may be called again.
 func (a *Agent) Leave(ctx context.Context) (told bool, err error) {
 	a.part(leaving)
 	if err := a.StopAll(ctx); err != nil {
@@ -43,7 +48,7 @@ func (a *Agent) Leave(ctx context.Context) (told bool, err error) {
 	return false, nil
 }
 
-// part has the managers told how far the node is.
+// part advances the node to stage p, and wakes the Watch streams so that they report it.
 func (a *Agent) part(p parting) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -53,7 +58,7 @@ func (a *Agent) part(p parting) {
 	}
 }
 
-// part tells the manager how far the node is on its way out, where it does not know.
+// part sends the node's stage of leaving to the manager, unless this stream has already sent it.
 func (w *watcher) part(now parting, stream grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) error {
 	if now <= w.parting {
 		return nil
@@ -62,7 +67,8 @@ func (w *watcher) part(now parting, stream grpc.BidiStreamingServer[api.WatchReq
 	return stream.Send(&api.WatchReply{Leaving: true, Left: now == left})
 }
 
-// confirmed takes the end of a Watch stream whose manager was told so much: where that is all, an end in good order says that the leader knows.
+// confirmed handles the end of a Watch stream. told is the last stage that the stream sent. If that
+// stage is left, a clean end of the stream confirms that the leader knows.
 func (a *Agent) confirmed(told parting, err error) {
 	if told == left && errors.Is(err, io.EOF) {
 		a.partOnce.Do(func() { close(a.parted) })

@@ -9,7 +9,8 @@ import (
 	"warden/store"
 )
 
-// TestLeave: the leader hears that a node is about to leave while its tasks end, and that it has left once nothing runs on it.
+// The leader learns that a node is about to leave while its tasks are stopping, and that it has
+// left once they are gone.
 func TestLeave(t *testing.T) {
 	var running *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -37,7 +38,8 @@ func TestLeave(t *testing.T) {
 	}
 }
 
-// TestLeaveTakesNothingNew: what is assigned before the leader knows is not started, and does not break the session that the goodbye goes over.
+// A leaving node starts no task that is assigned before the leader knows of the departure. Such an
+// assignment must not break the session, which still has to carry the notice of departure.
 func TestLeaveTakesNothingNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -60,10 +62,11 @@ func TestLeaveTakesNothingNew(t *testing.T) {
 		if err := push(stream, &api.AssignmentSet{Sequence: 2, PutTasks: []*api.Task{put("host", 'b')}}); err != nil {
 			t.Errorf("a set for a node that leaves = %v, want an acknowledgement", err)
 		}
-		if told := <-left; told { // this manager is of an earlier version: it never watches for it
+		if told := <-left; told { // like an older manager, this test never confirms
 			t.Error("Leave() = true, and nobody has confirmed it")
 		}
-		if took := time.Since(start); took != 5*time.Second { // 2 s for the stubborn task, 3 s for the manager
+		// 2 s for the stubborn task, 3 s for the manager
+		if took := time.Since(start); took != 5*time.Second {
 			t.Errorf("it took %v, want 5 s", took)
 		}
 		if h.exec.starts() != 1 {

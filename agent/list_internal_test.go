@@ -7,7 +7,8 @@ import (
 	"warden/api"
 )
 
-// TestLastListIsOfTheNewestSession: a list that a manager sent right before another one took over does not replace that one's.
+// A list of managers from a session that has just been replaced does not overwrite the list from
+// the newer session.
 func TestLastListIsOfTheNewestSession(t *testing.T) {
 	var index uint64
 	a := New(Config{NodeID: warden.NewID(), Zone: func() string { return warden.DefaultZone }, SetManagers: func(l *api.ManagerList) { index = l.GetIndex() }})

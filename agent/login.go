@@ -5,7 +5,8 @@ import (
 	"warden/internal/sensitive"
 )
 
-// login returns the login that a reference means; the zero value where this node does not have it, which may well have the image.
+// login returns the registry login that ref refers to. If this node does not hold the login, it
+// returns the zero value and no error, because the node may already have the image.
 func (a *Agent) login(ref *api.SecretReference) (l sensitive.Login) {
 	if ref == nil {
 		return l
@@ -15,6 +16,6 @@ func (a *Agent) login(ref *api.SecretReference) (l sensitive.Login) {
 		return l
 	}
 	defer value.Wipe()
-	l, _ = sensitive.ParseLogin(value) // the copy is this function's own: nobody has wiped it
+	l, _ = sensitive.ParseLogin(value) // cannot fail, because nobody else can wipe this copy
 	return l
 }

@@ -7,7 +7,8 @@ import (
 	"warden/internal/sensitive"
 )
 
-// A password may have colons; without it a node tries whether it has the image.
+// A password may contain colons. A missing login is not an error, because the node may already have
+// the image.
 func TestLogin(t *testing.T) {
 	a := &Agent{secrets: heldSecrets{values: map[string]sensitive.Bytes{}}}
 	a.secrets.put("l@1", []byte("ci:a:b"))

@@ -13,43 +13,58 @@ import (
 	"warden/executor"
 )
 
-// Network connects the tasks of this node. The client of the network process implements it (package network/plane). Safe for concurrent use. Errors
-// have CodeUnavailable if the network process does not answer.
+// Network connects the tasks of this node to their networks. The client of the network process
+// (package network/plane) implements it. Implementations are safe for concurrent use, and return
+// CodeUnavailable if the network process does not answer.
 type Network interface {
-	// Feed passes the sets of a manager on, and the acknowledgements back. The first acknowledgement says what the process has of each scope. Feed
-	// returns nil when the manager ends the stream. After an error, the manager has to start a new stream.
+	// Feed forwards a manager's network sets to the process, and the acknowledgements back. The
+	// first acknowledgement describes the state that the process already has for each scope. Feed
+	// returns nil when the manager ends the stream. After an error, the manager has to start a new
+	// stream.
 	Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error
-	// Attach connects the task. netns is a path that opens its network namespace. When Attach returns, the task can make and take connections, and the
-	// network state is at least as new as the record of the task. Attaching a task again changes nothing.
+	// Attach connects the task. netns is the path of its network namespace. When Attach returns,
+	// the task can make and accept connections, and the network state is at least as new as the
+	// task's record. Attach is idempotent.
 	Attach(ctx context.Context, task *api.Task, netns string) error
 	// Detach disconnects a task. It is no error if the task is not attached.
 	Detach(ctx context.Context, taskID string) error
-	// Drain returns when a stopping task has got no new connection for a while. An error means that nobody can tell.
+	// Drain returns once a stopping task has received no new connection for a while. An error means
+	// that this cannot be determined.
 	Drain(ctx context.Context, taskID string) error
-	// Watch calls f with the status of the process, one call at a time: first with the whole status, then with each change, until ctx ends. A status
-	// without a version means that the process does not run. Then the whole status of a new process follows, which may not know the tasks.
+	// Watch calls f with the status of the process until ctx ends, one call at a time. The first
+	// call has the full status, and later calls have changes. A status without a version means that
+	// the process is not running. The next call then has the full status of a new process, which
+	// may not know the tasks.
 	Watch(ctx context.Context, f func(*api.PlaneStatus))
 	// Check returns the problems that the process finds.
 	Check(ctx context.Context, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
 }
 
-// Times of a connected task.
+// Timeouts for tasks that are connected to the network.
 const (
-	drainTime  = 500 * time.Millisecond // from the order to stop to the signal, at least: by then, other nodes send it nothing new
-	drainMax   = 5 * time.Second        // … and at most, if new connections still come because a node learns late. Never longer than the grace period
-	statusWait = 3 * time.Second        // for the first status of the network: managers then learn which tasks are ready
-	detachTime = 15 * time.Second       // to disconnect a task
+	// drainTime is the minimum time between the order to stop a task and the stop signal. By then,
+	// other nodes have stopped sending new connections to the task.
+	drainTime = 500 * time.Millisecond
+	// drainMax is the maximum of that time. It applies if new connections keep coming because some
+	// node learns of the stop late. A shorter grace period lowers the maximum.
+	drainMax = 5 * time.Second
+	// statusWait is how long the agent waits for the first network status, which tells it which
+	// tasks are ready.
+	statusWait = 3 * time.Second
+	// detachTime is the timeout for disconnecting a task.
+	detachTime = 15 * time.Second
 )
 
-// feeding is the stream of network sets that is passed on. There is only one.
+// feeding is the stream of network sets that is being forwarded to the network process. There is at
+// most one at a time.
 type feeding struct {
 	session *session
 	cancel  context.CancelFunc
-	done    chan struct{} // closed when it has ended
+	done    chan struct{} // closed when the stream has ended
 }
 
-// Network passes the network state from the manager on to the network process. Only the stream of the newest session is passed on; it ends the stream
-// of an older session for good.
+// Network forwards the network state from the manager to the network process. Only the stream of
+// the newest session is forwarded. It permanently ends the stream of any older session.
 func (s *session) Network(stream grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error {
 	const op = "receiving the network state"
 	if s.a.cfg.Network == nil {
@@ -79,7 +94,8 @@ func (s *session) Network(stream grpc.BidiStreamingServer[api.NetworkSet, api.Ne
 	return warden.Wrap(op, err)
 }
 
-// feed makes f the stream that is passed on, after it has ended the one before. It returns false if that one is of a newer session, or if ctx ends.
+// feed ends the stream that is being forwarded, and makes f the forwarded stream. It returns false
+// if the existing stream belongs to a newer session, or if ctx ends.
 func (a *Agent) feed(ctx context.Context, f *feeding) bool {
 	for ctx.Err() == nil {
 		a.mu.Lock()
@@ -111,20 +127,21 @@ func (a *Agent) fed(f *feeding) {
 	}
 }
 
-// checkedSets is a manager's stream of which only sets for this node's zone come through.
+// checkedSets wraps a manager's stream and lets only sets for this node's zone through.
 type checkedSets struct {
 	grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]
-	ctx  context.Context // ends when the stream is not to be passed on
+	ctx  context.Context // ends when forwarding must stop
 	zone string
 
 	done    chan struct{} // closed after refused was set
 	refused error
 }
 
-// Context returns a context that ends when sets are not to be passed on any more.
+// Context returns a context that ends when forwarding must stop.
 func (c *checkedSets) Context() context.Context { return c.ctx }
 
-// Recv returns the next set. Errors: those of the stream; CodeWrongZone for a set of another zone, which ends it.
+// Recv returns the next set, or the stream's error. For a set of another zone it returns
+// CodeWrongZone, which ends the stream.
 func (c *checkedSets) Recv() (*api.NetworkSet, error) {
 	set, err := c.BidiStreamingServer.Recv()
 	if err != nil {
@@ -138,7 +155,7 @@ func (c *checkedSets) Recv() (*api.NetworkSet, error) {
 	return set, nil
 }
 
-// refusal returns why a set was refused; nil: none was.
+// refusal returns why a set was refused, or nil if no set was refused.
 func (c *checkedSets) refusal() error {
 	select {
 	case <-c.done:
@@ -148,7 +165,8 @@ func (c *checkedSets) refusal() error {
 	}
 }
 
-// CheckNetwork looks for problems of the node's network, in general or on the path from one of its tasks to an address.
+// CheckNetwork looks for problems of the node's network, in general or on the path from one of its
+// tasks to an address.
 func (s *session) CheckNetwork(ctx context.Context, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
 	const op = "checking the network"
 	if s.a.cfg.Network == nil {
@@ -182,8 +200,9 @@ func (a *Agent) describe() *api.NodeDescription {
 	return d
 }
 
-// watchNetwork follows the status of the network until ctx ends. It returns when it has the first status, at the latest after statusWait: without it,
-// the agent would report ready tasks as not ready.
+// watchNetwork starts a goroutine that follows the status of the network until ctx ends. It waits
+// up to statusWait for the first status, because without that status the agent would report ready
+// tasks as not ready.
 func (a *Agent) watchNetwork(ctx context.Context) {
 	if a.cfg.Network == nil {
 		return
@@ -207,7 +226,8 @@ func (a *Agent) watchNetwork(ctx context.Context) {
 	}
 }
 
-// connected takes over a status of the network.
+// connected applies a status from the network process. If the process is new, connected attaches
+// the running tasks again and detaches the ended ones.
 func (a *Agent) connected(ctx context.Context, s *api.PlaneStatus) {
 	var gone []string
 	a.mu.Lock()
@@ -232,7 +252,7 @@ func (a *Agent) connected(ctx context.Context, s *api.PlaneStatus) {
 	}
 	a.mu.Unlock()
 	if !begins {
-		return // a task that ended is being taken out
+		return // an ended task is already being detached by its own goroutine
 	}
 	for _, id := range gone {
 		if err := a.cfg.Network.Detach(ctx, id); err != nil && ctx.Err() == nil {
@@ -241,7 +261,9 @@ func (a *Agent) connected(ctx context.Context, s *api.PlaneStatus) {
 	}
 }
 
-// OneLine returns the text on one line, in bounds. Managers refuse the whole description of a node for a control character.
+// OneLine replaces the control characters in s with spaces, drops invalid UTF-8, and truncates the
+// result to warden.LabelValueMax. Managers refuse a node's whole description if it contains a
+// control character.
 func OneLine(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f {
@@ -252,7 +274,8 @@ func OneLine(s string) string {
 	return warden.Cut(s, warden.LabelValueMax)
 }
 
-// checkNetwork refuses a task that cannot have the network it asks for. Errors: CodeInvalid; CodeUnsupported if this node has no networks.
+// checkNetwork refuses a task that cannot have the network it asks for. Errors: CodeInvalid;
+// CodeUnsupported if this node has no networks.
 func (t *task) checkNetwork(record *api.Task) error {
 	t.a.mu.Lock()
 	forbidden := t.a.hostForbidden
@@ -279,27 +302,29 @@ func (t *task) connect(ctx context.Context, netns string) error {
 	return t.a.cfg.Network.Attach(ctx, record, netns)
 }
 
-// attachAgain connects a running task to a network process that may not know it. Called with mu held.
+// attachAgain connects a running task to a network process that may not know it. The caller holds
+// mu.
 func (a *Agent) attachAgain(t *task) {
 	if a.cfg.Network == nil || a.life == nil || t.exec == nil || !t.record.GetSpec().OwnNetwork() || t.record.GetAddress() == "" || t.status.GetState().Ended() {
 		return
 	}
 	t.attached, t.plane = true, a.planes
 	life, record, exec := a.life, t.record, t.exec
-	if t.listening.GetReady() { // the record may be from before that, and the status of an adopted task, too
+	// The record, and the status of an adopted task, may date from before the task became ready.
+	if t.listening.GetReady() {
 		record = api.Shallow(record)
 		record.Status = api.Shallow(t.status)
 		record.Status.Ready = true
 	}
-	a.lives.Go(func() { // ends with life, or with the task
-		t.insist(life, "connecting task again", func() error {
+	a.lives.Go(func() { // ends on success, or when life or the task ends
+		t.insist(life, "reconnecting a task to the network", func() error {
 			netns := exec.Netns()
 			if netns == "" || t.ended() {
 				return nil
 			}
 			err := a.cfg.Network.Attach(life, record, netns)
 			if t.ended() {
-				t.detach(life) // it may have ended, and been taken out, meanwhile
+				t.detach(life) // the task may have been detached before Attach finished
 				return nil
 			}
 			return err
@@ -307,7 +332,8 @@ func (a *Agent) attachAgain(t *task) {
 	})
 }
 
-// detach disconnects the task. It does nothing if the node leaves the cluster, because then the whole network is removed.
+// detach disconnects the task. It does nothing while the node is leaving the cluster, because the
+// whole network is then removed.
 func (t *task) detach(ctx context.Context) {
 	t.a.mu.Lock()
 	attached := t.attached && !t.a.closed
@@ -326,7 +352,8 @@ func (t *task) detach(ctx context.Context) {
 	t.a.mu.Unlock()
 }
 
-// drain waits until a connected task gets no new connections. It does not wait if the task ends, or if the node leaves the cluster.
+// drain waits until a connected task gets no new connections. It does not wait if the task ends, or
+// if the node leaves the cluster.
 func (t *task) drain(ctx context.Context, ended <-chan struct{}) {
 	t.a.mu.Lock()
 	waits := t.attached && !t.a.closed
@@ -341,7 +368,7 @@ func (t *task) drain(ctx context.Context, ended <-chan struct{}) {
 	quiet := make(chan time.Time)
 	go func() { // ends with ctx
 		defer close(quiet)
-		_ = t.a.cfg.Network.Drain(ctx, t.id) // after an error, drainTime has to be enough
+		_ = t.a.cfg.Network.Drain(ctx, t.id) // after an error, only drainTime is waited for
 	}()
 	for _, over := range []<-chan time.Time{quiet, least.C} {
 		select {
@@ -354,15 +381,15 @@ func (t *task) drain(ctx context.Context, ended <-chan struct{}) {
 	}
 }
 
-// setReady stores what the network says about the ports of the task, and reports a change.
-// Called with mu held.
+// setReady stores the network's report on the task's ports, and reports any change to the managers.
+// The caller holds Agent.mu.
 func (t *task) setReady(r *api.TaskReady) {
 	t.listening = r
 	t.retell()
 }
 
-// silence says on which published ports of the task nothing listens; "" if there is no such port.
-// Called with mu held.
+// silence returns a message that lists the published ports on which the task does not listen, or ""
+// if there are none. The caller holds Agent.mu.
 func (t *task) silence() string {
 	if len(t.listening.GetSilent()) == 0 {
 		return ""

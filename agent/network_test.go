@@ -19,7 +19,7 @@ import (
 	"warden/store"
 )
 
-// fakeNetwork is the process that keeps a host's network, which outlives the agents that use it.
+// fakeNetwork simulates the network process of a host. It outlives the agents that use it.
 type fakeNetwork struct {
 	mu       sync.Mutex // guards the fields below
 	changed  chan struct{}
@@ -28,7 +28,8 @@ type fakeNetwork struct {
 	calls    []string
 	ready    map[string]bool
 	version  string
-	busy     time.Duration // how long new connections come to a task that is to stop
+	busy     time.Duration // how long a stopping task keeps receiving new connections
+	drains   int           // number of calls of Drain
 }
 
 var _ agent.Network = (*fakeNetwork)(nil)
@@ -96,6 +97,7 @@ func (n *fakeNetwork) Detach(_ context.Context, id string) error {
 func (n *fakeNetwork) Drain(ctx context.Context, _ string) error {
 	n.mu.Lock()
 	busy := n.busy
+	n.drains++
 	n.mu.Unlock()
 	select {
 	case <-time.After(busy):
@@ -135,7 +137,8 @@ func (n *fakeNetwork) has(id string) string {
 	return n.attached[id]
 }
 
-// connected returns a cluster whose node has a network, with a task in it, and one more network that no task of the node is in.
+// connected returns a cluster whose node has a network process. The task web is in the network own,
+// and no task of the node is in the network other.
 func connected(t *testing.T) (c *cluster, n *fakeNetwork, web *api.Task, own, other *api.Network) {
 	n = newFakeNetwork()
 	own, other = &api.Network{Id: warden.NewID(), Name: "own", Zones: []string{"default"}}, &api.Network{Id: warden.NewID(), Name: "other", Zones: []string{"default"}}
@@ -202,7 +205,8 @@ func TestConnectedTask(t *testing.T) {
 	c.await("the task to leave the network", func() bool { return n.has(web.Id) == "" })
 }
 
-// TestConnectedTaskSurvives: neither the end of the daemon nor that of the network's process takes a task out, and a new process gets it again.
+// A task stays connected when the daemon or the network process restarts, and is attached to the
+// new network process.
 func TestConnectedTaskSurvives(t *testing.T) {
 	c, n, web, _, _ := connected(t)
 	stop := c.run()
@@ -224,13 +228,15 @@ func TestConnectedTaskSurvives(t *testing.T) {
 	n.change(func() { n.version, n.attached = "2", map[string]string{} })
 	c.await("a new process to get the task", func() bool { return n.has(web.Id) != "" })
 
-	start := time.Now()
-	if err := c.agent.StopAll(t.Context()); err != nil || time.Since(start) > 400*time.Millisecond {
-		t.Errorf("StopAll = %v after %s; a node that leaves does not wait for others", err, time.Since(start))
+	err := c.agent.StopAll(t.Context())
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err != nil || n.drains > 0 {
+		t.Errorf("StopAll = %v after %d calls of Drain; a node that leaves does not wait for others", err, n.drains)
 	}
 }
 
-// TestNetworkRefusals: tasks that may not be connected as they ask are rejected, and nothing else with them.
+// A task that may not have the network that it asks for is rejected. The other tasks still run.
 func TestNetworkRefusals(t *testing.T) {
 	var bare, shares, asked, fine *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {

@@ -8,18 +8,22 @@ import (
 	"warden/executor"
 )
 
-// Offline measures how long this node has heard no manager, against the limit of its zone. What it knows outlives the daemon. Safe for
-// concurrent use.
+// Offline tracks how long this node has been without contact to a manager, and compares that time
+// with the offline limit of its zone. Its state survives a restart of the daemon. Implementations
+// are safe for concurrent use.
 type Offline interface {
-	// Heard notes a word of a manager. It does not block.
+	// Heard records contact with a manager. It does not block.
 	Heard()
-	// SetLimit takes over the limit of the node's zone; 0: none. It is durable when SetLimit returns, unless the disk fails.
+	// SetLimit sets the offline limit of the node's zone, where 0 means no limit. The limit is on
+	// disk when SetLimit returns, unless the disk fails.
 	SetLimit(time.Duration)
-	// Await returns a cut that is not last as soon as there is one, also if ctx has ended; nil: ctx has ended before.
+	// Await blocks until there is a cut other than last, and returns it. It returns an existing cut
+	// even if ctx has already ended. It returns nil if ctx ends first.
 	Await(ctx context.Context, last *Cut) *Cut
 }
 
-// Cut is a time for which no manager was heard, from when it had lasted longer than the limit.
+// Cut describes a period without contact to a manager that exceeded the offline limit. At is the
+// time at which the limit was exceeded.
 type Cut struct {
 	At    time.Time
 	Limit time.Duration
@@ -35,12 +39,12 @@ func (forEver) Await(ctx context.Context, _ *Cut) *Cut {
 	return nil
 }
 
-// reason says why a task had to end.
+// reason returns the error text for a task that was stopped because of the cut.
 func (c *Cut) reason() string {
 	return fmt.Sprintf("the node had no contact with a manager for longer than %s, the offline limit of its zone", c.Limit)
 }
 
-// atOnce is a context that has ended, for what is to return at once.
+// atOnce is an already cancelled context, for calls that must not block.
 var atOnce = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -59,8 +63,9 @@ func (a *Agent) watchOffline(ctx context.Context, last *Cut) {
 	}
 }
 
-// cutOff has all tasks end, and wipes the values that this node holds for tasks to come. A session that hangs is ended: the next one brings
-// them again.
+// cutOff orders all tasks to stop, and wipes the secrets that this node holds for starting tasks.
+// It also ends any hanging session, so that the next session sends the secrets again. A nil cut is
+// a no-op.
 func (a *Agent) cutOff(cut *Cut) {
 	if cut == nil {
 		return
@@ -82,10 +87,11 @@ func (a *Agent) cutOff(cut *Cut) {
 	a.session, a.next = nil, nil
 	a.secrets.keep(nil)
 	a.mu.Unlock()
-	a.cfg.Logger.Warn("reached the offline limit of the zone: this node has heard no manager for too long, so it stops its tasks and wipes their secrets", "limit", cut.Limit, "tasks", ends)
+	a.cfg.Logger.Warn("reached the offline limit of the zone: this node has had no contact with a manager for too long, so it stops its tasks and wipes their secrets", "limit", cut.Limit, "tasks", ends)
 }
 
-// hadEnded reports whether the task was told to end because its node was cut off, and had ended before: nobody attended it then.
+// hadEnded reports whether the task was told to stop because of a cut, but had already exited while
+// no daemon supervised it.
 func (t *task) hadEnded() bool {
 	t.a.mu.Lock()
 	cut := t.cut
@@ -97,7 +103,8 @@ func (t *task) hadEnded() bool {
 	return err == nil
 }
 
-// endedByCut reports whether a task that had ended before did so because its node was cut off already: a former daemon has stopped it.
+// endedByCut reports whether the task exited after the node was cut off, which means that an
+// earlier daemon stopped it because of the cut.
 func (t *task) endedByCut(exit executor.Exit) bool {
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"warden/store"
 )
 
-// fakeOffline is what the daemon remembers, with a cut when the test says so.
+// fakeOffline is an agent.Offline that reports a cut whenever the test calls reach.
 type fakeOffline struct {
 	mu    sync.Mutex
 	heard int
@@ -45,7 +45,7 @@ func (f *fakeOffline) Await(ctx context.Context, last *agent.Cut) *agent.Cut {
 	}
 }
 
-// reach makes the limit be over.
+// reach simulates reaching the offline limit.
 func (f *fakeOffline) reach() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -56,8 +56,9 @@ func (f *fakeOffline) reach() {
 
 const cutReason = "no contact with a manager for longer than 1h0m0s"
 
-// TestOfflineLimit: the limit of the zone reaches the node, also when it changes. A node that is cut off for longer ends its tasks in their own time. With the
-// next session it says why, and gets the secrets of new tasks again.
+// The node learns its zone's offline limit, and any change to it. A node that is cut off for longer
+// stops its tasks with their own grace periods. In the next session it reports the reason, and
+// receives the secrets for new tasks again.
 func TestOfflineLimit(t *testing.T) {
 	var task, later *api.Task
 	offline := newFakeOffline()
@@ -110,7 +111,8 @@ func TestOfflineLimit(t *testing.T) {
 	c.awaitState(later.Id, api.TaskState_TASK_RUNNING)
 }
 
-// TestOfflineLimitInASession: a session that hangs when the limit is over ends, and the next one brings the secrets again that were wiped.
+// A session that hangs when the offline limit is reached is ended. The next session sends the wiped
+// secrets again.
 func TestOfflineLimitInASession(t *testing.T) {
 	var task, later *api.Task
 	offline := newFakeOffline()
@@ -126,12 +128,15 @@ func TestOfflineLimitInASession(t *testing.T) {
 	c.awaitState(task.Id, api.TaskState_TASK_RUNNING)
 	offline.reach()
 	c.await("the end of the session", func() bool { c.mu.Lock(); defer c.mu.Unlock(); return len(c.served) > 0 })
-	c.place(later) // while the other task takes its time to stop, so that the manager knows that the node has the secret
+	// The other task is still stopping, so the manager believes that the node already has the
+	// secret.
+	c.place(later)
 	c.awaitState(later.Id, api.TaskState_TASK_RUNNING)
 }
 
-// TestOfflineLimitAcrossRestarts: a daemon that starts when the limit is over ends the tasks that it finds before it dials, and tells those that ended for that
-// from one that had failed before.
+// A daemon that starts after the offline limit was reached stops the adopted tasks before it dials.
+// It distinguishes tasks that were stopped because of the limit from a task that had failed
+// earlier.
 func TestOfflineLimitAcrossRestarts(t *testing.T) {
 	var runs, stopped, failed *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -168,7 +173,8 @@ func TestOfflineLimitAcrossRestarts(t *testing.T) {
 	}
 }
 
-// TestNoticedBeforeTheLimit: a node that loses its manager without a word has the time to find another one before the shortest limit is over.
+// If a manager falls silent, the node has enough time to find another one before the shortest
+// offline limit is reached.
 func TestNoticedBeforeTheLimit(t *testing.T) {
 	if worst := agent.SilenceMax + warden.HandshakeTimeout + agent.DialBackoffMax; 2*worst > warden.OfflineLimitMin {
 		t.Errorf("a node may need %s to find another manager: the shortest offline limit, %s, is less than twice that", worst, warden.OfflineLimitMin)

@@ -9,7 +9,8 @@ import (
 	"warden/agent"
 )
 
-// TestOneLine: joined errors have line breaks, for which managers refuse all that a node says of itself.
+// Joined errors contain line breaks, which would make managers refuse the node's whole description.
+// OneLine must remove them.
 func TestOneLine(t *testing.T) {
 	for _, why := range []string{errors.Join(errors.New("not supported"), errors.New("not permitted")).Error(), strings.Repeat("ä", warden.LabelValueMax), "a\xffb\tc"} {
 		if err := warden.CheckText("the reason", agent.OneLine(why), warden.LabelValueMax); err != nil || agent.OneLine(why) == "" {

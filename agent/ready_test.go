@@ -8,8 +8,9 @@ import (
 	"warden/store"
 )
 
-// TestHealthCheckDecidesAlone: a healthy task takes connections although the network finds no
-// listener, and a task that listens takes none before it is healthy.
+// Only the health check decides whether a task that has one is ready. A healthy task takes
+// connections even if the network finds no listener, and a listening task takes none until it is
+// healthy.
 func TestHealthCheckDecidesAlone(t *testing.T) {
 	n := newFakeNetwork()
 	var deaf, slow *api.Task

@@ -7,10 +7,11 @@ import (
 	"warden"
 )
 
-// refreshPatience is how long a refresh takes at most that is not held up by the task's program.
+// refreshPatience is the longest that a refresh normally takes. After that, the agent reports that
+// the task's program is holding up the refresh.
 const refreshPatience = 5 * time.Second
 
-// poke has follow look at the record. Called with Agent.mu held.
+// poke wakes follow, so that it checks the task's record. The caller holds Agent.mu.
 func (t *task) poke() {
 	select {
 	case t.news <- struct{}{}:
@@ -18,8 +19,8 @@ func (t *task) poke() {
 	}
 }
 
-// follow gives the running task the versions of secrets and configs that its record names, whenever that has changed, until ctx ends or the task
-// is told to stop.
+// follow refreshes the secrets and configs of the running task whenever its record changes. It
+// returns when ctx ends or the task is told to stop.
 func (t *task) follow(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	settled := onClose(ctx, t.stop, cancel)
@@ -35,7 +36,8 @@ func (t *task) follow(ctx context.Context) {
 	}
 }
 
-// refresh brings the task to its record of now, and tells the managers.
+// refresh gives the task the versions of secrets and configs that its current record names, and
+// reports the result to the managers.
 func (t *task) refresh(ctx context.Context) error {
 	t.a.mu.Lock()
 	record := t.record

@@ -9,7 +9,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestRefresh: a task gets the newest versions of its secrets while it runs, after a start that took long, and from a daemon that was away.
+// A task gets the newest versions of its secrets while it runs, after a slow start, and after the
+// daemon was down during the rotation.
 func TestRefresh(t *testing.T) {
 	var web, slow *api.Task
 	var tls *api.Secret

@@ -7,17 +7,19 @@ import (
 	"warden/internal/sensitive"
 )
 
-// heldSecrets are the values of secrets and configs that this node was given, by "<secret id>@<version>", in memory alone. Safe for concurrent use.
+// heldSecrets holds the values of the secrets and configs that this node was given, keyed by
+// "<secret id>@<version>". The values are kept only in memory. It is safe for concurrent use.
 type heldSecrets struct {
-	mu     sync.Mutex // guards values; may be taken with Agent.mu held, never the other way round
+	// mu guards values. It may be locked while Agent.mu is held, but never the other way round.
+	mu     sync.Mutex
 	values map[string]sensitive.Bytes
 }
 
-// put holds a copy of the value.
+// put stores a copy of the value.
 func (h *heldSecrets) put(id string, value []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.wipe(id) // from an earlier session
+	h.wipe(id) // an earlier session may have sent the same version
 	h.values[id] = sensitive.New(bytes.Clone(value))
 }
 
@@ -39,7 +41,7 @@ func (h *heldSecrets) keep(ids map[string]bool) {
 	}
 }
 
-// wipe is drop with mu held.
+// wipe is like drop, but the caller holds mu.
 func (h *heldSecrets) wipe(id string) {
 	if value, held := h.values[id]; held {
 		value.Wipe()
@@ -47,7 +49,7 @@ func (h *heldSecrets) wipe(id string) {
 	}
 }
 
-// copy returns a copy of the value, which is the caller's to wipe, and whether the value is held.
+// copy returns a copy of the value, and whether the value is held. The caller must wipe the copy.
 func (h *heldSecrets) copy(id string) (copied sensitive.Bytes, held bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

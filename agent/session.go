@@ -16,35 +16,43 @@ import (
 	"warden/executor"
 )
 
-// callsMax bounds the calls of a manager at once: more than the logs that it reads of one node (dispatcher), so that there is
-// always room for the others.
+// callsMax limits the concurrent calls of a manager. It exceeds the number of logs that package
+// dispatcher reads from one node at once, so that other calls always have room.
 const callsMax = 1024
 
-// windowSize is how much a manager may send on a stream ahead of what is read: a set of assignments comes in a few round trips.
+// windowSize is the flow control window of a stream, in bytes. It is large enough for an assignment
+// set to arrive in a few round trips.
 const windowSize = 1 << 20
 
-// session is one connection to a manager, on which this node is the server. It is started and ended by Agent.serve.
+// session is one connection to a manager, on which this node is the server. It is started and ended
+// by Agent.serve.
 type session struct {
 	api.UnimplementedSessionServer
 	a       *Agent
 	manager string
-	number  uint64 // of two sessions the newer has the higher
-	zone    string // in this node's leaf
+	number  uint64 // a newer session has a higher number
+	zone    string // the zone in this node's leaf
 	since   time.Time
 
-	beats    chan struct{}          // capacity 1: a Describe came
-	over     chan struct{}          // closed by finish: streams return, the connection closes, the node redials
-	overOnce sync.Once              //
-	renewed  chan struct{}          // closed when a new leaf is installed: the node dials the next session, and serves this one until then
-	newLeaf  sync.Once              //
-	done     chan struct{}          // closed when the session has ended
-	evict    chan *api.EvictRequest // capacity 1: the first one
-	evicted  chan struct{}          // closed when all tasks are gone after an Evict
+	beats chan struct{} // signals a heartbeat; capacity 1
+	// over is closed by finish. The streams then return, the connection closes, and the node dials
+	// again.
+	over     chan struct{}
+	overOnce sync.Once
+	// renewed is closed when a new leaf is installed. The node then dials the next session, and
+	// serves this one until the next one takes over.
+	renewed chan struct{}
+	newLeaf sync.Once
+	done    chan struct{}          // closed when the session has ended
+	evict   chan *api.EvictRequest // holds the first eviction order; capacity 1
+	evicted chan struct{}          // closed when all tasks are gone after an Evict
 
-	fellSilent bool // it ended because the manager stopped answering; read after done
+	// fellSilent is true if the session ended because the manager stopped answering. Read it only
+	// after done is closed.
+	fellSilent bool
 
-	assigning chan struct{} // held by the one Assign stream that is served
-	assigned  Assignment    // used by that stream alone
+	assigning chan struct{} // semaphore that admits one Assign stream at a time
+	assigned  Assignment    // used only by the admitted Assign stream
 }
 
 func newSession(a *Agent, manager string) *session {
@@ -53,10 +61,11 @@ func newSession(a *Agent, manager string) *session {
 		renewed: make(chan struct{}), done: make(chan struct{}), evict: make(chan *api.EvictRequest, 1), evicted: make(chan struct{}), assigned: Assignment{NodeID: a.cfg.NodeID, OwnZone: zone}}
 }
 
-// finish ends the session in good order.
+// finish ends the session gracefully.
 func (s *session) finish() { s.overOnce.Do(func() { close(s.over) }) }
 
-// endedWell reports whether the next session may be opened without back-off: this one was finished here, or lasted.
+// endedWell reports whether the next session may be opened without backoff. That is the case if
+// this node ended or renewed the session, or if the session lasted longer than dialBackoffMax.
 func (s *session) endedWell() bool {
 	for _, c := range []chan struct{}{s.renewed, s.over} {
 		select {
@@ -68,7 +77,8 @@ func (s *session) endedWell() bool {
 	return time.Since(s.since) > dialBackoffMax
 }
 
-// enter makes s the session whose sets count, or, where there is one, its successor once it sends a set.
+// enter makes s the current session. If there already is one, s becomes its successor and takes
+// over when it delivers its first assignment set.
 func (a *Agent) enter(s *session) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -90,13 +100,15 @@ func (a *Agent) leave(s *session) {
 	}
 }
 
-// serve serves the manager on conn, which it closes, until conn or ctx ends, the manager falls silent, or the session is
-// finished. It returns the order where the node was removed, all tasks being gone then.
+// serve answers the manager's calls on conn until conn or ctx ends, the manager falls silent, or
+// the session is finished. It closes conn. If the node was evicted, serve stops all tasks and
+// returns the eviction order.
 func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *api.EvictRequest) {
 	lis := newOnce(conn)
 	server := grpc.NewServer(
 		grpc.MaxRecvMsgSize(warden.MessageMax), grpc.MaxSendMsgSize(warden.MessageMax), grpc.MaxHeaderListSize(8<<10),
-		grpc.StaticStreamWindowSize(windowSize), grpc.StaticConnWindowSize(2*windowSize), // fixed: see dispatcher/links.go
+		// The window sizes are static for the reason given in dispatcher/links.go.
+		grpc.StaticStreamWindowSize(windowSize), grpc.StaticConnWindowSize(2*windowSize),
 		grpc.MaxConcurrentStreams(callsMax), grpc.ReadBufferSize(4<<10), grpc.ConnectionTimeout(warden.HandshakeTimeout),
 		grpc.WaitForHandlers(true),
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
@@ -109,7 +121,7 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 	api.RegisterSessionServer(server, s)
 	a.enter(s)
 	served := make(chan struct{})
-	go func() { // ends with the listener, which server.Stop closes
+	go func() { // ends when server.Stop closes the listener
 		defer close(served)
 		server.Serve(lis)
 	}()
@@ -140,7 +152,7 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 			why, s.fellSilent = "the manager stopped answering", true
 		case <-lis.conn.closed:
 		case <-ctx.Done():
-			why = "the daemon stops"
+			why = "the daemon is stopping"
 		}
 		open = false
 	}
@@ -150,19 +162,21 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 	a.leave(s)
 	a.cfg.Logger.Info("closed session", "manager_id", s.manager, "reason", why)
 	if evict != nil && ctx.Err() != nil && len(a.Tasks()) > 0 {
-		evict = nil // the daemon stopped meanwhile; the next one is told again
+		// The daemon is stopping before all tasks are gone. The next daemon receives the order
+		// again.
+		evict = nil
 	}
 	return evict
 }
 
-// graceful lets the calls that run give their answers, for a second at most.
+// graceful stops the server, and gives running calls up to a second to finish.
 func graceful(server *grpc.Server) {
 	timer := time.AfterFunc(time.Second, server.Stop)
 	defer timer.Stop()
 	server.GracefulStop()
 }
 
-// Describe says what this node is.
+// Describe returns this node's description and time. The call also counts as a heartbeat.
 func (s *session) Describe(_ context.Context, req *api.DescribeRequest) (*api.DescribeReply, error) {
 	s.heard()
 	s.a.waits(req.GetNeedsApproval())
@@ -178,8 +192,8 @@ func (s *session) heard() {
 	}
 }
 
-// Assign takes assignment sets, and ends at the first that breaks a rule. A session may have one stream after the other; the
-// next waits for the end of the last.
+// Assign receives and applies assignment sets. It fails at the first set that breaks a rule. A
+// session may have several Assign streams in turn, and each waits until the previous one has ended.
 func (s *session) Assign(stream grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
 	select {
 	case s.assigning <- struct{}{}:
@@ -226,14 +240,15 @@ func (s *session) Assign(stream grpc.BidiStreamingServer[api.AssignmentSet, api.
 	}
 }
 
-// wipeSet zeroes the values in a set that was taken, or refused.
+// wipeSet zeroes the secret values in a set after it was applied or refused.
 func wipeSet(set *api.AssignmentSet) {
 	for _, m := range set.GetPutSecrets() {
 		clear(m.GetData())
 	}
 }
 
-// take checks the set and carries it out: it starts what is new and orders the end of what has to end.
+// take validates the set and applies it. It starts the new tasks and orders the removed ones to
+// stop.
 func (a *Agent) take(s *session, set *api.AssignmentSet) error {
 	if err := a.carryOut(s, set); err != nil {
 		return err
@@ -242,8 +257,9 @@ func (a *Agent) take(s *session, set *api.AssignmentSet) error {
 	return nil
 }
 
-// keep stores what the node has to know without a manager, unless another session has taken over: a manager that this node has left would have the
-// last word.
+// keep stores the offline limit and the list of managers, which the node needs while it has no
+// manager. It does nothing if another session has taken over, so that an old session cannot
+// overwrite newer values.
 func (a *Agent) keep(s *session, set *api.AssignmentSet) {
 	a.keeping.Lock()
 	defer a.keeping.Unlock()
@@ -262,11 +278,13 @@ func (a *Agent) keep(s *session, set *api.AssignmentSet) {
 func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if s == a.next { // it takes over
+	if s == a.next { // the new session takes over with its first set
 		a.session.finish()
 		a.session, a.next = s, nil
 	}
-	if a.parting != staying { // the manager may not know yet; the leader gives what is in the set to others
+	// A leaving node ignores the set. The manager may not know of the departure yet, and the leader
+	// will reassign the tasks.
+	if a.parting != staying {
 		return nil
 	}
 	if a.closed || a.session != s {
@@ -305,8 +323,9 @@ func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
 	return nil
 }
 
-// put makes the node have the task. One that it knows is never started again, only ordered to end; its state is told again,
-// since a manager that did not know the task yet has dropped what it was told before. Called with mu held.
+// put adds or updates a task. A known task is never started again, but it may be ordered to stop.
+// Its status is reported again, because a manager drops reports about tasks that it does not know
+// yet. The caller holds mu.
 func (a *Agent) put(record *api.Task) {
 	t := a.tasks[record.GetId()]
 	if t != nil && t.status != nil {
@@ -315,10 +334,12 @@ func (a *Agent) put(record *api.Task) {
 	if t == nil {
 		t = newTask(a, record.GetId(), record)
 		a.tasks[t.id] = t
-		if record.GetStatus().GetState().Ended() { // named for its log, which is not here
+		// An ended task is assigned only for the sake of its log, which this node does not have.
+		if record.GetStatus().GetState().Ended() {
 			t.status = api.Clone(record.GetStatus())
 		} else if record.GetDesiredState() == api.TaskState_TASK_RUNNING && record.GetStatus().GetState() >= api.TaskState_TASK_STARTING {
-			// It may have run here before the machine or its executor lost it.
+			// The task may have run here until the machine or the executor lost it, so it must not
+			// start again.
 			t.status = &api.TaskStatus{State: api.TaskState_TASK_FAILED, Message: "lost", Error: "the task is not on this node any more",
 				TimeNs: time.Now().UnixNano()}
 			a.tell(t)
@@ -329,7 +350,7 @@ func (a *Agent) put(record *api.Task) {
 		t.record = record
 		t.grace = graceOf(record)
 	}
-	if !named { // a former daemon has started it
+	if !named { // the task was adopted from an earlier daemon
 		a.attachAgain(t)
 	}
 	if record.GetDesiredState() == api.TaskState_TASK_SHUTDOWN {
@@ -343,11 +364,13 @@ func newTask(a *Agent, id string, record *api.Task) *task {
 	return &task{a: a, id: id, record: record, stop: make(chan struct{}), drop: make(chan struct{}), ill: make(chan struct{}), news: make(chan struct{}, 1), grace: graceOf(record)}
 }
 
-// reportsBytesMax is how many bytes of reports one message carries, but for its last report: below what a manager takes.
+// reportsBytesMax is the size at which a message of reports is sent. The last report may exceed it,
+// but the message stays below the size that a manager accepts.
 const reportsBytesMax = 128 << 10
 
-// Watch streams all states, then each change, and answers heartbeats. States that follow each other faster than the stream
-// takes them are skipped, the newest never.
+// Watch streams the status of every task, followed by each change, and answers heartbeats. If a
+// task changes faster than the stream can send, intermediate states are skipped. The newest state
+// is always sent.
 func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) error {
 	a := s.a
 	w := &watcher{wake: make(chan struct{}, 1), pending: map[string]*api.TaskStatus{}}
@@ -405,12 +428,14 @@ func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.Wa
 	}
 }
 
-// send sends what is pending. Of a node that leaves the cluster it says that alone: its tasks have not failed, and whoever ends with it is to be
-// replaced whatever its service says of tasks that end.
+// send sends the pending task states. A node that is leaving the cluster sends only its stage of
+// leaving. Its tasks have not failed, and they must be replaced regardless of their restart
+// condition.
 func (w *watcher) send(a *Agent, stream grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) error {
 	a.mu.Lock()
 	pending, parting := w.pending, a.parting
-	w.pending = map[string]*api.TaskStatus{} // also where it is empty: it is read below without the lock
+	// The map is replaced even if it is empty, because pending is read below without the lock.
+	w.pending = map[string]*api.TaskStatus{}
 	a.mu.Unlock()
 	if parting != staying {
 		return w.part(parting, stream)
@@ -418,7 +443,7 @@ func (w *watcher) send(a *Agent, stream grpc.BidiStreamingServer[api.WatchReques
 	return report(pending, stream)
 }
 
-// report sends states of tasks, in as many messages as it takes.
+// report sends the task states, split into as many messages as needed.
 func report(pending map[string]*api.TaskStatus, stream grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) error {
 	reply, size := &api.WatchReply{}, 0
 	for _, id := range slices.Sorted(maps.Keys(pending)) {
@@ -437,8 +462,9 @@ func report(pending map[string]*api.TaskStatus, stream grpc.BidiStreamingServer[
 	return stream.Send(reply)
 }
 
-// Renew makes a new key and returns its CSR; over a session that has brought a leaf it makes no other. A manager that missed the
-// answer to Install would have the key of that leaf replaced in the node's record, and the node has no older one.
+// Renew creates a new key and returns its CSR. It refuses if this session has already delivered a
+// leaf. Otherwise a manager that missed the answer to Install would replace that leaf's key in the
+// node's record, and the node has no older leaf to fall back on.
 func (s *session) Renew(_ context.Context, req *api.RenewRequest) (*api.RenewReply, error) {
 	select {
 	case <-s.renewed:
@@ -453,7 +479,7 @@ func (s *session) Renew(_ context.Context, req *api.RenewRequest) (*api.RenewRep
 	return &api.RenewReply{Csr: csr}, nil
 }
 
-// Install stores the new leaf, answers, and has the next session opened, which uses it.
+// Install stores the new leaf, and makes the agent open a new session that uses it.
 func (s *session) Install(_ context.Context, req *api.InstallRequest) (*api.InstallReply, error) {
 	if err := s.a.cfg.Install(req); err != nil {
 		return nil, warden.Wrap("installing the leaf", err)
@@ -462,7 +488,8 @@ func (s *session) Install(_ context.Context, req *api.InstallRequest) (*api.Inst
 	return &api.InstallReply{}, nil
 }
 
-// Logs streams the log of one task. The manager names it in errors.
+// Logs streams the log of one task. Its errors do not name the task, because the manager adds the
+// name.
 func (s *session) Logs(req *api.LogsRequest, stream grpc.ServerStreamingServer[api.LogChunk]) error {
 	if req.GetTail() > warden.TailLogMax {
 		return warden.Errorf(warden.CodeTooLarge, "", "one call returns at most the last %d lines", warden.TailLogMax)
@@ -494,7 +521,7 @@ func (s *session) Logs(req *api.LogsRequest, stream grpc.ServerStreamingServer[a
 	})
 	select {
 	case <-s.over:
-		if err != nil { // the log goes on, over the next session
+		if err != nil { // the log is not finished, and can be resumed in the next session
 			return warden.Errorf(warden.CodeUnavailable, "", "the session has ended")
 		}
 	default:
@@ -502,11 +529,12 @@ func (s *session) Logs(req *api.LogsRequest, stream grpc.ServerStreamingServer[a
 	return err
 }
 
-// Evict stops and wipes all, answers if the manager still listens, and lets Run end.
+// Evict stops and wipes all tasks and secrets, replies if the manager is still listening, and makes
+// Run return.
 func (s *session) Evict(ctx context.Context, req *api.EvictRequest) (*api.EvictReply, error) {
 	if req.GetNodeId() != s.a.cfg.NodeID {
 		s.a.cfg.Logger.Error("refused an eviction order for another node", "manager_id", s.manager)
-		return nil, warden.Errorf(warden.CodeForeign, "evicting", "it names another node")
+		return nil, warden.Errorf(warden.CodeForeign, "evicting", "the eviction order is for another node")
 	}
 	select {
 	case s.evict <- req:
@@ -514,10 +542,15 @@ func (s *session) Evict(ctx context.Context, req *api.EvictRequest) (*api.EvictR
 	}
 	select {
 	case <-s.evicted:
-		return &api.EvictReply{}, nil
 	case <-s.over:
-		return nil, warden.Errorf(warden.CodeUnavailable, "evicting", "the session has ended")
 	case <-ctx.Done():
 		return nil, ctx.Err()
+	}
+	// An eviction also ends the session, so both channels may be closed.
+	select {
+	case <-s.evicted:
+		return &api.EvictReply{}, nil
+	default:
+		return nil, warden.Errorf(warden.CodeUnavailable, "evicting", "the session has ended")
 	}
 }

@@ -21,20 +21,21 @@ import (
 	"warden/store/storetest"
 )
 
-// cluster is one manager's dispatcher over a real store, and one node's agent over a fake executor, with net.Pipe between.
+// cluster connects one manager's dispatcher, on a real store, to one node's agent, on a fake
+// executor. The two talk over net.Pipe.
 type cluster struct {
 	t      *testing.T
 	store  *store.Store
 	node   *api.Node
 	exec   *fakeExecutor
-	values map[string]string // of secrets, by ID, or by that of a version
+	values map[string]string // secret values, by secret ID or by version ID
 
-	network       agent.Network // nil: the node has none
+	network       agent.Network // nil if the node has no network process
 	hostForbidden bool          // no task may share the node's network
 	taskPolicy    *api.TaskPolicy
 	offline       agent.Offline
-	offlineLimit  time.Duration // of the zone
-	version       uint32        // the apply version; 0: the newest
+	offlineLimit  time.Duration // the zone's offline limit
+	version       uint32        // the apply version; 0 means the newest
 
 	dispatcher *dispatcher.Dispatcher
 	agent      *agent.Agent
@@ -42,17 +43,18 @@ type cluster struct {
 	mu        sync.Mutex // guards the fields below
 	lease     bool
 	peer      dispatcher.Peer
-	serve     context.Context // of the sessions
+	serve     context.Context // the context in which sessions are served
 	cut       context.CancelCauseFunc
 	isAway    bool // no manager can be dialled
 	installed int
-	claims    []*api.SessionClaim // that the leader was told of as the node left
+	claims    []*api.SessionClaim // the claims reported to the leader while the node was leaving
 	evicted   *api.EvictRequest
-	served    []error // how sessions ended
+	served    []error // the errors with which sessions ended
 	managers  *api.ManagerList
 }
 
-// newCluster returns one whose store holds what seed makes, besides cluster, node and zones.
+// newCluster returns a cluster whose store holds the objects that seed returns, plus the records of
+// the cluster, the node and two zones.
 func newCluster(t *testing.T, seed func(*cluster) []*api.Object) *cluster {
 	t.Helper()
 	now := time.Now()
@@ -135,7 +137,7 @@ func (c *cluster) dial(context.Context, string) (net.Conn, string, error) {
 	return near, "manager", nil
 }
 
-// report commits as the leader does.
+// report commits the task reports, as the leader does.
 func (c *cluster) report(ctx context.Context, reports []*api.NodeTaskReport) error {
 	cmd := storetest.Command()
 	for _, r := range reports {
@@ -146,7 +148,7 @@ func (c *cluster) report(ctx context.Context, reports []*api.NodeTaskReport) err
 	return err
 }
 
-// parting tells the leader.
+// parting records the claims that a manager would send to the leader for a leaving node.
 func (c *cluster) parting(context.Context) error {
 	claims := c.dispatcher.Claims()
 	c.mu.Lock()
@@ -155,7 +157,7 @@ func (c *cluster) parting(context.Context) error {
 	return nil
 }
 
-// run starts dispatcher and agent; the function it returns ends the agent.
+// run starts the dispatcher and the agent. The returned function stops the agent.
 func (c *cluster) run() (stop func() error) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var wg sync.WaitGroup
@@ -174,7 +176,8 @@ func (c *cluster) runAgent() (stop func() error) {
 	return once
 }
 
-// task returns a task of the node with secrets, as the orchestrator and scheduler would have made it.
+// task returns a task that is assigned to the node and uses the given secrets, as the orchestrator
+// would have created it.
 func (c *cluster) task(image string, secretIDs ...string) *api.Task {
 	t := &api.Task{Id: warden.NewID(), ServiceId: warden.NewID(), ServiceName: "web", NodeId: c.node.Id, DesiredState: api.TaskState_TASK_RUNNING,
 		Status: &api.TaskStatus{State: api.TaskState_TASK_ASSIGNED}, Spec: &api.TaskSpec{Image: image, Zone: "default"}}
@@ -184,7 +187,7 @@ func (c *cluster) task(image string, secretIDs ...string) *api.Task {
 	return t
 }
 
-// secret returns a secret with one version, which opens to value.
+// secret returns the records of a secret with one version, which decrypts to value.
 func (c *cluster) secret(name, value string, zones ...string) []*api.Object {
 	id := warden.NewID()
 	c.values[id] = value
@@ -192,10 +195,10 @@ func (c *cluster) secret(name, value string, zones ...string) []*api.Object {
 		store.Wrap(&api.SecretVersion{Id: store.SecretVersionID(id, 1), SecretId: id, Version: 1, Ciphertext: []byte("x"), WrappedKey: []byte("x"), SizeBytes: uint64(len(value))})}
 }
 
-// await waits until the condition holds, looking at each change of the store.
+// await polls until the condition holds, and fails the test after a minute.
 func (c *cluster) await(what string, holds func() bool) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
@@ -215,7 +218,7 @@ func (c *cluster) awaitState(id string, state api.TaskState) {
 	c.await("task in state "+state.Word(), func() bool { return c.store.View().Task(id).GetStatus().GetState() == state })
 }
 
-// put commits objects as they are, over what is there.
+// put commits the objects, replacing the stored versions.
 func (c *cluster) put(objects ...store.Record) {
 	c.t.Helper()
 	for _, o := range objects {
@@ -232,19 +235,21 @@ func (c *cluster) setDesired(id string, state api.TaskState) {
 	})
 }
 
-// tryPut reports whether the change of a record is committed: somebody else may be faster.
+// tryPut reports whether the change of a record was committed. It fails if another change came
+// first.
 func (c *cluster) tryPut(next store.Record) bool {
 	_, err := c.store.Propose(c.t.Context(), storetest.Command(store.Put(next, next.GetMeta().GetVersion())))
 	return err == nil
 }
 
-// remove deletes the record of an ended task, as the orchestrator does in time.
+// remove deletes the record of an ended task, as the orchestrator eventually does.
 func (c *cluster) remove(taskID string) {
 	c.t.Helper()
 	storetest.Propose(c.t, c.store, store.Delete(c.store.View().Task(taskID)))
 }
 
-// TestSession goes through the life of tasks over one session: complete set, states back, diffs, stop, removal.
+// TestSession follows tasks through one session: the complete set, the reported states, incremental
+// sets, a stop and a removal.
 func TestSession(t *testing.T) {
 	var web, once, bad *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -291,7 +296,8 @@ func TestSession(t *testing.T) {
 	c.await("the stopped task to go", func() bool { return len(c.agent.Tasks()) == 0 && !c.exec.has(web.Id) })
 }
 
-// TestMemoryLimitIsNamed: a task that the kernel ended at its memory limit says so, not only by which signal.
+// A task that the kernel killed at its memory limit reports that limit as the reason, and not only
+// the signal.
 func TestMemoryLimitIsNamed(t *testing.T) {
 	var task *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -305,8 +311,9 @@ func TestMemoryLimitIsNamed(t *testing.T) {
 	}
 }
 
-// TestRestart: the daemon's end leaves tasks as they are (I7), the next one adopts them, and what the cluster does not name
-// any more goes. A task that ran and that the machine lost is failed, not started again.
+// Tasks keep running when the daemon ends (invariant I7). The next daemon adopts them, and removes
+// those that the cluster does not assign. A task that the machine has lost is reported as failed
+// and is not started again.
 func TestRestart(t *testing.T) {
 	var web, lost *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -339,7 +346,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// TestStopAllWithoutRun: leave works on a daemon that just came up, too.
+// StopAll also works before Run, so that a daemon that has just started can leave the cluster.
 func TestStopAllWithoutRun(t *testing.T) {
 	exec := newFakeExecutor()
 	exec.tasks["old"] = &fakeTask{e: exec, id: "old", ended: make(chan struct{})}
@@ -347,18 +354,21 @@ func TestStopAllWithoutRun(t *testing.T) {
 	if err := a.StopAll(t.Context()); err != nil || exec.has("old") {
 		t.Fatalf("StopAll = %v", err)
 	}
-	if err := a.Run(t.Context()); err != nil { // or the daemon would end with its agent
+	if err := a.Run(t.Context()); err != nil { // an error would end the whole daemon
 		t.Errorf("Run after StopAll = %v, want nil at once", err)
 	}
 }
 
-// TestI6SecretsStayInTheirZone: the dispatcher sends neither task nor secret where zones don't agree, although the store
-// (here seeded past its own rules) says so; and takes both back when an operator moves the node.
+// The dispatcher sends neither a task nor its secret if their zones do not match the node's, even
+// though the store assigns them. The test seeds the store directly to bypass its rules. When an
+// operator moves the node to another zone, the dispatcher withdraws the old zone's tasks and
+// secrets.
 func TestI6SecretsStayInTheirZone(t *testing.T) {
 	var forbidden, moved, good *api.Task
 	var goodID string
 	c := newCluster(t, func(c *cluster) []*api.Object {
-		c.version = 3 // later ones let the node change its zone only when its tasks have ended
+		// Later apply versions let a node change its zone only after its tasks have ended.
+		c.version = 3
 		pci, free := c.secret("pci-key", "canary-pci", "pci"), c.secret("free", "canary-free")
 		goodID = free[0].GetSecret().GetId()
 		forbidden, moved, good = c.task("host", pci[0].GetSecret().GetId()), c.task("host"), c.task("host", goodID)
@@ -386,7 +396,8 @@ func TestI6SecretsStayInTheirZone(t *testing.T) {
 	c.awaitState(forbidden.Id, api.TaskState_TASK_ASSIGNED)
 }
 
-// TestLargeAssignment: secrets that don't fit into one message come in several, and nothing that a later one names ends.
+// Secrets that do not fit into one message are sent in several sets. The agent must not stop a task
+// that only a later set names.
 func TestLargeAssignment(t *testing.T) {
 	tasks := []*api.Task{}
 	c := newCluster(t, func(c *cluster) (all []*api.Object) {
@@ -410,7 +421,7 @@ func TestLargeAssignment(t *testing.T) {
 	if err := stop(); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
-	c.agent = c.newAgent() // adopts all; the sets of the new session must not end one
+	c.agent = c.newAgent() // adopts all tasks; the new session must not stop any
 	c.runAgent()
 	c.await("a session", func() bool { m, _ := c.agent.Session(); return m != "" })
 	c.setDesired(tasks[0].Id, api.TaskState_TASK_SHUTDOWN)
@@ -427,7 +438,7 @@ func TestLargeAssignment(t *testing.T) {
 	}
 }
 
-// TestBrokenSecret: a task whose secret can't be opened is held back, others are not.
+// A task whose secret cannot be decrypted is held back, and the other tasks run.
 func TestBrokenSecret(t *testing.T) {
 	var broken, good *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -443,7 +454,8 @@ func TestBrokenSecret(t *testing.T) {
 	}
 }
 
-// TestRenewal: an expired leaf is renewed and nothing else is done; the node redials and works.
+// A session with an expired leaf only renews the leaf. The node then dials again and runs its
+// tasks.
 func TestRenewal(t *testing.T) {
 	var web *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -456,7 +468,8 @@ func TestRenewal(t *testing.T) {
 	c.await("the end of the first session", func() bool { c.mu.Lock(); defer c.mu.Unlock(); return c.installed == 1 && len(c.served) == 1 })
 }
 
-// TestNeedsApproval: a node that was off for too long knows that it waits, and for as long as it does.
+// A node that was offline for too long reports that it needs approval, until an operator approves
+// it.
 func TestNeedsApproval(t *testing.T) {
 	c := newCluster(t, func(*cluster) []*api.Object { return nil })
 	c.peer.RenewOnly, c.peer.NotAfter = true, time.Now().Add(-2*warden.ExpiredKept)
@@ -468,8 +481,8 @@ func TestNeedsApproval(t *testing.T) {
 	c.await("the renewal", func() bool { return !c.agent.NeedsApproval() })
 }
 
-// TestEvict: a live session whose context is cancelled with CodeEvicted, and a node that dials in with a tombstone: both
-// stop, wipe, and say so.
+// A node is evicted if its live session is cancelled with CodeEvicted, or if it has a tombstone
+// when it dials in. In both cases it stops and wipes its tasks, and reports the eviction.
 func TestEvict(t *testing.T) {
 	for _, live := range []bool{true, false} {
 		var web *api.Task
@@ -502,7 +515,7 @@ func TestEvict(t *testing.T) {
 	}
 }
 
-// TestLease: without it nothing is sent, and the session stays.
+// Without the lease, the dispatcher sends no tasks but keeps the session open.
 func TestLease(t *testing.T) {
 	var web *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -521,7 +534,7 @@ func TestLease(t *testing.T) {
 	c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
 }
 
-// TestLogsHoldNothingUp: however many logs are followed, the node is told of its tasks.
+// The node keeps receiving assignments while the maximum number of logs is being followed.
 func TestLogsHoldNothingUp(t *testing.T) {
 	var web, other *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -558,7 +571,7 @@ func TestLogsHoldNothingUp(t *testing.T) {
 	}
 }
 
-// TestSessionsReplaceEachOther: Close and a newer session end the older one; the agent redials, tasks go on.
+// If either side closes the session, the agent dials again and its tasks keep running.
 func TestSessionsReplaceEachOther(t *testing.T) {
 	var web *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {

@@ -13,7 +13,7 @@ import (
 	"warden/api"
 )
 
-// cutStream is a stream whose connection ends as a set comes.
+// cutStream is a stream whose connection ends just as a set arrives.
 type cutStream struct {
 	grpc.ServerStream
 	ctx context.Context
@@ -27,11 +27,12 @@ func (s *cutStream) Recv() (*api.AssignmentSet, error) {
 }
 func (s *cutStream) Send(*api.AssignmentAck) error { return s.ctx.Err() }
 
-// TestAssignEndsWithItsStream: a set that comes as the connection ends does not keep the session, and with it the daemon, for ever.
+// Assign must return if a set arrives just as the connection ends. Otherwise the session, and with
+// it the daemon, would hang forever.
 func TestAssignEndsWithItsStream(t *testing.T) {
 	a := agent.New(agent.Config{NodeID: warden.NewID(), Zone: func() string { return "default" }, Executor: newFakeExecutor(),
 		SetManagers: func(*api.ManagerList) {}, Logger: slog.New(slog.DiscardHandler)})
-	for range 100 { // what the agent sees first, the set or the end, is drawn
+	for range 100 { // it is random whether the agent sees the set or the end first
 		ctx, cut := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- a.Assign(&cutStream{ctx: ctx, cut: cut}) }()

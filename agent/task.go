@@ -15,40 +15,45 @@ import (
 	"warden/taskspec"
 )
 
-// Back-off of stopping and wiping a task, which is tried until it works.
+// Bounds of the backoff with which insist retries operations such as stopping and wiping a task.
 const (
 	wipeBackoffMin = 500 * time.Millisecond
 	wipeBackoffMax = 30 * time.Second
 )
 
-// task is one that this node has. Its life is one goroutine at a time (live).
+// task is a task on this node. At most one goroutine at a time drives it, in live.
 type task struct {
 	a    *Agent
 	id   string
-	stop chan struct{} // closed: it has to end
-	drop chan struct{} // closed: it has to end, and all of it has to go
-	ill  chan struct{} // closed: it is unhealthy
-	news chan struct{} // capacity 1: the record has changed
-	exec executor.Task // nil until it was started; written by live under Agent.mu, read by live, and under Agent.mu elsewhere
+	stop chan struct{} // closed when the task must stop
+	drop chan struct{} // closed when the task must stop and be wiped
+	ill  chan struct{} // closed when the task becomes unhealthy
+	news chan struct{} // signals a change of the record; capacity 1
+	// exec is nil until the task has started. live writes it under Agent.mu and may read it without
+	// the lock. All other readers hold Agent.mu.
+	exec executor.Task
 
 	// The fields below are guarded by Agent.mu.
-	record             *api.Task       // as assigned; nil for one that was adopted and not named yet
-	status             *api.TaskStatus // replaced, never changed
-	stopping, dropping bool            // the channels above are closed
+	record             *api.Task       // nil for an adopted task until a manager assigns it
+	status             *api.TaskStatus // replaced, never modified
+	stopping, dropping bool            // whether stop and drop are closed
 	grace              time.Duration
-	living             bool           // a goroutine runs live
-	settled            bool           // since it came, the manager has named all tasks of this node
-	attached           bool           // it was, or is being, connected to the network
-	plane              uint64         // Agent.planes when it was
-	listening          *api.TaskReady // what the network last said about its ports; nil: the network has never named it
-	refreshes          uint32         // of the record whose versions of secrets and configs it has
-	stale              string         // why it does not have those of its record yet
-	health             executor.Health
-	isIll              bool // ill is closed
-	cut                *Cut // it was told to end for this
+	living             bool // whether a goroutine is running live
+	// settled is true once the manager has named all tasks of this node since this task arrived.
+	settled   bool
+	attached  bool           // the task is connected to the network, or is being connected
+	plane     uint64         // value of Agent.planes when the task was attached
+	listening *api.TaskReady // the network's last report on the task's ports, or nil
+	// refreshes is the Refreshes counter of the record whose secrets and configs the task has.
+	refreshes uint32
+	stale     string // why the task lacks the versions that its record names
+	health    executor.Health
+	isIll     bool // whether ill is closed
+	cut       *Cut // the cut because of which the task was told to stop, or nil
 }
 
-// order makes the task end, and go where drop is set. Called with Agent.mu held.
+// order tells the task to stop. If drop is true, the task is also wiped and removed. The caller
+// holds Agent.mu.
 func (t *task) order(drop bool) {
 	if !t.stopping {
 		t.stopping = true
@@ -60,7 +65,7 @@ func (t *task) order(drop bool) {
 	}
 }
 
-// told reports whether the task has to end.
+// told reports whether the task has been told to stop.
 func (t *task) told() bool {
 	select {
 	case <-t.stop:
@@ -70,8 +75,9 @@ func (t *task) told() bool {
 	}
 }
 
-// live takes the task from where it is to its end and, when it is dropped, wipes it. It returns when the task is gone, or
-// with ctx: then the task stays as it is (I7), and live may be called again.
+// live drives the task from its current state to its end, and wipes it once it is dropped. It
+// returns when the task is removed or ctx ends. If ctx ends, the task stays as it is (invariant
+// I7), and live may be called again.
 func (t *task) live(ctx context.Context) {
 	if !t.ended() && t.exec == nil {
 		t.begin(ctx)
@@ -129,10 +135,14 @@ func (t *task) begin(ctx context.Context) {
 		}
 		t.retell()
 		t.a.mu.Unlock()
-		if health.State == executor.HealthUnchecked { // else it runs once it is healthy, as in Docker: see feel
+		// As in Docker, a task with a health check counts as running only once it is healthy. See
+		// feel.
+		if health.State == executor.HealthUnchecked {
 			t.set(api.TaskState_TASK_RUNNING, "running", "")
 		}
-	case ctx.Err() != nil: // nothing is left of it; the next daemon starts it, or says that it is lost where "starting" was reported
+	// The daemon is stopping, and the failed start left nothing behind. The next daemon starts the
+	// task, or reports it as lost if the manager has already seen the state "starting".
+	case ctx.Err() != nil:
 	case t.told():
 		t.set(api.TaskState_TASK_SHUTDOWN, "stopped while it was started", "")
 	case warden.CodeOf(err) == warden.CodeInvalid, warden.CodeOf(err) == warden.CodeTooLarge:
@@ -142,11 +152,14 @@ func (t *task) begin(ctx context.Context) {
 	}
 }
 
-// start has the executor start the task, unless it is told to stop meanwhile. No copy of a secret is left when it returns.
+// start starts the task in the executor, and cancels the start if the task is told to stop. It
+// wipes its copies of the secrets before it returns.
 func (t *task) start(ctx context.Context) (executor.Task, error) {
 	t.a.mu.Lock()
 	record, policy := t.record, t.a.taskPolicy
-	spec, err := t.spec(record) // with the lock held: the next record may come without the versions that this one names
+	// The spec is built under the lock, because the next assignment set may remove the secret
+	// versions that this record names.
+	spec, err := t.spec(record)
 	t.refreshes = record.GetRefreshes()
 	t.a.mu.Unlock()
 	defer wipe(spec)
@@ -174,7 +187,8 @@ func (t *task) start(ctx context.Context) (executor.Task, error) {
 	return t.a.cfg.Executor.Start(ctx, spec)
 }
 
-// onClose calls f when c is closed, unless ctx ends first; the function it returns waits for that to be settled.
+// onClose calls f in a goroutine when c is closed, unless ctx ends first. The returned function
+// waits for that goroutine to end.
 func onClose(ctx context.Context, c <-chan struct{}, f func()) (settled func()) {
 	done := make(chan struct{})
 	go func() { // ends with ctx at the latest
@@ -188,15 +202,16 @@ func onClose(ctx context.Context, c <-chan struct{}, f func()) (settled func()) 
 	return func() { <-done }
 }
 
-// attend waits for the running task's end and brings it about when it is ordered.
+// attend waits until the running task ends. It stops the task if the task is told to stop or
+// becomes unhealthy.
 func (t *task) attend(ctx context.Context) {
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	beside.Go(func() { t.follow(waitCtx) }) // ends with waitCtx
-	beside.Go(func() { t.check(waitCtx) })  // … or when the task is ill
-	over := make(chan struct{})             // closed after end was set
+	beside.Go(func() { t.check(waitCtx) })  // ends with waitCtx, or when the task is unhealthy
+	over := make(chan struct{})             // closed after the variable end is set
 	var end struct {
 		exit executor.Exit
 		err  error
@@ -238,7 +253,7 @@ func (t *task) attend(ctx context.Context) {
 	t.setExit(api.TaskState_TASK_SHUTDOWN, "stopped", "", end.exit)
 }
 
-// finish sets the state of a task that ended without being told to by a manager.
+// finish sets the final state of a task that ended without an order from a manager.
 func (t *task) finish(exit executor.Exit, err error) {
 	switch {
 	case err != nil:
@@ -258,14 +273,14 @@ func (t *task) finish(exit executor.Exit, err error) {
 	}
 }
 
-// insist calls f until it works or ctx ends.
+// insist retries f with backoff until it succeeds or ctx ends.
 func (t *task) insist(ctx context.Context, what string, f func() error) {
 	for backoff := wipeBackoffMin; ; backoff = min(2*backoff, wipeBackoffMax) {
 		err := f()
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		t.a.cfg.Logger.Error("failed at "+what, "task_id", t.id, "error", err)
+		t.a.cfg.Logger.Error("failed while "+what, "task_id", t.id, "error", err)
 		if !warden.Sleep(ctx, backoff) {
 			return
 		}
@@ -284,7 +299,8 @@ func (t *task) patience() time.Duration {
 	return t.grace
 }
 
-// set moves the task forward to the state and tells all watchers; a state that is not forward is ignored.
+// set advances the task to the state and notifies all watchers. It ignores a state that is not
+// later than the current one.
 func (t *task) set(state api.TaskState, message, problem string) {
 	t.setExit(state, message, problem, executor.Exit{})
 }
@@ -317,8 +333,10 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	t.a.cfg.Logger.Info("task changed state", "task_id", t.id, "state", state.Word(), "error", t.status.GetError())
 }
 
-// spec returns what the executor needs, with copies of the secrets and configs that are the caller's to wipe. Errors: CodeInvalid
-// where the task needs one that this node was not given; CodeTooLarge.
+// spec builds the executor's spec for the task. The spec holds copies of the secrets and configs,
+// which the caller must wipe. The caller holds Agent.mu. spec returns CodeInvalid if this node
+// lacks a secret, config or address that the task needs, and CodeTooLarge if the files exceed their
+// limit.
 func (t *task) spec(record *api.Task) (executor.Spec, error) {
 	s := record.GetSpec()
 	spec := executor.Spec{TaskID: record.GetId(), ServiceName: record.GetServiceName(), Program: s.Values(0).Program}
@@ -336,14 +354,15 @@ func (t *task) spec(record *api.Task) (executor.Spec, error) {
 		}
 	}
 	var err error
-	if spec.Secrets, err = t.files(s.GetSecrets(), "secret", modeDefault, warden.TaskSecretsMax); err == nil {
-		spec.Configs, err = t.files(s.GetConfigs(), "config", configModeDefault, warden.TaskConfigsMax)
+	if spec.Secrets, err = t.files(s.GetSecrets(), "secret", taskspec.SecretFileMode, warden.TaskSecretsMax); err == nil {
+		spec.Configs, err = t.files(s.GetConfigs(), "config", taskspec.ConfigFileMode, warden.TaskConfigsMax)
 	}
 	spec.Login = t.a.login(record.GetLogin())
 	return spec, err
 }
 
-// files returns what the references mean, as far as there was no error.
+// files returns copies of the secrets or configs that refs name. On an error it also returns the
+// copies made so far, so that the caller can wipe them.
 func (t *task) files(refs []*api.SecretReference, noun string, mode uint32, bytesMax int) (files []executor.SecretFile, err error) {
 	total := 0
 	for _, ref := range refs {
@@ -366,7 +385,8 @@ func wipe(spec executor.Spec) {
 	spec.Login.Password.Wipe()
 }
 
-// graceOf returns how long the task may take to stop. One that a former daemon has started and no manager has named takes its own time.
+// graceOf returns the task's grace period for stopping. An adopted task that no manager has
+// assigned has no record, and keeps the grace period with which it was started.
 func graceOf(record *api.Task) time.Duration {
 	if record == nil {
 		return executor.OwnGrace

@@ -8,7 +8,8 @@ import (
 	"warden/store"
 )
 
-// A node rejects tasks that its zone does not allow, whatever its manager has decided, and runs the others.
+// A node rejects tasks that its zone does not allow, even if its manager assigns them, and runs the
+// others.
 func TestTaskPolicy(t *testing.T) {
 	var ordinary, more, bound, fine *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {

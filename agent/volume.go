@@ -21,7 +21,7 @@ func (s *session) DeleteVolume(ctx context.Context, req *api.DeleteVolumeRequest
 		return nil, err
 	}
 	if name := s.a.volumeUser(req.GetName()); name != "" {
-		return nil, warden.Errorf(warden.CodeInUse, "", "task %s has it", name)
+		return nil, warden.Errorf(warden.CodeInUse, "", "task %s is using the volume", name)
 	}
 	s.a.cfg.Logger.Info("deleting volume", "manager_id", s.manager, "volume", req.GetName())
 	if err := volumes.RemoveVolume(ctx, req.GetName()); err != nil {
@@ -31,14 +31,15 @@ func (s *session) DeleteVolume(ctx context.Context, req *api.DeleteVolumeRequest
 	return &api.DeleteVolumeReply{}, nil
 }
 
-// volumeUser names a task that has the volume and has not ended; "": none.
+// volumeUser returns the name of a task that uses the volume and has not ended, or "" if there is
+// none.
 func (a *Agent) volumeUser(volume string) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, t := range a.tasks {
 		switch {
 		case t.status.GetState().Ended():
-		case t.record == nil: // of a former daemon: the manager has yet to say what it is
+		case t.record == nil: // an adopted task might use the volume; its spec is unknown
 			return t.id
 		case t.record.HasVolume(volume):
 			return t.record.Name()
@@ -47,8 +48,10 @@ func (a *Agent) volumeUser(volume string) string {
 	return ""
 }
 
-// awaitVolumes returns once the task may have its volumes. A manager gives it those of a task that is to end, or that it has given up while this node was
-// away: two databases at work on one folder would destroy it. false: the task was told to stop, or ctx has ended.
+// awaitVolumes waits until the task may use its volumes. A manager may assign the volume of a task
+// that is still stopping, or of a task that it gave up while this node was offline. Two databases
+// that write to one directory would corrupt it. awaitVolumes returns false if the task is told to
+// stop or ctx ends.
 func (t *task) awaitVolumes(ctx context.Context) bool {
 	for {
 		t.a.mu.Lock()
@@ -68,8 +71,9 @@ func (t *task) awaitVolumes(ctx context.Context) bool {
 	}
 }
 
-// volumesFree reports whether no task that ends, or may have to, has one of the task's volumes. Which tasks have to end is known when the manager has named all that this
-// node has to run. Called with Agent.mu held.
+// volumesFree reports whether the task's volumes are free of tasks that are stopping or may have to
+// stop. The node knows which tasks must stop only after the manager has named all its tasks, so no
+// volume is free before then. The caller holds Agent.mu.
 func (t *task) volumesFree() bool {
 	for name := range t.record.Volumes() {
 		if !t.settled {
@@ -84,7 +88,7 @@ func (t *task) volumesFree() bool {
 	return true
 }
 
-// settle notes that the manager has named all tasks of this node. Called with Agent.mu held.
+// settle records that the manager has named all tasks of this node. The caller holds Agent.mu.
 func (a *Agent) settle() {
 	for _, t := range a.tasks {
 		t.settled = true
@@ -92,7 +96,8 @@ func (a *Agent) settle() {
 	a.wake()
 }
 
-// wake has those look again who wait for a task to end or to be gone. Called with Agent.mu held.
+// wake wakes all goroutines that wait for a task to end or to be removed. The caller holds
+// Agent.mu.
 func (a *Agent) wake() {
 	close(a.changed)
 	a.changed = make(chan struct{})

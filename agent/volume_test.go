@@ -22,7 +22,7 @@ func (e *fakeExecutor) RemoveVolume(_ context.Context, name string) error {
 	return nil
 }
 
-// end has the task's program end by itself.
+// end simulates the task's program exiting by itself.
 func (e *fakeExecutor) end(id string) {
 	e.mu.Lock()
 	t := e.tasks[id]
@@ -30,7 +30,7 @@ func (e *fakeExecutor) end(id string) {
 	t.end(executor.Exit{})
 }
 
-// mounted returns a task with the volume data.
+// mounted returns a task that mounts the volume "data".
 func (c *cluster) mounted(image string) *api.Task {
 	t := c.task(image)
 	t.Spec.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data", Target: "/data"}}
@@ -38,11 +38,12 @@ func (c *cluster) mounted(image string) *api.Task {
 	return t
 }
 
-// place gives the node the task.
+// place assigns the task to the node.
 func (c *cluster) place(t *api.Task) { c.put(storetest.Placed(c.store.View().Task(t.Id), c.node.Id)) }
 
-// A task does not start while another one is ending that has the same volume: one that was told to, or one that the cluster gave up while the node was
-// away, of which a new daemon does not know what it has.
+// A task does not start while another task with the same volume is stopping. The other task may
+// have been told to stop. Or the cluster may have given it up while the node was offline, in which
+// case a new daemon does not know its volumes.
 func TestVolumeChangesHands(t *testing.T) {
 	var first, sharer, second, third *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {
@@ -55,7 +56,8 @@ func TestVolumeChangesHands(t *testing.T) {
 	})
 	stop := c.run()
 	c.awaitState(first.Id, api.TaskState_TASK_RUNNING)
-	c.awaitState(sharer.Id, api.TaskState_TASK_RUNNING) // neither is to end: they share
+	// neither task is stopping, so they share the volume
+	c.awaitState(sharer.Id, api.TaskState_TASK_RUNNING)
 
 	c.setDesired(first.Id, api.TaskState_TASK_SHUTDOWN)
 	waits := func(task, other *api.Task) {

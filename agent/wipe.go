@@ -7,7 +7,7 @@ import (
 	"warden/api"
 )
 
-// Wipe returns when nothing is left of the tasks that this node had.
+// Wipe waits until all tasks and secrets of this node are gone, and then removes its images.
 func (s *session) Wipe(ctx context.Context, _ *api.WipeRequest) (*api.WipeReply, error) {
 	for {
 		left, changed, err := s.remains()
@@ -15,7 +15,9 @@ func (s *session) Wipe(ctx context.Context, _ *api.WipeRequest) (*api.WipeReply,
 			return nil, err
 		}
 		if left == 0 {
-			// An image may have come with a login of the zone. An engine that is down does not hold up the move: `wardenctl image prune` does the same later.
+			// Images are removed because they may have been pulled with a login of the old zone. An
+			// engine that is down does not block the move, because `wardenctl image prune` can
+			// remove them later.
 			if _, err := s.Images(ctx, &api.ImagesRequest{Prune: true}); err != nil && warden.CodeOf(err) != warden.CodeUnsupported {
 				s.a.cfg.Logger.Warn("could not remove the images of the zone that this node leaves", "error", err)
 			}
@@ -27,17 +29,18 @@ func (s *session) Wipe(ctx context.Context, _ *api.WipeRequest) (*api.WipeReply,
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-s.over:
-			return nil, warden.Errorf(warden.CodeUnavailable, "", "the session ends")
+			return nil, warden.Errorf(warden.CodeUnavailable, "", "the session has ended")
 		}
 	}
 }
 
-// remains returns how many tasks have yet to be removed, and what is closed when that changes. Without any, no value of a secret or config is left either.
+// remains returns how many tasks have yet to be removed, and a channel that is closed when that
+// number may have changed. If no task remains, it also wipes all secrets and configs.
 func (s *session) remains() (left int, changed <-chan struct{}, err error) {
 	s.a.mu.Lock()
 	defer s.a.mu.Unlock()
 	if s.a.session != s || !s.assigned.Complete || len(s.assigned.Tasks) > 0 {
-		return 0, nil, warden.Errorf(warden.CodeConflict, "wiping this node", "it was not told to end all tasks")
+		return 0, nil, warden.Errorf(warden.CodeConflict, "wiping this node", "this session has not removed all tasks from the node")
 	}
 	if len(s.a.tasks) == 0 {
 		s.a.secrets.keep(nil)

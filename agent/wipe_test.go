@@ -12,7 +12,8 @@ import (
 	"warden/executor"
 )
 
-// TestWipe: the node answers when the last task and all that it had are gone, and refuses while it is to run one.
+// Wipe fails while a task is still assigned to the node. Otherwise it returns once the last task
+// and the images are gone.
 func TestWipe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
@@ -42,7 +43,7 @@ func TestWipe(t *testing.T) {
 	})
 }
 
-// withImages is an executor that notes when it is told to keep no image.
+// withImages is an executor that records whether it was told to remove all images.
 type withImages struct {
 	*fakeExecutor
 	pruned *atomic.Bool

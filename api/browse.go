@@ -7,19 +7,20 @@ import (
 	"strings"
 )
 
-// VolumeDriver is Docker's word for volumes that are folders of their nodes, as all are.
+// VolumeDriver is Docker's name for the driver of volumes that are directories on their node. All
+// of Warden's volumes are of this kind.
 const VolumeDriver = "local"
 
-// SecretNamesMax is how many services SecretUsers names.
+// SecretNamesMax is the maximum number of service names in SecretUsers.
 const SecretNamesMax = 3
 
-// filter is what one key of a list's filters means.
+// filter pairs a filter key, such as "name", with the function that matches a line against a value.
 type filter struct {
 	key  string
 	fits func(l *Line, want string) bool
 }
 
-// filters has the keys of each list, in the order in which help texts name them.
+// filters holds the filters for each kind of list, in the order in which help texts show them.
 var filters = map[Kind][]filter{
 	Kind_KIND_NODE: {
 		{"id", func(l *Line, want string) bool { return strings.HasPrefix(l.Object.GetNode().GetId(), want) }},
@@ -92,14 +93,15 @@ func hasPrefixFold(s, prefix string) bool {
 	return len(s) >= len(prefix) && strings.EqualFold(s[:len(prefix)], prefix)
 }
 
-// hasLabel reports whether the labels have "key", or "key=value".
+// hasLabel reports whether the labels match want, which is either "key" or "key=value".
 func hasLabel(labels map[string]string, want string) bool {
 	key, value, exact := strings.Cut(want, "=")
 	have, ok := labels[key]
 	return ok && (!exact || have == value)
 }
 
-// FilterKeys returns the keys that a list of the kind can be filtered by; none where there is no such list. Pure.
+// FilterKeys returns the keys by which a list of the given kind can be filtered. It returns nil if
+// the kind cannot be listed.
 func FilterKeys(kind Kind) []string {
 	var keys []string
 	for _, f := range filters[kind] {
@@ -108,8 +110,9 @@ func FilterKeys(kind Kind) []string {
 	return keys
 }
 
-// Fits reports whether a list of the kind that has these filters shows the line, by its object, whole, and the host name. A key that the
-// kind does not have fits nothing. Pure.
+// Fits reports whether the line matches all wanted filters in a list of the given kind. The line
+// must contain the complete record and, for tasks and volumes, the host name. A filter whose key is
+// unknown for the kind matches nothing.
 func (l *Line) Fits(kind Kind, wanted []*Filter) bool {
 	return !slices.ContainsFunc(wanted, func(w *Filter) bool {
 		i := slices.IndexFunc(filters[kind], func(f filter) bool { return f.key == w.GetKey() })
@@ -120,7 +123,8 @@ func (l *Line) Fits(kind Kind, wanted []*Filter) bool {
 // Name returns "service.slot".
 func (t *Task) Name() string { return fmt.Sprintf("%s.%d", t.GetServiceName(), t.GetSlot()) }
 
-// Reason returns why a task failed, or why it is not running yet; "" for one that runs. Pure.
+// Reason returns why the task failed, or why it is not running yet. It returns "" for a running
+// task.
 func (t *Task) Reason() string {
 	st := t.GetStatus()
 	switch {
@@ -136,9 +140,9 @@ func (t *Task) Reason() string {
 	return ""
 }
 
-// ShownDesiredState returns the desired state as users see it. The record of a task that has ended
-// for good keeps the desired state TASK_RUNNING, because the task still fills its slot. Users see
-// TASK_COMPLETE if such a task has done its work, and otherwise TASK_SHUTDOWN. Pure.
+// ShownDesiredState returns the desired state that users see. A task that has ended and will not be
+// restarted keeps the desired state TASK_RUNNING in its record, because the task still occupies its
+// slot. For such a task, users see TASK_COMPLETE if it completed, and TASK_SHUTDOWN otherwise.
 func (t *Task) ShownDesiredState() TaskState {
 	switch state := t.GetStatus().GetState(); {
 	case t.GetDesiredState() != TaskState_TASK_RUNNING || !state.Ended():
@@ -149,7 +153,9 @@ func (t *Task) ShownDesiredState() TaskState {
 	return TaskState_TASK_SHUTDOWN
 }
 
-// CompareTasks orders tasks as lists do: by service and slot, the newest task of a slot first. A change of a task never moves it. Pure.
+// CompareTasks orders tasks for lists: by service and slot, with the newest task of each slot
+// first. The order depends only on fields that never change, so an update never moves a task within
+// a list.
 func CompareTasks(a, b *Task) int {
 	return cmp.Or(cmp.Compare(a.GetServiceName(), b.GetServiceName()), cmp.Compare(a.GetServiceId(), b.GetServiceId()), cmp.Compare(a.GetSlot(), b.GetSlot()),
 		cmp.Compare(b.GetMeta().GetCreatedNs(), a.GetMeta().GetCreatedNs()), cmp.Compare(a.GetId(), b.GetId()))

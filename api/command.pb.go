@@ -21,12 +21,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Actor is who asked (I12).
+// Actor identifies the author of a command. Every change in the log has an author (invariant I12 in
+// the security documentation).
 type Actor struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // "uid", "node", "operator", "system"
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // the uid, the node ID, the operator, the part of the leader that acts by itself
-	Via           string                 `protobuf:"bytes,3,opt,name=via,proto3" json:"via,omitempty"`   // node ID of the manager that took the call
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of "uid", "node", "operator" and "system".
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Depending on kind: the UID, the node ID, the operator's name, or the component of the leader
+	// that acted on its own.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The node ID of the manager that received the call.
+	Via           string `protobuf:"bytes,3,opt,name=via,proto3" json:"via,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -82,13 +87,16 @@ func (x *Actor) GetVia() string {
 	return ""
 }
 
-// Command is one entry of the log: all of it applies, or none.
+// Command is one entry in the raft log. Its operations are applied atomically: either all of them
+// take effect, or none.
 type Command struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Actor         *Actor                 `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
-	RequestId     string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	TimeNs        int64                  `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // proposed by the leader: max(now, last committed)
-	Operations    []*Operation           `protobuf:"bytes,4,rep,name=operations,proto3" json:"operations,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Actor     *Actor                 `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The command time. The leader proposes its current time, or the time of the last committed
+	// command if that is later.
+	TimeNs        int64        `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Operations    []*Operation `protobuf:"bytes,4,rep,name=operations,proto3" json:"operations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -336,7 +344,8 @@ type Operation_AdvanceUpdate struct {
 }
 
 type Operation_RollBack struct {
-	RollBack *RollBack `protobuf:"bytes,7,opt,name=roll_back,json=rollBack,proto3,oneof"` // this and the next two: from apply version 4 on
+	// roll_back, count_nodes and rebalance require apply version 4.
+	RollBack *RollBack `protobuf:"bytes,7,opt,name=roll_back,json=rollBack,proto3,oneof"`
 }
 
 type Operation_CountNodes struct {
@@ -348,11 +357,13 @@ type Operation_Rebalance struct {
 }
 
 type Operation_WithdrawJoin struct {
-	WithdrawJoin *WithdrawJoin `protobuf:"bytes,20,opt,name=withdraw_join,json=withdrawJoin,proto3,oneof"` // from apply version 2 on
+	// Requires apply version 2.
+	WithdrawJoin *WithdrawJoin `protobuf:"bytes,20,opt,name=withdraw_join,json=withdrawJoin,proto3,oneof"`
 }
 
 type Operation_ResetTime struct {
-	ResetTime *ResetTime `protobuf:"bytes,21,opt,name=reset_time,json=resetTime,proto3,oneof"` // from apply version 5 on
+	// Requires apply version 5.
+	ResetTime *ResetTime `protobuf:"bytes,21,opt,name=reset_time,json=resetTime,proto3,oneof"`
 }
 
 func (*Operation_Put) isOperation_Of() {}
@@ -377,7 +388,8 @@ func (*Operation_WithdrawJoin) isOperation_Of() {}
 
 func (*Operation_ResetTime) isOperation_Of() {}
 
-// Put writes one object. expect is the version that the object must have now; 0: it must not exist.
+// Put writes one object. expect must equal the object's current version, or be 0 if the object must
+// not exist yet.
 type Put struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Object        *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
@@ -430,7 +442,7 @@ func (x *Put) GetExpect() uint64 {
 	return 0
 }
 
-// Delete removes one object. expect is the version that the object must have now.
+// Delete removes one object. expect must equal the object's current version.
 type Delete struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
@@ -491,8 +503,9 @@ func (x *Delete) GetExpect() uint64 {
 	return 0
 }
 
-// UseToken counts one use of a token. It is refused if the token is revoked, used up, or expired at the command's time.
-// It has no version, so concurrent joins do not conflict.
+// UseToken counts one use of a join token. The store refuses the operation if the token is revoked,
+// used up, or expired at the command time. The operation names no expected version, so that
+// concurrent joins do not conflict.
 type UseToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TokenId       string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
@@ -537,8 +550,9 @@ func (x *UseToken) GetTokenId() string {
 	return ""
 }
 
-// ReportTask moves the observed state of a task forward. Reports cross with commands. So a report is skipped, without an error, if the
-// task is gone or belongs to another node, or if the state is older.
+// ReportTask advances the observed state of a task. A report can race with other commands. The
+// store therefore skips the report, without an error, if the task is gone, belongs to another node,
+// or is already in a later state.
 type ReportTask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -599,8 +613,9 @@ func (x *ReportTask) GetStatus() *TaskStatus {
 	return nil
 }
 
-// DescribeNode stores what a node reports about itself, and the IP address that a manager saw. Empty fields change nothing. It is skipped if
-// the node is gone.
+// DescribeNode stores a node's description of itself, and the node's IP address as seen by a
+// manager. Empty fields leave the record unchanged. The store skips the operation if the node is
+// gone.
 type DescribeNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -661,15 +676,16 @@ func (x *DescribeNode) GetIp() string {
 	return ""
 }
 
-// AdvanceUpdate stores the progress of a service's update, from apply version 2 on. It is skipped if that update has ended, or if a newer
-// one has followed.
+// AdvanceUpdate stores the progress of a service's update. The store skips the operation if that
+// update has ended or a newer update has started. Requires apply version 2.
 type AdvanceUpdate struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // of the update
-	State         UpdateState            `protobuf:"varint,3,opt,name=state,proto3,enum=warden.v1.UpdateState" json:"state,omitempty"`
-	Steady        bool                   `protobuf:"varint,4,opt,name=steady,proto3" json:"steady,omitempty"`
-	Message       string                 `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	// Identifies the update; see UpdateStatus.index.
+	Index         uint64      `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	State         UpdateState `protobuf:"varint,3,opt,name=state,proto3,enum=warden.v1.UpdateState" json:"state,omitempty"`
+	Steady        bool        `protobuf:"varint,4,opt,name=steady,proto3" json:"steady,omitempty"`
+	Message       string      `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -739,13 +755,15 @@ func (x *AdvanceUpdate) GetMessage() string {
 	return ""
 }
 
-// RollBack gives a service the spec again that worked before its last update, with the versions of secrets and configs that its tasks had. The number of
-// tasks stays. expect is the version that the service must have now.
+// RollBack restores the spec that worked before a service's last update, including the versions of
+// secrets and configs that the tasks had then. The number of replicas does not change. expect must
+// equal the service's current version.
 type RollBack struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	Expect        uint64                 `protobuf:"varint,2,opt,name=expect,proto3" json:"expect,omitempty"`
-	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"` // why, where nobody asked for it
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Expect    uint64                 `protobuf:"varint,2,opt,name=expect,proto3" json:"expect,omitempty"`
+	// The reason for an automatic rollback. Empty if an operator requested the rollback.
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -801,8 +819,8 @@ func (x *RollBack) GetMessage() string {
 	return ""
 }
 
-// Rebalance begins an update of a service that changes no spec: tasks that other nodes should have move there. expect is the version that the service
-// must have now.
+// Rebalance starts an update that leaves the service's spec unchanged and moves tasks to the nodes
+// that the scheduler prefers. expect must equal the service's current version.
 type Rebalance struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
@@ -855,7 +873,8 @@ func (x *Rebalance) GetExpect() uint64 {
 	return 0
 }
 
-// CountNodes notes how many nodes fit a global service. It is skipped if the service is gone.
+// CountNodes stores the number of nodes that are eligible for a global service. The store skips the
+// operation if the service is gone.
 type CountNodes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
@@ -908,8 +927,9 @@ func (x *CountNodes) GetNodes() uint64 {
 	return 0
 }
 
-// WithdrawJoin takes back the join of a node that could not finish it. The node's ID is never used again, and the token gets its use back.
-// It is refused if a manager has ever had a session with the node.
+// WithdrawJoin undoes the join of a node that could not finish joining. The node's ID is never used
+// again, and the join does not count as a use of the token. The store refuses the operation if the
+// node has ever had a session with a manager.
 type WithdrawJoin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -954,8 +974,9 @@ func (x *WithdrawJoin) GetNodeId() string {
 	return ""
 }
 
-// ResetTime takes the time of the state back to the time of the command, together with all stored
-// times that are later. It revokes all join tokens and approvals. Only a local user can be its actor.
+// ResetTime sets the time of the replicated state back to the command time, and does the same with
+// every stored timestamp that is later. It revokes all join tokens and approvals. The actor must be
+// a local user.
 type ResetTime struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -992,14 +1013,18 @@ func (*ResetTime) Descriptor() ([]byte, []int) {
 	return file_command_proto_rawDescGZIP(), []int{13}
 }
 
-// Result is the result of applying a command. Those of the last requests are kept, so that a repeated request ID gets the same result.
+// Result is the outcome of applying a command. The store keeps the results of recent commands, so
+// that a retry with the same request ID gets the same result.
 type Result struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // empty: applied
-	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
-	Hint          string                 `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`
-	Versions      []uint64               `protobuf:"varint,5,rep,packed,name=versions,proto3" json:"versions,omitempty"` // of the objects put, in order of the operations; 0 for others
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// The error code, or empty if the command was applied.
+	Code string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	Hint string `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`
+	// One entry for each operation, in order: the new version of the object that the operation wrote,
+	// or 0 for other operations.
+	Versions      []uint64 `protobuf:"varint,5,rep,packed,name=versions,proto3" json:"versions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1069,16 +1094,20 @@ func (x *Result) GetVersions() []uint64 {
 	return nil
 }
 
-// SnapshotHeader starts a snapshot of the state; Objects and StoredResults follow, each length-delimited.
+// SnapshotHeader starts a snapshot of the replicated state. The header is followed by Object and
+// StoredResult messages, each prefixed with its length.
 type SnapshotHeader struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Format  uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
-	Index   uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	TimeNs  int64                  `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // last command time
-	Objects uint64                 `protobuf:"varint,4,opt,name=objects,proto3" json:"objects,omitempty"`
-	Results uint64                 `protobuf:"varint,5,opt,name=results,proto3" json:"results,omitempty"`
-	// Where the search for a free block, node number and port begins, so that freed ones are not used again soon. From apply version 3 on.
-	NextBlock      uint32 `protobuf:"varint,6,opt,name=next_block,json=nextBlock,proto3" json:"next_block,omitempty"` // IPv4 address as a number
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
+	Index  uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// The time of the last command.
+	TimeNs  int64  `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Objects uint64 `protobuf:"varint,4,opt,name=objects,proto3" json:"objects,omitempty"`
+	Results uint64 `protobuf:"varint,5,opt,name=results,proto3" json:"results,omitempty"`
+	// The next three fields say where the search for a free address block, node number and port
+	// starts, so that freed values are not reused soon. They require apply version 3. next_block is
+	// an IPv4 address as a number.
+	NextBlock      uint32 `protobuf:"varint,6,opt,name=next_block,json=nextBlock,proto3" json:"next_block,omitempty"`
 	NextNodeNumber uint32 `protobuf:"varint,7,opt,name=next_node_number,json=nextNodeNumber,proto3" json:"next_node_number,omitempty"`
 	NextPort       uint32 `protobuf:"varint,8,opt,name=next_port,json=nextPort,proto3" json:"next_port,omitempty"`
 	unknownFields  protoimpl.UnknownFields

@@ -70,14 +70,17 @@ func (Liveness) EnumDescriptor() ([]byte, []int) {
 	return file_control_proto_rawDescGZIP(), []int{0}
 }
 
-// ZoneStep is what a node that moves to another zone has to do next.
+// ZoneStep is the next step of a node that is moving to another zone.
 type ZoneStep int32
 
 const (
 	ZoneStep_ZONE_STEP_UNSPECIFIED ZoneStep = 0
-	ZoneStep_ZONE_STEP_DRAIN       ZoneStep = 1 // its tasks end
-	ZoneStep_ZONE_STEP_WIPE        ZoneStep = 2 // it removes what they had
-	ZoneStep_ZONE_STEP_REISSUE     ZoneStep = 3 // it is in the next zone, and gets its certificate for it
+	// The node's tasks are ending.
+	ZoneStep_ZONE_STEP_DRAIN ZoneStep = 1
+	// The node deletes what its tasks left behind.
+	ZoneStep_ZONE_STEP_WIPE ZoneStep = 2
+	// The node is in the new zone and is getting a certificate for that zone.
+	ZoneStep_ZONE_STEP_REISSUE ZoneStep = 3
 )
 
 // Enum value maps for ZoneStep.
@@ -124,11 +127,14 @@ func (ZoneStep) EnumDescriptor() ([]byte, []int) {
 }
 
 type ListRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
-	References    []string               `protobuf:"bytes,2,rep,name=references,proto3" json:"references,omitempty"`
-	Local         bool                   `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"`   // from the replica of the asked manager
-	States        bool                   `protobuf:"varint,4,opt,name=states,proto3" json:"states,omitempty"` // for nodes: only what the leader sees of them, without records; the references are IDs
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Kind       Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
+	References []string               `protobuf:"bytes,2,rep,name=references,proto3" json:"references,omitempty"`
+	// If true, the manager that receives the call answers from its own replica.
+	Local bool `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"`
+	// For nodes only. If true, the reply contains only the leader's NodeState of each node, without
+	// the records. The references must then be IDs.
+	States        bool `protobuf:"varint,4,opt,name=states,proto3" json:"states,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -192,12 +198,16 @@ func (x *ListRequest) GetStates() bool {
 }
 
 type ListReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Objects       []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
-	Nodes         []*NodeState           `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"` // for nodes: what the leader sees, in the order of objects
-	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	Uses          []*SecretUse           `protobuf:"bytes,4,rep,name=uses,proto3" json:"uses,omitempty"`         // for secrets and configs: their versions, by secret in the order of objects, oldest first
-	Networks      []*NetworkUse          `protobuf:"bytes,5,rep,name=networks,proto3" json:"networks,omitempty"` // for networks: the services in them, in the order of objects
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Objects []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	// For a list of nodes, the leader's view of each node, in the same order as objects.
+	Nodes []*NodeState `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Index uint64       `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	// For a list of secrets or configs, their versions. The versions are grouped by secret in the
+	// same order as objects, oldest version first.
+	Uses []*SecretUse `protobuf:"bytes,4,rep,name=uses,proto3" json:"uses,omitempty"`
+	// For a list of networks, the services in each network, in the same order as objects.
+	Networks      []*NetworkUse `protobuf:"bytes,5,rep,name=networks,proto3" json:"networks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,9 +279,10 @@ func (x *ListReply) GetNetworks() []*NetworkUse {
 
 // NetworkUse says which services are in a network.
 type NetworkUse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NetworkId     string                 `protobuf:"bytes,1,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
-	Services      []*NetworkMember       `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"` // by name
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	NetworkId string                 `protobuf:"bytes,1,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
+	// Sorted by name.
+	Services      []*NetworkMember `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -321,11 +332,12 @@ func (x *NetworkUse) GetServices() []*NetworkMember {
 }
 
 type NetworkMember struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	ServiceName   string                 `protobuf:"bytes,2,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
-	VirtualIp     string                 `protobuf:"bytes,3,opt,name=virtual_ip,json=virtualIp,proto3" json:"virtual_ip,omitempty"` // empty with DNSRR
-	Aliases       []string               `protobuf:"bytes,4,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId   string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	ServiceName string                 `protobuf:"bytes,2,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
+	// Empty with ENDPOINT_MODE_DNSRR.
+	VirtualIp     string   `protobuf:"bytes,3,opt,name=virtual_ip,json=virtualIp,proto3" json:"virtual_ip,omitempty"`
+	Aliases       []string `protobuf:"bytes,4,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -388,16 +400,19 @@ func (x *NetworkMember) GetAliases() []string {
 	return nil
 }
 
-// SecretUse is one version of a secret or config and who uses it.
+// SecretUse describes one version of a secret or config, and the services and tasks that use it.
 type SecretUse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SecretId      string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	CreatedNs     int64                  `protobuf:"varint,3,opt,name=created_ns,json=createdNs,proto3" json:"created_ns,omitempty"`
-	SizeBytes     uint64                 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	Current       bool                   `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
-	Services      []string               `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"` // names of services that pin it, or follow it while it is current
-	Tasks         uint32                 `protobuf:"varint,7,opt,name=tasks,proto3" json:"tasks,omitempty"`      // that have it and have not ended
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SecretId  string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	Version   uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	CreatedNs int64                  `protobuf:"varint,3,opt,name=created_ns,json=createdNs,proto3" json:"created_ns,omitempty"`
+	SizeBytes uint64                 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	Current   bool                   `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
+	// The names of the services that pin this version. For the current version, this includes the
+	// services that follow the current version.
+	Services []string `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
+	// The number of tasks that use this version and have not ended.
+	Tasks         uint32 `protobuf:"varint,7,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -481,15 +496,24 @@ func (x *SecretUse) GetTasks() uint32 {
 	return 0
 }
 
-// BrowseRequest asks for nodes by host name, services, secrets, configs or volumes by name, or tasks by service and slot, the newest of a slot first.
+// BrowseRequest asks for a sorted list. Nodes are sorted by host name. Services, secrets, configs
+// and volumes are sorted by name. Tasks are sorted by service and slot, with the newest task of
+// each slot first.
 type BrowseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
-	Local         bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`       // from the replica of the asked manager, as it is
-	Filters       []*Filter              `protobuf:"bytes,3,rep,name=filters,proto3" json:"filters,omitempty"`    // all must fit
-	Services      []string               `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`  // IDs: only these services, or tasks of them
-	Nodes         []string               `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`        // IDs: only these nodes, or tasks on them
-	Troubled      bool                   `protobuf:"varint,6,opt,name=troubled,proto3" json:"troubled,omitempty"` // tasks: only those with a reason why they failed or do not run yet
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
+	// If true, the manager answers from its replica at once, without catching up with the leader.
+	Local bool `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`
+	// A record must match all filters.
+	Filters []*Filter `protobuf:"bytes,3,rep,name=filters,proto3" json:"filters,omitempty"`
+	// Service IDs. If set, the list contains only these services, or only their tasks.
+	Services []string `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
+	// Node IDs. If set, the list contains only the tasks on these nodes. Allowed only for lists of
+	// tasks.
+	Nodes []string `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// If true, a list of tasks contains only the tasks that have a reason for having failed or for
+	// not running yet.
+	Troubled      bool `protobuf:"varint,6,opt,name=troubled,proto3" json:"troubled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -566,7 +590,8 @@ func (x *BrowseRequest) GetTroubled() bool {
 	return false
 }
 
-// Filter is a condition that lists know by the key that users type; any of the values may fit.
+// Filter is a condition on the records of a list. The key is the one that users type, such as
+// "name". A record matches if it matches any of the values.
 type Filter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -620,10 +645,13 @@ func (x *Filter) GetValues() []string {
 }
 
 type BrowseReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lines         []*Line                `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`       // of the state that these lines show
-	Outdated      bool                   `protobuf:"varint,3,opt,name=outdated,proto3" json:"outdated,omitempty"` // first piece: the list has a task, or a service with one, that is still to be replaced
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lines []*Line                `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
+	// The raft index of the state that these lines show.
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// In the first reply, true if any task in the whole list still has to be replaced, or if any
+	// listed service has such a task.
+	Outdated      bool `protobuf:"varint,3,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -679,16 +707,25 @@ func (x *BrowseReply) GetOutdated() bool {
 	return false
 }
 
-// Line is what a list shows of one record.
+// Line is the entry for one record in a list.
 type Line struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Object        *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`          // without what no list shows: certificates, and of what tasks run all but image, zone and a service's secrets
-	Node          *NodeState             `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`              // nodes
-	Rollout       *Rollout               `protobuf:"bytes,3,opt,name=rollout,proto3" json:"rollout,omitempty"`        // services
-	Hostname      string                 `protobuf:"bytes,4,opt,name=hostname,proto3" json:"hostname,omitempty"`      // tasks and volumes: of the node
-	Current       *bool                  `protobuf:"varint,5,opt,name=current,proto3,oneof" json:"current,omitempty"` // tasks: whether it is what its service asks for now; none where that is gone
-	Users         *SecretUsers           `protobuf:"bytes,6,opt,name=users,proto3" json:"users,omitempty"`            // secrets and configs
-	Services      []string               `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`      // volumes: names of the services whose tasks have it, or wait for it
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record, without the fields that lists never show. A node has no certificate. A task spec
+	// has only the image, the zone and, for a service, the secrets.
+	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// Set for nodes.
+	Node *NodeState `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// Set for services.
+	Rollout *Rollout `protobuf:"bytes,3,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	// For tasks and volumes, the host name of their node.
+	Hostname string `protobuf:"bytes,4,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// For tasks, whether the task matches its service's current spec. Absent if the service was
+	// removed.
+	Current *bool `protobuf:"varint,5,opt,name=current,proto3,oneof" json:"current,omitempty"`
+	// Set for secrets and configs.
+	Users *SecretUsers `protobuf:"bytes,6,opt,name=users,proto3" json:"users,omitempty"`
+	// For volumes, the names of the services whose tasks use the volume or wait for it.
+	Services      []string `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -772,13 +809,19 @@ func (x *Line) GetServices() []string {
 	return nil
 }
 
-// Rollout says how far a service's tasks are what it wants. It is derived from the records alone.
+// Rollout says how many of a service's tasks match its current spec. The numbers are computed from
+// the stored records alone.
 type Rollout struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Total         uint64                 `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"`     // slots that the service wants
-	Updated       uint64                 `protobuf:"varint,2,opt,name=updated,proto3" json:"updated,omitempty"` // slots whose task is the wanted one, whatever its state
-	Running       uint64                 `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"` // slots whose task runs, be it the wanted one or an older one
-	Done          uint64                 `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`       // slots whose task is the wanted one and runs, or has done its work and is not started again
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of slots that the service should have.
+	Total uint64 `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"`
+	// The number of slots whose task is up to date, in any state.
+	Updated uint64 `protobuf:"varint,2,opt,name=updated,proto3" json:"updated,omitempty"`
+	// The number of slots whose task runs, whether or not the task is up to date.
+	Running uint64 `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
+	// The number of slots whose task is up to date and either accepts connections or has completed
+	// and will not be restarted.
+	Done          uint64 `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -841,13 +884,16 @@ func (x *Rollout) GetDone() uint64 {
 	return 0
 }
 
-// SecretUsers sums up who uses a secret or config, in whatever version.
+// SecretUsers summarises the services and tasks that use any version of a secret or config.
 type SecretUsers struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Versions      uint32                 `protobuf:"varint,1,opt,name=versions,proto3" json:"versions,omitempty"`
-	Services      uint32                 `protobuf:"varint,2,opt,name=services,proto3" json:"services,omitempty"`
-	Names         []string               `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`  // of the first few services, by name
-	Tasks         uint32                 `protobuf:"varint,4,opt,name=tasks,proto3" json:"tasks,omitempty"` // that have not ended; counted where no service uses it
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Versions uint32                 `protobuf:"varint,1,opt,name=versions,proto3" json:"versions,omitempty"`
+	Services uint32                 `protobuf:"varint,2,opt,name=services,proto3" json:"services,omitempty"`
+	// The names of the first few services, in alphabetical order.
+	Names []string `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
+	// The number of tasks that use the secret and have not ended. Counted only if no service uses the
+	// secret.
+	Tasks         uint32 `protobuf:"varint,4,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -910,26 +956,38 @@ func (x *SecretUsers) GetTasks() uint32 {
 	return 0
 }
 
-// NodeState is what the leader holds in memory of a node.
+// NodeState is the information about a node that the leader keeps in memory.
 type NodeState struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	NodeId         string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Liveness       Liveness               `protobuf:"varint,2,opt,name=liveness,proto3,enum=warden.v1.Liveness" json:"liveness,omitempty"`
-	SessionManager string                 `protobuf:"bytes,3,opt,name=session_manager,json=sessionManager,proto3" json:"session_manager,omitempty"` // node ID of the manager that holds its session
-	SeenNs         int64                  `protobuf:"varint,4,opt,name=seen_ns,json=seenNs,proto3" json:"seen_ns,omitempty"`
-	Leader         bool                   `protobuf:"varint,5,opt,name=leader,proto3" json:"leader,omitempty"`
-	Reachable      bool                   `protobuf:"varint,6,opt,name=reachable,proto3" json:"reachable,omitempty"` // managers: reports to the leader
-	Raft           string                 `protobuf:"bytes,7,opt,name=raft,proto3" json:"raft,omitempty"`            // "voter", "nonvoter" or ""
-	Message        string                 `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
-	LockState      string                 `protobuf:"bytes,9,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`                        // managers: "unlocked", "resealing" or "old-key"
-	UnlockKeyId    string                 `protobuf:"bytes,10,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`               // managers: what its key file is sealed under; empty: in clear
-	DekGeneration  uint64                 `protobuf:"varint,11,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`          // managers: of its DEK
-	WaitsAt        string                 `protobuf:"bytes,12,opt,name=waits_at,json=waitsAt,proto3" json:"waits_at,omitempty"`                             // the IP address that the node connects from while its renewal waits for approval; empty: it does not wait
-	ZoneStep       ZoneStep               `protobuf:"varint,20,opt,name=zone_step,json=zoneStep,proto3,enum=warden.v1.ZoneStep" json:"zone_step,omitempty"` // unspecified: it does not move to another zone
-	ZoneTasks      uint32                 `protobuf:"varint,21,opt,name=zone_tasks,json=zoneTasks,proto3" json:"zone_tasks,omitempty"`                      // that have yet to end before it can move
-	RenewError     string                 `protobuf:"bytes,22,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`                    // why the last renewal of its session failed
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	NodeId   string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Liveness Liveness               `protobuf:"varint,2,opt,name=liveness,proto3,enum=warden.v1.Liveness" json:"liveness,omitempty"`
+	// The node ID of the manager that holds the node's session.
+	SessionManager string `protobuf:"bytes,3,opt,name=session_manager,json=sessionManager,proto3" json:"session_manager,omitempty"`
+	SeenNs         int64  `protobuf:"varint,4,opt,name=seen_ns,json=seenNs,proto3" json:"seen_ns,omitempty"`
+	Leader         bool   `protobuf:"varint,5,opt,name=leader,proto3" json:"leader,omitempty"`
+	// For managers, true if the manager has recently reported to the leader.
+	Reachable bool `protobuf:"varint,6,opt,name=reachable,proto3" json:"reachable,omitempty"`
+	// The node's role in raft: "voter", "nonvoter", or empty if the node is not a member.
+	Raft    string `protobuf:"bytes,7,opt,name=raft,proto3" json:"raft,omitempty"`
+	Message string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
+	// For managers: "unlocked", "resealing" or "old-key".
+	LockState string `protobuf:"bytes,9,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`
+	// For managers, the ID of the unlock key that seals the key file. Empty if the file is not
+	// sealed.
+	UnlockKeyId string `protobuf:"bytes,10,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	// For managers, the generation of the data encryption key (DEK).
+	DekGeneration uint64 `protobuf:"varint,11,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	// While the node's renewal waits for approval, the IP address from which the node connects.
+	// Otherwise empty.
+	WaitsAt string `protobuf:"bytes,12,opt,name=waits_at,json=waitsAt,proto3" json:"waits_at,omitempty"`
+	// Unspecified unless the node is moving to another zone.
+	ZoneStep ZoneStep `protobuf:"varint,20,opt,name=zone_step,json=zoneStep,proto3,enum=warden.v1.ZoneStep" json:"zone_step,omitempty"`
+	// The number of tasks that must end before the node can move to another zone.
+	ZoneTasks uint32 `protobuf:"varint,21,opt,name=zone_tasks,json=zoneTasks,proto3" json:"zone_tasks,omitempty"`
+	// The reason why the last certificate renewal in the node's session failed.
+	RenewError    string `protobuf:"bytes,22,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeState) Reset() {
@@ -1068,12 +1126,13 @@ func (x *NodeState) GetRenewError() string {
 }
 
 type ChangeReply struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Version        uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Index          uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	SilentManagers []string               `protobuf:"bytes,4,rep,name=silent_managers,json=silentManagers,proto3" json:"silent_managers,omitempty"` // did not acknowledge the change within the lease
-	Warnings       []string               `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Index   uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	// The managers that did not acknowledge the change within their lease.
+	SilentManagers []string `protobuf:"bytes,4,rep,name=silent_managers,json=silentManagers,proto3" json:"silent_managers,omitempty"`
+	Warnings       []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1188,15 +1247,21 @@ func (x *ReferenceRequest) GetReference() string {
 }
 
 type UpdateClusterRequest struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	LeafTtlNs         int64                  `protobuf:"varint,1,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`                                                        // 0: as before
-	Autolock          *bool                  `protobuf:"varint,2,opt,name=autolock,proto3,oneof" json:"autolock,omitempty"`                                                                       // absent: as before
-	UnlockRecipient   []byte                 `protobuf:"bytes,3,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`                                         // X25519 public key of a fresh unlock key, where autolock is turned on
-	AddressPoolsAdd   []string               `protobuf:"bytes,4,rep,name=address_pools_add,json=addressPoolsAdd,proto3" json:"address_pools_add,omitempty"`                                       // more prefixes for addresses of tasks and virtual IPs
-	PlacementStrategy PlacementStrategy      `protobuf:"varint,5,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"` // unspecified: as before
-	DataPathPort      uint32                 `protobuf:"varint,6,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`                                               // the first of the two UDP ports of the tunnels; 0: as before
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 0 keeps the current value.
+	LeafTtlNs int64 `protobuf:"varint,1,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`
+	// If absent, the setting is unchanged.
+	Autolock *bool `protobuf:"varint,2,opt,name=autolock,proto3,oneof" json:"autolock,omitempty"`
+	// The X25519 public key of a new unlock key. Needed when autolock is turned on.
+	UnlockRecipient []byte `protobuf:"bytes,3,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
+	// Additional IP prefixes for task addresses and virtual IPs.
+	AddressPoolsAdd []string `protobuf:"bytes,4,rep,name=address_pools_add,json=addressPoolsAdd,proto3" json:"address_pools_add,omitempty"`
+	// If unspecified, the strategy is unchanged.
+	PlacementStrategy PlacementStrategy `protobuf:"varint,5,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"`
+	// The first of the two UDP ports that the tunnels use. 0 keeps the current ports.
+	DataPathPort  uint32 `protobuf:"varint,6,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateClusterRequest) Reset() {
@@ -1272,8 +1337,9 @@ func (x *UpdateClusterRequest) GetDataPathPort() uint32 {
 }
 
 type RotateUnlockKeyRequest struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	UnlockRecipient []byte                 `protobuf:"bytes,1,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"` // X25519 public key of a fresh unlock key
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The X25519 public key of the new unlock key.
+	UnlockRecipient []byte `protobuf:"bytes,1,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1423,20 +1489,32 @@ func (*RequestIssuingRequest) Descriptor() ([]byte, []int) {
 	return file_control_proto_rawDescGZIP(), []int{18}
 }
 
-// RotateCARequest has its certificates in DER. Which fields it needs depends on the place.
+// RotateCARequest describes the new CA. The required fields depend on place. All certificates are
+// in DER.
 type RotateCARequest struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Place       RootPlace              `protobuf:"varint,1,opt,name=place,proto3,enum=warden.v1.RootPlace" json:"place,omitempty"`      // of the root key from now on
-	RootCert    []byte                 `protobuf:"bytes,2,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`          // in the state or an HSM it may be empty: the cluster makes one
-	Data        []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`                                  // secret. In the state: the key of root_cert, PKCS #8. In an HSM: the URI of the key
-	IssuingCert []byte                 `protobuf:"bytes,4,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"` // elsewhere: signed by root_cert, for the key of RequestIssuing
-	CrossCert   []byte                 `protobuf:"bytes,5,opt,name=cross_cert,json=crossCert,proto3" json:"cross_cert,omitempty"`       // optional: the same, signed by the root that is replaced
-	DeadlineNs  int64                  `protobuf:"varint,6,opt,name=deadline_ns,json=deadlineNs,proto3" json:"deadline_ns,omitempty"`   // from now; 0: the default
-	OnDeadline  OnDeadline             `protobuf:"varint,7,opt,name=on_deadline,json=onDeadline,proto3,enum=warden.v1.OnDeadline" json:"on_deadline,omitempty"`
-	RootChain   *RootChain             `protobuf:"bytes,8,opt,name=root_chain,json=rootChain,proto3" json:"root_chain,omitempty"` // optional: the CAs above root_cert
-	// Optional, for a root key in a file: the revocation list of root_cert. With the present root and without issuing_cert, only the list changes.
-	RootCrl       []byte `protobuf:"bytes,9,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
-	CrossCrl      []byte `protobuf:"bytes,10,opt,name=cross_crl,json=crossCrl,proto3" json:"cross_crl,omitempty"` // optional, beside cross_cert: the last revocation list of the root that is replaced
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Where the root key is kept after the rotation.
+	Place RootPlace `protobuf:"varint,1,opt,name=place,proto3,enum=warden.v1.RootPlace" json:"place,omitempty"`
+	// May be empty with ROOT_PLACE_STATE or ROOT_PLACE_HSM. The cluster then creates the certificate.
+	RootCert []byte `protobuf:"bytes,2,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
+	// This field is secret. With ROOT_PLACE_STATE, it is the private key of root_cert in PKCS #8.
+	// With ROOT_PLACE_HSM, it is the URI of the key.
+	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// With ROOT_PLACE_FILE or ROOT_PLACE_ORGANISATION, the certificate for the key that
+	// RequestIssuing generated, signed by root_cert.
+	IssuingCert []byte `protobuf:"bytes,4,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`
+	// Optional. A certificate for the same key as issuing_cert, signed by the old root.
+	CrossCert []byte `protobuf:"bytes,5,opt,name=cross_cert,json=crossCert,proto3" json:"cross_cert,omitempty"`
+	// The time from now until the deadline of the rotation, or 0 for the default.
+	DeadlineNs int64      `protobuf:"varint,6,opt,name=deadline_ns,json=deadlineNs,proto3" json:"deadline_ns,omitempty"`
+	OnDeadline OnDeadline `protobuf:"varint,7,opt,name=on_deadline,json=onDeadline,proto3,enum=warden.v1.OnDeadline" json:"on_deadline,omitempty"`
+	// Optional. The CAs above root_cert.
+	RootChain *RootChain `protobuf:"bytes,8,opt,name=root_chain,json=rootChain,proto3" json:"root_chain,omitempty"`
+	// Optional, with ROOT_PLACE_FILE. The revocation list of root_cert. If the request names the
+	// current root and has no issuing_cert, only the list is replaced.
+	RootCrl []byte `protobuf:"bytes,9,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
+	// Optional, together with cross_cert. The last revocation list of the old root.
+	CrossCrl      []byte `protobuf:"bytes,10,opt,name=cross_crl,json=crossCrl,proto3" json:"cross_crl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1578,8 +1656,10 @@ func (*RotateTunnelKeysRequest) Descriptor() ([]byte, []int) {
 }
 
 type ResetTimeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Force         bool                   `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"` // also if the root CA is not valid yet by the managers' clocks
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If true, the time is reset even if the root CA is not yet valid according to the managers'
+	// clocks.
+	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1622,11 +1702,13 @@ func (x *ResetTimeRequest) GetForce() bool {
 }
 
 type ResetTimeReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	FromNs        int64                  `protobuf:"varint,1,opt,name=from_ns,json=fromNs,proto3" json:"from_ns,omitempty"` // the cluster's time before; 0: it was not ahead, and nothing was changed
-	ToNs          int64                  `protobuf:"varint,2,opt,name=to_ns,json=toNs,proto3" json:"to_ns,omitempty"`       // the leader's clock
-	Done          []string               `protobuf:"bytes,3,rep,name=done,proto3" json:"done,omitempty"`
-	Todo          []string               `protobuf:"bytes,4,rep,name=todo,proto3" json:"todo,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster's time before the reset, or 0 if the time was not ahead and nothing was changed.
+	FromNs int64 `protobuf:"varint,1,opt,name=from_ns,json=fromNs,proto3" json:"from_ns,omitempty"`
+	// The time on the leader's clock.
+	ToNs          int64    `protobuf:"varint,2,opt,name=to_ns,json=toNs,proto3" json:"to_ns,omitempty"`
+	Done          []string `protobuf:"bytes,3,rep,name=done,proto3" json:"done,omitempty"`
+	Todo          []string `protobuf:"bytes,4,rep,name=todo,proto3" json:"todo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1690,14 +1772,16 @@ func (x *ResetTimeReply) GetTodo() []string {
 }
 
 type CreateTokenRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Role          Role                   `protobuf:"varint,1,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
-	Rotate        bool                   `protobuf:"varint,2,opt,name=rotate,proto3" json:"rotate,omitempty"`            // revoke all outstanding tokens of the role first
-	TtlNs         int64                  `protobuf:"varint,3,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"` // 0: the default
-	UsesMax       uint64                 `protobuf:"varint,4,opt,name=uses_max,json=usesMax,proto3" json:"uses_max,omitempty"`
-	Zone          string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
-	Hostname      string                 `protobuf:"bytes,6,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	Cidr          string                 `protobuf:"bytes,7,opt,name=cidr,proto3" json:"cidr,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Role  Role                   `protobuf:"varint,1,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	// If true, all outstanding tokens for the role are revoked first.
+	Rotate bool `protobuf:"varint,2,opt,name=rotate,proto3" json:"rotate,omitempty"`
+	// The lifetime of the token, or 0 for the default.
+	TtlNs         int64  `protobuf:"varint,3,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"`
+	UsesMax       uint64 `protobuf:"varint,4,opt,name=uses_max,json=usesMax,proto3" json:"uses_max,omitempty"`
+	Zone          string `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
+	Hostname      string `protobuf:"bytes,6,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Cidr          string `protobuf:"bytes,7,opt,name=cidr,proto3" json:"cidr,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1782,12 +1866,14 @@ func (x *CreateTokenRequest) GetCidr() string {
 }
 
 type CreateTokenReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // shown once
-	ExpiresNs     int64                  `protobuf:"varint,3,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
-	Revoked       uint32                 `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	Addresses     []string               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"` // of managers to join at
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The token, including its secret. The token cannot be retrieved later.
+	Token     string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	ExpiresNs int64  `protobuf:"varint,3,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
+	Revoked   uint32 `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// The addresses of the managers through which a node can join.
+	Addresses     []string `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1858,15 +1944,20 @@ func (x *CreateTokenReply) GetAddresses() []string {
 }
 
 type UpdateNodeRequest struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Reference       string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
-	Availability    Availability           `protobuf:"varint,2,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"` // unspecified: as before
-	LabelsAdd       map[string]string      `protobuf:"bytes,3,rep,name=labels_add,json=labelsAdd,proto3" json:"labels_add,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	LabelsRemove    []string               `protobuf:"bytes,4,rep,name=labels_remove,json=labelsRemove,proto3" json:"labels_remove,omitempty"`
-	Zone            string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`                                              // empty: as before
-	Role            Role                   `protobuf:"varint,6,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`                         // unspecified: as before
-	AddressesAdd    []string               `protobuf:"bytes,7,rep,name=addresses_add,json=addressesAdd,proto3" json:"addresses_add,omitempty"`          // IPv4 addresses of its host that tasks must not call
-	AddressesRemove []string               `protobuf:"bytes,8,rep,name=addresses_remove,json=addressesRemove,proto3" json:"addresses_remove,omitempty"` // of those that were added
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	// If unspecified, the availability is unchanged.
+	Availability Availability      `protobuf:"varint,2,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
+	LabelsAdd    map[string]string `protobuf:"bytes,3,rep,name=labels_add,json=labelsAdd,proto3" json:"labels_add,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	LabelsRemove []string          `protobuf:"bytes,4,rep,name=labels_remove,json=labelsRemove,proto3" json:"labels_remove,omitempty"`
+	// If empty, the zone is unchanged.
+	Zone string `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
+	// If unspecified, the role is unchanged.
+	Role Role `protobuf:"varint,6,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	// Additional IPv4 addresses of the node's host, to which tasks must not connect.
+	AddressesAdd []string `protobuf:"bytes,7,rep,name=addresses_add,json=addressesAdd,proto3" json:"addresses_add,omitempty"`
+	// Addresses to remove. Only addresses that an operator added can be removed.
+	AddressesRemove []string `protobuf:"bytes,8,rep,name=addresses_remove,json=addressesRemove,proto3" json:"addresses_remove,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2018,18 +2109,25 @@ func (x *RemoveNodeRequest) GetCompromised() bool {
 }
 
 type RemoveNodeReply struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Hostname       string                 `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	Role           Role                   `protobuf:"varint,3,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
-	Index          uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
-	Exposures      []*Exposure            `protobuf:"bytes,5,rep,name=exposures,proto3" json:"exposures,omitempty"`                      // with compromised, or where a manager was removed
-	AllSecrets     bool                   `protobuf:"varint,6,opt,name=all_secrets,json=allSecrets,proto3" json:"all_secrets,omitempty"` // a manager held every secret
-	SilentManagers []string               `protobuf:"bytes,7,rep,name=silent_managers,json=silentManagers,proto3" json:"silent_managers,omitempty"`
-	Done           []string               `protobuf:"bytes,8,rep,name=done,proto3" json:"done,omitempty"`                                             // what else was done: tokens revoked, keyset rotated, …
-	Todo           []string               `protobuf:"bytes,9,rep,name=todo,proto3" json:"todo,omitempty"`                                             // what the operator has to do
-	SecretsTodo    string                 `protobuf:"bytes,11,opt,name=secrets_todo,json=secretsTodo,proto3" json:"secrets_todo,omitempty"`           // the line of todo that is done once the secrets have new values
-	OlderExposures uint32                 `protobuf:"varint,10,opt,name=older_exposures,json=olderExposures,proto3" json:"older_exposures,omitempty"` // how many are left out because one message cannot hold all; exposures then has the newest version of each secret
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Hostname string                 `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Role     Role                   `protobuf:"varint,3,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	Index    uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	// The secret versions that the node received. Set if the node was compromised or was a manager.
+	Exposures []*Exposure `protobuf:"bytes,5,rep,name=exposures,proto3" json:"exposures,omitempty"`
+	// True if the node was a manager, and so had access to every secret.
+	AllSecrets     bool     `protobuf:"varint,6,opt,name=all_secrets,json=allSecrets,proto3" json:"all_secrets,omitempty"`
+	SilentManagers []string `protobuf:"bytes,7,rep,name=silent_managers,json=silentManagers,proto3" json:"silent_managers,omitempty"`
+	// The other actions that the cluster took, such as revoking tokens or rotating the keyset.
+	Done []string `protobuf:"bytes,8,rep,name=done,proto3" json:"done,omitempty"`
+	// The actions that the operator still has to take.
+	Todo []string `protobuf:"bytes,9,rep,name=todo,proto3" json:"todo,omitempty"`
+	// The entry of todo that asks to rotate secrets. A client that rotates them can omit this entry.
+	SecretsTodo string `protobuf:"bytes,11,opt,name=secrets_todo,json=secretsTodo,proto3" json:"secrets_todo,omitempty"`
+	// The number of exposures that were omitted because they do not fit into one message. In that
+	// case, exposures lists the newest version of each secret.
+	OlderExposures uint32 `protobuf:"varint,10,opt,name=older_exposures,json=olderExposures,proto3" json:"older_exposures,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2147,9 +2245,10 @@ type CreateZoneRequest struct {
 	HostNetworkForbidden bool                   `protobuf:"varint,2,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"`
 	HostPorts            []*HostPort            `protobuf:"bytes,3,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`
 	TaskPolicy           *TaskPolicy            `protobuf:"bytes,4,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`
-	OfflineLimitNs       int64                  `protobuf:"varint,5,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"` // as in Zone
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// See Zone.offline_limit_ns.
+	OfflineLimitNs int64 `protobuf:"varint,5,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CreateZoneRequest) Reset() {
@@ -2218,21 +2317,30 @@ func (x *CreateZoneRequest) GetOfflineLimitNs() int64 {
 }
 
 type UpdateZoneRequest struct {
-	state                protoimpl.MessageState `protogen:"open.v1"`
-	Reference            string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
-	HostNetworkForbidden *bool                  `protobuf:"varint,2,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3,oneof" json:"host_network_forbidden,omitempty"` // absent: as before
-	HostPortsRemove      []*HostPort            `protobuf:"bytes,3,rep,name=host_ports_remove,json=hostPortsRemove,proto3" json:"host_ports_remove,omitempty"`                       // removed before others are added
-	HostPortsAdd         []*HostPort            `protobuf:"bytes,4,rep,name=host_ports_add,json=hostPortsAdd,proto3" json:"host_ports_add,omitempty"`
-	Confinement          Confinement            `protobuf:"varint,5,opt,name=confinement,proto3,enum=warden.v1.Confinement" json:"confinement,omitempty"` // unspecified: as before
-	CapabilityAdd        []string               `protobuf:"bytes,6,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`    // as for a service: what is added is no longer dropped, and the other way round; "RESET" empties a list
-	CapabilityDrop       []string               `protobuf:"bytes,7,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"`
-	ImagesRemove         []string               `protobuf:"bytes,8,rep,name=images_remove,json=imagesRemove,proto3" json:"images_remove,omitempty"`                // removed before others are added
-	ImagesAdd            []string               `protobuf:"bytes,9,rep,name=images_add,json=imagesAdd,proto3" json:"images_add,omitempty"`                         // "*": any image, in place of the whole list
-	BindMountsRemove     []string               `protobuf:"bytes,10,rep,name=bind_mounts_remove,json=bindMountsRemove,proto3" json:"bind_mounts_remove,omitempty"` // removed before others are added
-	BindMountsAdd        []string               `protobuf:"bytes,11,rep,name=bind_mounts_add,json=bindMountsAdd,proto3" json:"bind_mounts_add,omitempty"`
-	OfflineLimitNs       *int64                 `protobuf:"varint,12,opt,name=offline_limit_ns,json=offlineLimitNs,proto3,oneof" json:"offline_limit_ns,omitempty"` // absent: as before; 0: none
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	// If absent, the setting is unchanged.
+	HostNetworkForbidden *bool `protobuf:"varint,2,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3,oneof" json:"host_network_forbidden,omitempty"`
+	// Removals are applied before host_ports_add.
+	HostPortsRemove []*HostPort `protobuf:"bytes,3,rep,name=host_ports_remove,json=hostPortsRemove,proto3" json:"host_ports_remove,omitempty"`
+	HostPortsAdd    []*HostPort `protobuf:"bytes,4,rep,name=host_ports_add,json=hostPortsAdd,proto3" json:"host_ports_add,omitempty"`
+	// If unspecified, the confinement is unchanged.
+	Confinement Confinement `protobuf:"varint,5,opt,name=confinement,proto3,enum=warden.v1.Confinement" json:"confinement,omitempty"`
+	// capability_add and capability_drop work as they do for a service. Adding a capability removes
+	// it from the drop list, and vice versa. "RESET" empties a list.
+	CapabilityAdd  []string `protobuf:"bytes,6,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`
+	CapabilityDrop []string `protobuf:"bytes,7,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"`
+	// Removals are applied before images_add.
+	ImagesRemove []string `protobuf:"bytes,8,rep,name=images_remove,json=imagesRemove,proto3" json:"images_remove,omitempty"`
+	// "*" replaces the whole list and allows any image.
+	ImagesAdd []string `protobuf:"bytes,9,rep,name=images_add,json=imagesAdd,proto3" json:"images_add,omitempty"`
+	// Removals are applied before bind_mounts_add.
+	BindMountsRemove []string `protobuf:"bytes,10,rep,name=bind_mounts_remove,json=bindMountsRemove,proto3" json:"bind_mounts_remove,omitempty"`
+	BindMountsAdd    []string `protobuf:"bytes,11,rep,name=bind_mounts_add,json=bindMountsAdd,proto3" json:"bind_mounts_add,omitempty"`
+	// If absent, the limit is unchanged. 0 removes the limit.
+	OfflineLimitNs *int64 `protobuf:"varint,12,opt,name=offline_limit_ns,json=offlineLimitNs,proto3,oneof" json:"offline_limit_ns,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
@@ -2350,12 +2458,14 @@ func (x *UpdateZoneRequest) GetOfflineLimitNs() int64 {
 }
 
 type CreateNetworkRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Zones         []string               `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"` // none: the default zone
-	Internal      bool                   `protobuf:"varint,4,opt,name=internal,proto3" json:"internal,omitempty"`
-	Subnet        string                 `protobuf:"bytes,5,opt,name=subnet,proto3" json:"subnet,omitempty"` // empty: addresses of the cluster's pools
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Labels map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// If empty, the network is in the default zone.
+	Zones    []string `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"`
+	Internal bool     `protobuf:"varint,4,opt,name=internal,proto3" json:"internal,omitempty"`
+	// If empty, the virtual IPs come from the cluster's address pools.
+	Subnet        string `protobuf:"bytes,5,opt,name=subnet,proto3" json:"subnet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2426,8 +2536,10 @@ func (x *CreateNetworkRequest) GetSubnet() string {
 }
 
 type DiagnoseNetworkRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Services      []string               `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"` // references: none, or the service that is called, or first its caller and then itself
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Up to two references to services. With none, all nodes are checked. With one, the paths to that
+	// service are checked. With two, the paths from the first service to the second are checked.
+	Services      []string `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2470,10 +2582,13 @@ func (x *DiagnoseNetworkRequest) GetServices() []string {
 }
 
 type DiagnoseNetworkReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Findings      []*NodeFinding         `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"` // none: nothing is wrong
-	Nodes         uint32                 `protobuf:"varint,2,opt,name=nodes,proto3" json:"nodes,omitempty"`      // that were asked
-	Notes         []*NodeFinding         `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`       // what an operator should know, though nothing is wrong
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The problems that were found. Empty if nothing is wrong.
+	Findings []*NodeFinding `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
+	// The number of nodes that were queried.
+	Nodes uint32 `protobuf:"varint,2,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// Observations that are not problems, but that an operator should know about.
+	Notes         []*NodeFinding `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2529,12 +2644,13 @@ func (x *DiagnoseNetworkReply) GetNotes() []*NodeFinding {
 	return nil
 }
 
-// NodeFinding is a finding, and the node that it is about.
+// NodeFinding is a finding together with the node that it concerns.
 type NodeFinding struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // empty: it is about the cluster
-	Hostname      string                 `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	Finding       *NetworkFinding        `protobuf:"bytes,3,opt,name=finding,proto3" json:"finding,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if the finding concerns the whole cluster.
+	NodeId        string          `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Hostname      string          `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Finding       *NetworkFinding `protobuf:"bytes,3,opt,name=finding,proto3" json:"finding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2635,10 +2751,12 @@ func (x *CreateServiceRequest) GetSpec() *ServiceSpec {
 }
 
 type UpdateServiceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // of the service, as the spec is based on it; if it has another one now, the call fails with a conflict
-	Spec          *ServiceSpec           `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	// The version of the service on which the new spec is based. If the service has changed since
+	// then, the call fails with a conflict.
+	Version       uint64       `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Spec          *ServiceSpec `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2747,9 +2865,10 @@ func (x *ScaleServiceRequest) GetReplicas() uint64 {
 }
 
 type NodeImagesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"` // of the node
-	Prune         bool                   `protobuf:"varint,2,opt,name=prune,proto3" json:"prune,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The reference to the node.
+	Reference     string `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	Prune         bool   `protobuf:"varint,2,opt,name=prune,proto3" json:"prune,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2799,9 +2918,11 @@ func (x *NodeImagesRequest) GetPrune() bool {
 }
 
 type ResolveImageRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Image         string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
-	Zone          string                 `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"` // of the service; empty: the default zone. Only registries whose images it allows are asked
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Image string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
+	// The zone of the service, or empty for the default zone. The manager queries only registries
+	// whose images the zone allows.
+	Zone          string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2851,10 +2972,13 @@ func (x *ResolveImageRequest) GetZone() string {
 }
 
 type ResolveImageReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Image         string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`         // "nginx:1.27@sha256:…"
-	Warning       string                 `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"`     // why it has no digest; empty: it has one, or needs none
-	Platforms     []string               `protobuf:"bytes,3,rep,name=platforms,proto3" json:"platforms,omitempty"` // "linux/amd64": those that it is made for; none: unknown
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The image with its digest, such as "nginx:1.27@sha256:…".
+	Image string `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
+	// The reason why the image has no digest. Empty if the image has a digest or needs none.
+	Warning string `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"`
+	// The platforms that the image was built for, such as "linux/amd64". Empty if they are unknown.
+	Platforms     []string `protobuf:"bytes,3,rep,name=platforms,proto3" json:"platforms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2911,9 +3035,11 @@ func (x *ResolveImageReply) GetPlatforms() []string {
 }
 
 type ExplainPlacementRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"` // of a service
-	Spec          *ServiceSpec           `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`           // of one that does not exist yet, in the place of a reference
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The reference to an existing service.
+	Reference string `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	// The spec of a service that does not exist yet. Set either this field or reference.
+	Spec          *ServiceSpec `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2963,9 +3089,12 @@ func (x *ExplainPlacementRequest) GetSpec() *ServiceSpec {
 }
 
 type ExplainPlacementReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Nodes         []*NodeVerdict         `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`                     // in the order in which they would get tasks, then those that do not fit: who comes nearest first
-	LeftOut       uint32                 `protobuf:"varint,2,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // so many more that one message cannot hold
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nodes that fit come first, in the order in which they would get tasks. The other nodes
+	// follow, starting with those that passed the most filters.
+	Nodes []*NodeVerdict `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// The number of nodes that were omitted because they do not fit into one message.
+	LeftOut       uint32 `protobuf:"varint,2,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3014,16 +3143,19 @@ func (x *ExplainPlacementReply) GetLeftOut() uint32 {
 	return 0
 }
 
-// NodeVerdict says whether a node would take a task.
+// NodeVerdict says whether a node would accept a task.
 type NodeVerdict struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Hostname      string                 `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	Zone          string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
-	Tasks         uint32                 `protobuf:"varint,4,opt,name=tasks,proto3" json:"tasks,omitempty"` // of the service that it has
-	Fits          bool                   `protobuf:"varint,5,opt,name=fits,proto3" json:"fits,omitempty"`
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`                              // why it does not fit
-	ReasonClass   string                 `protobuf:"bytes,7,opt,name=reason_class,json=reasonClass,proto3" json:"reason_class,omitempty"` // the same in one word, as in TaskStatus
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	NodeId   string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Hostname string                 `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Zone     string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The number of the service's tasks that the node already has.
+	Tasks uint32 `protobuf:"varint,4,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	Fits  bool   `protobuf:"varint,5,opt,name=fits,proto3" json:"fits,omitempty"`
+	// The reason why the node does not fit.
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The reason as one word; see TaskStatus.reason_class.
+	ReasonClass   string `protobuf:"bytes,7,opt,name=reason_class,json=reasonClass,proto3" json:"reason_class,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3176,11 +3308,15 @@ func (x *CreateSecretRequest) GetData() []byte {
 }
 
 type LogInRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Registry      string                 `protobuf:"bytes,1,opt,name=registry,proto3" json:"registry,omitempty"` // as for docker login; empty: docker.io
-	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
-	Zones         []string               `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"` // whose nodes may get the password; none: as before, or all
-	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`   // the password
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The registry, written as for `docker login`. Empty means docker.io.
+	Registry string `protobuf:"bytes,1,opt,name=registry,proto3" json:"registry,omitempty"`
+	User     string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// The zones whose nodes may receive the password. If empty, an existing login keeps its zones,
+	// and a new login allows all zones.
+	Zones []string `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"`
+	// The password.
+	Data          []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3296,12 +3432,14 @@ func (x *RotateSecretRequest) GetData() []byte {
 }
 
 type RotateSecretReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	Services      []string               `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`   // names of those whose tasks are replaced
-	Refreshed     []string               `protobuf:"bytes,5,rep,name=refreshed,proto3" json:"refreshed,omitempty"` // names of those whose running tasks get the new version in place
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Index   uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	// The names of the services whose tasks are replaced.
+	Services []string `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
+	// The names of the services whose running tasks get the new version in place.
+	Refreshed     []string `protobuf:"bytes,5,rep,name=refreshed,proto3" json:"refreshed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3372,10 +3510,11 @@ func (x *RotateSecretReply) GetRefreshed() []string {
 }
 
 type CreateVolumeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"` // reference; empty: the manager that was asked
-	Labels        map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The reference to the node. Empty means the manager that receives the call.
+	Node          string            `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Labels        map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3432,10 +3571,14 @@ func (x *CreateVolumeRequest) GetLabels() map[string]string {
 }
 
 type RemoveVolumeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"` // a name
-	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`           // reference; empty: the only node that has it
-	Force         bool                   `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`        // also if a task waits for it; and if its node does not answer: then the data stays there
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the volume.
+	Reference string `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	// The reference to the node. May be empty if only one node has a volume of this name.
+	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// If true, the volume is removed even if a task waits for it or its node does not answer. If the
+	// node does not answer, the data stays on the node.
+	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3604,35 +3747,47 @@ func (x *TaskProblem) GetReason() string {
 }
 
 type StatusReply struct {
-	state                protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId            string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId               string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	LeaderId             string                 `protobuf:"bytes,3,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"` // empty: none known
-	LeaderHostname       string                 `protobuf:"bytes,4,opt,name=leader_hostname,json=leaderHostname,proto3" json:"leader_hostname,omitempty"`
-	AppliedIndex         uint64                 `protobuf:"varint,5,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	CommitIndex          uint64                 `protobuf:"varint,6,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	Autolock             bool                   `protobuf:"varint,7,opt,name=autolock,proto3" json:"autolock,omitempty"`
-	Managers             uint32                 `protobuf:"varint,8,opt,name=managers,proto3" json:"managers,omitempty"`
-	ManagersReachable    uint32                 `protobuf:"varint,9,opt,name=managers_reachable,json=managersReachable,proto3" json:"managers_reachable,omitempty"`
-	Workers              uint32                 `protobuf:"varint,10,opt,name=workers,proto3" json:"workers,omitempty"`
-	WorkersReady         uint32                 `protobuf:"varint,11,opt,name=workers_ready,json=workersReady,proto3" json:"workers_ready,omitempty"`
-	TasksRunning         uint32                 `protobuf:"varint,12,opt,name=tasks_running,json=tasksRunning,proto3" json:"tasks_running,omitempty"`
-	TasksWanted          uint32                 `protobuf:"varint,13,opt,name=tasks_wanted,json=tasksWanted,proto3" json:"tasks_wanted,omitempty"`
-	Problems             []*TaskProblem         `protobuf:"bytes,14,rep,name=problems,proto3" json:"problems,omitempty"`         // tasks that should run and don't
-	Certificates         []string               `protobuf:"bytes,15,rep,name=certificates,proto3" json:"certificates,omitempty"` // near expiry, one line each
-	Unwell               []string               `protobuf:"bytes,16,rep,name=unwell,proto3" json:"unwell,omitempty"`             // why the cluster is unwell; empty: well
-	Notes                []string               `protobuf:"bytes,17,rep,name=notes,proto3" json:"notes,omitempty"`               // degraded by choice or kernel: secret mounts, old key, …
-	Secrets              uint32                 `protobuf:"varint,18,opt,name=secrets,proto3" json:"secrets,omitempty"`
-	Services             uint32                 `protobuf:"varint,19,opt,name=services,proto3" json:"services,omitempty"`
-	Nodes                []*NodeState           `protobuf:"bytes,20,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Facts                *Facts                 `protobuf:"bytes,21,opt,name=facts,proto3" json:"facts,omitempty"` // of the daemon that was asked
-	Networks             uint32                 `protobuf:"varint,22,opt,name=networks,proto3" json:"networks,omitempty"`
-	ServicesHostNetwork  uint32                 `protobuf:"varint,23,opt,name=services_host_network,json=servicesHostNetwork,proto3" json:"services_host_network,omitempty"`    // whose tasks use the host network, asked for or by default
-	ServicesNetworkUnset uint32                 `protobuf:"varint,24,opt,name=services_network_unset,json=servicesNetworkUnset,proto3" json:"services_network_unset,omitempty"` // whose tasks are on the engine's default bridge: images from before apply version 3
-	AddressPools         []string               `protobuf:"bytes,25,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                            // prefixes for the addresses of tasks and virtual IPs
-	DataPathPort         uint32                 `protobuf:"varint,40,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`                         // the first of the two UDP ports of the tunnels; 0: the default
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NodeId    string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Empty if no leader is known.
+	LeaderId          string `protobuf:"bytes,3,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
+	LeaderHostname    string `protobuf:"bytes,4,opt,name=leader_hostname,json=leaderHostname,proto3" json:"leader_hostname,omitempty"`
+	AppliedIndex      uint64 `protobuf:"varint,5,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	CommitIndex       uint64 `protobuf:"varint,6,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
+	Autolock          bool   `protobuf:"varint,7,opt,name=autolock,proto3" json:"autolock,omitempty"`
+	Managers          uint32 `protobuf:"varint,8,opt,name=managers,proto3" json:"managers,omitempty"`
+	ManagersReachable uint32 `protobuf:"varint,9,opt,name=managers_reachable,json=managersReachable,proto3" json:"managers_reachable,omitempty"`
+	Workers           uint32 `protobuf:"varint,10,opt,name=workers,proto3" json:"workers,omitempty"`
+	WorkersReady      uint32 `protobuf:"varint,11,opt,name=workers_ready,json=workersReady,proto3" json:"workers_ready,omitempty"`
+	TasksRunning      uint32 `protobuf:"varint,12,opt,name=tasks_running,json=tasksRunning,proto3" json:"tasks_running,omitempty"`
+	TasksWanted       uint32 `protobuf:"varint,13,opt,name=tasks_wanted,json=tasksWanted,proto3" json:"tasks_wanted,omitempty"`
+	// The tasks that should be running but are not.
+	Problems []*TaskProblem `protobuf:"bytes,14,rep,name=problems,proto3" json:"problems,omitempty"`
+	// One line for each certificate that is about to expire.
+	Certificates []string `protobuf:"bytes,15,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	// The reasons why the cluster is unhealthy. Empty if the cluster is healthy.
+	Unwell []string `protobuf:"bytes,16,rep,name=unwell,proto3" json:"unwell,omitempty"`
+	// Weaknesses that result from the configuration or from a kernel, such as the way secrets are
+	// mounted, or an old key.
+	Notes    []string     `protobuf:"bytes,17,rep,name=notes,proto3" json:"notes,omitempty"`
+	Secrets  uint32       `protobuf:"varint,18,opt,name=secrets,proto3" json:"secrets,omitempty"`
+	Services uint32       `protobuf:"varint,19,opt,name=services,proto3" json:"services,omitempty"`
+	Nodes    []*NodeState `protobuf:"bytes,20,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// The facts of the daemon that received the call.
+	Facts    *Facts `protobuf:"bytes,21,opt,name=facts,proto3" json:"facts,omitempty"`
+	Networks uint32 `protobuf:"varint,22,opt,name=networks,proto3" json:"networks,omitempty"`
+	// The number of services whose tasks use the host network, explicitly or by default.
+	ServicesHostNetwork uint32 `protobuf:"varint,23,opt,name=services_host_network,json=servicesHostNetwork,proto3" json:"services_host_network,omitempty"`
+	// The number of services whose tasks use the Docker Engine's default bridge. These services run
+	// images and were created before apply version 3.
+	ServicesNetworkUnset uint32 `protobuf:"varint,24,opt,name=services_network_unset,json=servicesNetworkUnset,proto3" json:"services_network_unset,omitempty"`
+	// The IP prefixes for task addresses and virtual IPs.
+	AddressPools []string `protobuf:"bytes,25,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`
+	// The first of the two UDP ports that the tunnels use, or 0 for the default.
+	DataPathPort  uint32 `protobuf:"varint,40,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
@@ -3847,16 +4002,21 @@ func (x *StatusReply) GetDataPathPort() uint32 {
 	return 0
 }
 
-// Facts is what a daemon counts and knows: the one source of the metrics and of `wardenctl status --json`. Counters and
-// histograms begin at 0 with the daemon's process, unless said otherwise. Nothing in it is secret.
+// Facts holds a daemon's counters and current state. It is the only source of the metrics and of
+// `wardenctl status --json`. Unless noted otherwise, counters and histograms start at 0 when the
+// daemon starts. Facts contains nothing secret.
 type Facts struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeNs        int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
-	Version       string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	Node          *NodeFacts             `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`       // in every state of the daemon
-	Manager       *ManagerFacts          `protobuf:"bytes,4,opt,name=manager,proto3" json:"manager,omitempty"` // where a manager runs
-	Cluster       *ClusterFacts          `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"` // where a manager runs: by its replica
-	Leader        *LeaderFacts           `protobuf:"bytes,6,opt,name=leader,proto3" json:"leader,omitempty"`   // while this manager leads
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TimeNs  int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Version string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Always set, whatever state the daemon is in.
+	Node *NodeFacts `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	// Set if the daemon runs a manager.
+	Manager *ManagerFacts `protobuf:"bytes,4,opt,name=manager,proto3" json:"manager,omitempty"`
+	// Set if the daemon runs a manager. The values come from the manager's own replica.
+	Cluster *ClusterFacts `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// Set while this manager is the leader.
+	Leader        *LeaderFacts `protobuf:"bytes,6,opt,name=leader,proto3" json:"leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3933,7 +4093,9 @@ func (x *Facts) GetLeader() *LeaderFacts {
 	return nil
 }
 
-// Histogram counts observations, in seconds. counts[i] are those of at most bounds[i] and more than bounds[i-1]; the rest are above all bounds.
+// Histogram counts durations, in seconds. counts[i] is the number of observations that are greater
+// than bounds[i-1] and at most bounds[i]. Observations above the last bound appear only in count
+// and sum_seconds.
 type Histogram struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bounds        []float64              `protobuf:"fixed64,1,rep,packed,name=bounds,proto3" json:"bounds,omitempty"`
@@ -4055,10 +4217,13 @@ func (x *TaskCount) GetCount() uint64 {
 }
 
 type RefusalCount struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Door          string                 `protobuf:"bytes,1,opt,name=door,proto3" json:"door,omitempty"` // "join", "node", "peer", "raft", "control"; "none" where no door was chosen
-	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // as in docs/errors.md
-	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The protocol that the refused client chose: "join", "node", "peer", "raft" or "control". The
+	// value is "none" if the client had not chosen one.
+	Door string `protobuf:"bytes,1,opt,name=door,proto3" json:"door,omitempty"`
+	// An error code from docs/errors.md.
+	Code          string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	Count         uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4115,10 +4280,12 @@ func (x *RefusalCount) GetCount() uint64 {
 }
 
 type RenewalCount struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"` // "age", "expired", "unfinished", "role", "zone", "issuer", "dek", "ttl", "other"
-	Result        string                 `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"` // "ok" or a code
-	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of "age", "expired", "unfinished", "role", "zone", "issuer", "dek", "ttl" and "other".
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// "ok" or an error code.
+	Result        string `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	Count         uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4175,9 +4342,11 @@ func (x *RenewalCount) GetCount() uint64 {
 }
 
 type ReasonCount struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"` // the last filter that kept a node out: "zone", "secret-zone", "down", "inactive", "ability", "network", "constraint", "port", "full", "cpu", "memory", "refused", "no-nodes", "other"
-	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The class of the last filter that rejected a node, such as "zone" or "memory".
+	// scheduler.Classes lists all values.
+	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Count         uint64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4226,24 +4395,36 @@ func (x *ReasonCount) GetCount() uint64 {
 	return 0
 }
 
-// NodeFacts is the daemon's own.
+// NodeFacts describes the daemon's own node.
 type NodeFacts struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	State           string                 `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`                                       // as InfoReply.state
-	Role            string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`                                         // empty: belongs to no cluster
-	LockState       string                 `protobuf:"bytes,3,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`              // managers: "locked", "old-key", "resealing", "unlocked"
-	UnlockKeyId     string                 `protobuf:"bytes,4,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`      // managers: what the key file is sealed under; empty: in clear
-	DekGeneration   uint64                 `protobuf:"varint,5,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"` // managers: of the DEK; 0: not known, as while locked
-	LeafNotBeforeNs int64                  `protobuf:"varint,6,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
-	LeafNotAfterNs  int64                  `protobuf:"varint,7,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
-	Session         bool                   `protobuf:"varint,8,opt,name=session,proto3" json:"session,omitempty"` // there is one with a manager
-	SessionSinceNs  int64                  `protobuf:"varint,9,opt,name=session_since_ns,json=sessionSinceNs,proto3" json:"session_since_ns,omitempty"`
-	Tasks           []*TaskCount           `protobuf:"bytes,10,rep,name=tasks,proto3" json:"tasks,omitempty"`                                          // on this node
-	Installs        []*RenewalCount        `protobuf:"bytes,11,rep,name=installs,proto3" json:"installs,omitempty"`                                    // leaves that this node was given; reason is empty
-	Connects        bool                   `protobuf:"varint,20,opt,name=connects,proto3" json:"connects,omitempty"`                                   // it can connect tasks to networks
-	NetworkTrouble  bool                   `protobuf:"varint,21,opt,name=network_trouble,json=networkTrouble,proto3" json:"network_trouble,omitempty"` // something is wrong with its network at present
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// See InfoReply.state.
+	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// Empty if the node belongs to no cluster.
+	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	// For managers: "locked", "old-key", "resealing" or "unlocked".
+	LockState string `protobuf:"bytes,3,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`
+	// For managers, the ID of the unlock key that seals the key file. Empty if the file is not
+	// sealed.
+	UnlockKeyId string `protobuf:"bytes,4,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	// For managers, the generation of the data encryption key (DEK). 0 means unknown, for example
+	// while the manager is locked.
+	DekGeneration   uint64 `protobuf:"varint,5,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	LeafNotBeforeNs int64  `protobuf:"varint,6,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
+	LeafNotAfterNs  int64  `protobuf:"varint,7,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
+	// True if the node has a session with a manager.
+	Session        bool  `protobuf:"varint,8,opt,name=session,proto3" json:"session,omitempty"`
+	SessionSinceNs int64 `protobuf:"varint,9,opt,name=session_since_ns,json=sessionSinceNs,proto3" json:"session_since_ns,omitempty"`
+	// The number of tasks on this node, by state.
+	Tasks []*TaskCount `protobuf:"bytes,10,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// The number of leaf certificates that this node received, by result. The reason is always empty.
+	Installs []*RenewalCount `protobuf:"bytes,11,rep,name=installs,proto3" json:"installs,omitempty"`
+	// True if the node can connect tasks to networks.
+	Connects bool `protobuf:"varint,20,opt,name=connects,proto3" json:"connects,omitempty"`
+	// True if the node's network currently has a problem.
+	NetworkTrouble bool `protobuf:"varint,21,opt,name=network_trouble,json=networkTrouble,proto3" json:"network_trouble,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeFacts) Reset() {
@@ -4367,28 +4548,42 @@ func (x *NodeFacts) GetNetworkTrouble() bool {
 	return false
 }
 
-// ManagerFacts is what one manager does.
+// ManagerFacts describes the activity of one manager.
 type ManagerFacts struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Ready             bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"` // has caught up with a leader
-	Lease             bool                   `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"` // may push to nodes
-	Refusals          []*RefusalCount        `protobuf:"bytes,3,rep,name=refusals,proto3" json:"refusals,omitempty"`
-	Handshakes        uint64                 `protobuf:"varint,4,opt,name=handshakes,proto3" json:"handshakes,omitempty"`   // under way
-	Connections       uint64                 `protobuf:"varint,5,opt,name=connections,proto3" json:"connections,omitempty"` // live and authenticated
-	Sessions          uint64                 `protobuf:"varint,6,opt,name=sessions,proto3" json:"sessions,omitempty"`       // of nodes, open here
-	Renewals          []*RenewalCount        `protobuf:"bytes,7,rep,name=renewals,proto3" json:"renewals,omitempty"`        // begun here
-	Dispatch          *Histogram             `protobuf:"bytes,8,opt,name=dispatch,proto3" json:"dispatch,omitempty"`        // from the commit of a placement to the node's acknowledgement
-	Rounds            *Histogram             `protobuf:"bytes,9,opt,name=rounds,proto3" json:"rounds,omitempty"`            // of the orchestrator, while this manager led
-	TasksPlaced       uint64                 `protobuf:"varint,10,opt,name=tasks_placed,json=tasksPlaced,proto3" json:"tasks_placed,omitempty"`
-	PlacementsRefused uint64                 `protobuf:"varint,11,opt,name=placements_refused,json=placementsRefused,proto3" json:"placements_refused,omitempty"` // by the apply
-	Alarms            uint64                 `protobuf:"varint,12,opt,name=alarms,proto3" json:"alarms,omitempty"`                                                // raised here and still counting
-	Raft              *RaftFacts             `protobuf:"bytes,13,opt,name=raft,proto3" json:"raft,omitempty"`
-	NetworkPeers      uint64                 `protobuf:"varint,20,opt,name=network_peers,json=networkPeers,proto3" json:"network_peers,omitempty"` // nodes whose tasks others can reach, by its replica
-	NetworkSets       uint64                 `protobuf:"varint,21,opt,name=network_sets,json=networkSets,proto3" json:"network_sets,omitempty"`    // of network state, that nodes took from it
-	NetworkBytes      uint64                 `protobuf:"varint,22,opt,name=network_bytes,json=networkBytes,proto3" json:"network_bytes,omitempty"` // of these sets
-	NetworkLag        *Histogram             `protobuf:"bytes,23,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`        // from a change until a node has it
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True once the manager has caught up with a leader.
+	Ready bool `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	// True while the manager holds a lease, which allows it to push assignments to nodes.
+	Lease    bool            `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	Refusals []*RefusalCount `protobuf:"bytes,3,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	// The number of handshakes in progress.
+	Handshakes uint64 `protobuf:"varint,4,opt,name=handshakes,proto3" json:"handshakes,omitempty"`
+	// The number of open, authenticated connections.
+	Connections uint64 `protobuf:"varint,5,opt,name=connections,proto3" json:"connections,omitempty"`
+	// The number of node sessions that are open on this manager.
+	Sessions uint64 `protobuf:"varint,6,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	// The certificate renewals that this manager started.
+	Renewals []*RenewalCount `protobuf:"bytes,7,rep,name=renewals,proto3" json:"renewals,omitempty"`
+	// The time from the commit of a placement until the node acknowledges the task.
+	Dispatch *Histogram `protobuf:"bytes,8,opt,name=dispatch,proto3" json:"dispatch,omitempty"`
+	// The durations of the orchestrator's rounds while this manager was the leader.
+	Rounds      *Histogram `protobuf:"bytes,9,opt,name=rounds,proto3" json:"rounds,omitempty"`
+	TasksPlaced uint64     `protobuf:"varint,10,opt,name=tasks_placed,json=tasksPlaced,proto3" json:"tasks_placed,omitempty"`
+	// The number of placements that the store refused.
+	PlacementsRefused uint64 `protobuf:"varint,11,opt,name=placements_refused,json=placementsRefused,proto3" json:"placements_refused,omitempty"`
+	// The number of alarms that this manager raised and that are still active.
+	Alarms uint64     `protobuf:"varint,12,opt,name=alarms,proto3" json:"alarms,omitempty"`
+	Raft   *RaftFacts `protobuf:"bytes,13,opt,name=raft,proto3" json:"raft,omitempty"`
+	// The number of nodes whose tasks other nodes can reach, according to this manager's replica.
+	NetworkPeers uint64 `protobuf:"varint,20,opt,name=network_peers,json=networkPeers,proto3" json:"network_peers,omitempty"`
+	// The number of NetworkSet messages that nodes accepted from this manager.
+	NetworkSets uint64 `protobuf:"varint,21,opt,name=network_sets,json=networkSets,proto3" json:"network_sets,omitempty"`
+	// The total size of the messages that network_sets counts.
+	NetworkBytes uint64 `protobuf:"varint,22,opt,name=network_bytes,json=networkBytes,proto3" json:"network_bytes,omitempty"`
+	// The time from a change of the network state until a node has the change.
+	NetworkLag    *Histogram `protobuf:"bytes,23,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ManagerFacts) Reset() {
@@ -4541,22 +4736,27 @@ func (x *ManagerFacts) GetNetworkLag() *Histogram {
 }
 
 type RaftFacts struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	LeaderKnown   bool                   `protobuf:"varint,2,opt,name=leader_known,json=leaderKnown,proto3" json:"leader_known,omitempty"`
-	Leading       bool                   `protobuf:"varint,3,opt,name=leading,proto3" json:"leading,omitempty"`
-	LeaderChanges uint64                 `protobuf:"varint,4,opt,name=leader_changes,json=leaderChanges,proto3" json:"leader_changes,omitempty"` // seen here
-	LastIndex     uint64                 `protobuf:"varint,5,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
-	CommitIndex   uint64                 `protobuf:"varint,6,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	AppliedIndex  uint64                 `protobuf:"varint,7,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	Voters        uint64                 `protobuf:"varint,8,opt,name=voters,proto3" json:"voters,omitempty"`
-	Nonvoters     uint64                 `protobuf:"varint,9,opt,name=nonvoters,proto3" json:"nonvoters,omitempty"`
-	LogEntries    uint64                 `protobuf:"varint,10,opt,name=log_entries,json=logEntries,proto3" json:"log_entries,omitempty"`
-	DiskBytes     uint64                 `protobuf:"varint,11,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`             // of log and snapshots
-	SnapshotIndex uint64                 `protobuf:"varint,12,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"` // 0: there is none
-	SnapshotNs    int64                  `protobuf:"varint,13,opt,name=snapshot_ns,json=snapshotNs,proto3" json:"snapshot_ns,omitempty"`
-	Append        *Histogram             `protobuf:"bytes,14,opt,name=append,proto3" json:"append,omitempty"` // writes of entries to this manager's log
-	Commit        *Histogram             `protobuf:"bytes,15,opt,name=commit,proto3" json:"commit,omitempty"` // from a proposal here to its result
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Term        uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	LeaderKnown bool                   `protobuf:"varint,2,opt,name=leader_known,json=leaderKnown,proto3" json:"leader_known,omitempty"`
+	Leading     bool                   `protobuf:"varint,3,opt,name=leading,proto3" json:"leading,omitempty"`
+	// The number of leader changes that this manager has seen.
+	LeaderChanges uint64 `protobuf:"varint,4,opt,name=leader_changes,json=leaderChanges,proto3" json:"leader_changes,omitempty"`
+	LastIndex     uint64 `protobuf:"varint,5,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	CommitIndex   uint64 `protobuf:"varint,6,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
+	AppliedIndex  uint64 `protobuf:"varint,7,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	Voters        uint64 `protobuf:"varint,8,opt,name=voters,proto3" json:"voters,omitempty"`
+	Nonvoters     uint64 `protobuf:"varint,9,opt,name=nonvoters,proto3" json:"nonvoters,omitempty"`
+	LogEntries    uint64 `protobuf:"varint,10,opt,name=log_entries,json=logEntries,proto3" json:"log_entries,omitempty"`
+	// The size of the log and the snapshots on disk.
+	DiskBytes uint64 `protobuf:"varint,11,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	// 0 if there is no snapshot.
+	SnapshotIndex uint64 `protobuf:"varint,12,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
+	SnapshotNs    int64  `protobuf:"varint,13,opt,name=snapshot_ns,json=snapshotNs,proto3" json:"snapshot_ns,omitempty"`
+	// The durations of writes to this manager's log.
+	Append *Histogram `protobuf:"bytes,14,opt,name=append,proto3" json:"append,omitempty"`
+	// The time from a proposal on this manager until its result.
+	Commit        *Histogram `protobuf:"bytes,15,opt,name=commit,proto3" json:"commit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4696,7 +4896,7 @@ func (x *RaftFacts) GetCommit() *Histogram {
 	return nil
 }
 
-// ClusterFacts is what the replica says.
+// ClusterFacts describes the cluster according to one manager's replica.
 type ClusterFacts struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	RootNotAfterNs    int64                  `protobuf:"varint,1,opt,name=root_not_after_ns,json=rootNotAfterNs,proto3" json:"root_not_after_ns,omitempty"`
@@ -4707,22 +4907,30 @@ type ClusterFacts struct {
 	DekGeneration     uint64                 `protobuf:"varint,6,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
 	Autolock          bool                   `protobuf:"varint,7,opt,name=autolock,proto3" json:"autolock,omitempty"`
 	UnlockKeyId       string                 `protobuf:"bytes,8,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
-	LeavesNearExpiry  uint64                 `protobuf:"varint,9,opt,name=leaves_near_expiry,json=leavesNearExpiry,proto3" json:"leaves_near_expiry,omitempty"` // over four fifths of their life, and not renewed
-	LeavesExpired     uint64                 `protobuf:"varint,10,opt,name=leaves_expired,json=leavesExpired,proto3" json:"leaves_expired,omitempty"`
-	LeavesOldIssuer   uint64                 `protobuf:"varint,11,opt,name=leaves_old_issuer,json=leavesOldIssuer,proto3" json:"leaves_old_issuer,omitempty"` // of nodes whose newest leaf is of an older issuing_generation
-	LeavesOldDek      uint64                 `protobuf:"varint,12,opt,name=leaves_old_dek,json=leavesOldDek,proto3" json:"leaves_old_dek,omitempty"`          // of managers whose newest leaf is of an older dek_generation
-	DistrustedIssuers uint64                 `protobuf:"varint,13,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"`
-	Managers          uint64                 `protobuf:"varint,14,opt,name=managers,proto3" json:"managers,omitempty"`
-	Workers           uint64                 `protobuf:"varint,15,opt,name=workers,proto3" json:"workers,omitempty"`
-	Services          uint64                 `protobuf:"varint,16,opt,name=services,proto3" json:"services,omitempty"`
-	Secrets           uint64                 `protobuf:"varint,17,opt,name=secrets,proto3" json:"secrets,omitempty"`
-	Zones             uint64                 `protobuf:"varint,18,opt,name=zones,proto3" json:"zones,omitempty"`
-	NodesRemoved      uint64                 `protobuf:"varint,19,opt,name=nodes_removed,json=nodesRemoved,proto3" json:"nodes_removed,omitempty"` // since the cluster began
-	TasksWanted       uint64                 `protobuf:"varint,20,opt,name=tasks_wanted,json=tasksWanted,proto3" json:"tasks_wanted,omitempty"`    // replicas of all services
-	Tasks             []*TaskCount           `protobuf:"bytes,21,rep,name=tasks,proto3" json:"tasks,omitempty"`                                    // all records, ended ones included
-	Unplaced          []*ReasonCount         `protobuf:"bytes,22,rep,name=unplaced,proto3" json:"unplaced,omitempty"`                              // tasks that no node fits
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The number of leaf certificates that are past four fifths of their lifetime and have not been
+	// renewed.
+	LeavesNearExpiry uint64 `protobuf:"varint,9,opt,name=leaves_near_expiry,json=leavesNearExpiry,proto3" json:"leaves_near_expiry,omitempty"`
+	LeavesExpired    uint64 `protobuf:"varint,10,opt,name=leaves_expired,json=leavesExpired,proto3" json:"leaves_expired,omitempty"`
+	// The number of nodes whose newest leaf certificate belongs to an older issuing_generation.
+	LeavesOldIssuer uint64 `protobuf:"varint,11,opt,name=leaves_old_issuer,json=leavesOldIssuer,proto3" json:"leaves_old_issuer,omitempty"`
+	// The number of managers whose newest leaf certificate belongs to an older dek_generation.
+	LeavesOldDek      uint64 `protobuf:"varint,12,opt,name=leaves_old_dek,json=leavesOldDek,proto3" json:"leaves_old_dek,omitempty"`
+	DistrustedIssuers uint64 `protobuf:"varint,13,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"`
+	Managers          uint64 `protobuf:"varint,14,opt,name=managers,proto3" json:"managers,omitempty"`
+	Workers           uint64 `protobuf:"varint,15,opt,name=workers,proto3" json:"workers,omitempty"`
+	Services          uint64 `protobuf:"varint,16,opt,name=services,proto3" json:"services,omitempty"`
+	Secrets           uint64 `protobuf:"varint,17,opt,name=secrets,proto3" json:"secrets,omitempty"`
+	Zones             uint64 `protobuf:"varint,18,opt,name=zones,proto3" json:"zones,omitempty"`
+	// The number of nodes that were removed since the cluster was created.
+	NodesRemoved uint64 `protobuf:"varint,19,opt,name=nodes_removed,json=nodesRemoved,proto3" json:"nodes_removed,omitempty"`
+	// The number of tasks that all services together should have.
+	TasksWanted uint64 `protobuf:"varint,20,opt,name=tasks_wanted,json=tasksWanted,proto3" json:"tasks_wanted,omitempty"`
+	// The number of task records by state, including tasks that have ended.
+	Tasks []*TaskCount `protobuf:"bytes,21,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// The number of tasks for which no node fits, by reason.
+	Unplaced      []*ReasonCount `protobuf:"bytes,22,rep,name=unplaced,proto3" json:"unplaced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterFacts) Reset() {
@@ -4909,18 +5117,20 @@ func (x *ClusterFacts) GetUnplaced() []*ReasonCount {
 	return nil
 }
 
-// LeaderFacts is what only the leader's memory has.
+// LeaderFacts holds the facts that exist only in the leader's memory.
 type LeaderFacts struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Managers          []*ManagerLock         `protobuf:"bytes,1,rep,name=managers,proto3" json:"managers,omitempty"`
-	Sessions          uint64                 `protobuf:"varint,2,opt,name=sessions,proto3" json:"sessions,omitempty"` // claimed by managers, with an answer lately
-	NodesReady        uint64                 `protobuf:"varint,3,opt,name=nodes_ready,json=nodesReady,proto3" json:"nodes_ready,omitempty"`
-	NodesDown         uint64                 `protobuf:"varint,4,opt,name=nodes_down,json=nodesDown,proto3" json:"nodes_down,omitempty"`
-	NodesUnknown      uint64                 `protobuf:"varint,5,opt,name=nodes_unknown,json=nodesUnknown,proto3" json:"nodes_unknown,omitempty"`
-	ManagersReachable uint64                 `protobuf:"varint,6,opt,name=managers_reachable,json=managersReachable,proto3" json:"managers_reachable,omitempty"`
-	Alarms            uint64                 `protobuf:"varint,7,opt,name=alarms,proto3" json:"alarms,omitempty"` // nodes that one is raised about
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Managers []*ManagerLock         `protobuf:"bytes,1,rep,name=managers,proto3" json:"managers,omitempty"`
+	// The number of sessions that managers have reported and whose nodes answered recently.
+	Sessions          uint64 `protobuf:"varint,2,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	NodesReady        uint64 `protobuf:"varint,3,opt,name=nodes_ready,json=nodesReady,proto3" json:"nodes_ready,omitempty"`
+	NodesDown         uint64 `protobuf:"varint,4,opt,name=nodes_down,json=nodesDown,proto3" json:"nodes_down,omitempty"`
+	NodesUnknown      uint64 `protobuf:"varint,5,opt,name=nodes_unknown,json=nodesUnknown,proto3" json:"nodes_unknown,omitempty"`
+	ManagersReachable uint64 `protobuf:"varint,6,opt,name=managers_reachable,json=managersReachable,proto3" json:"managers_reachable,omitempty"`
+	// The number of nodes with an active alarm.
+	Alarms        uint64 `protobuf:"varint,7,opt,name=alarms,proto3" json:"alarms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LeaderFacts) Reset() {
@@ -5003,11 +5213,12 @@ func (x *LeaderFacts) GetAlarms() uint64 {
 }
 
 type ManagerLock struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	LockState     string                 `protobuf:"bytes,2,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"` // empty: has not reported
-	UnlockKeyId   string                 `protobuf:"bytes,3,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
-	DekGeneration uint64                 `protobuf:"varint,4,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Empty if the manager has not reported yet.
+	LockState     string `protobuf:"bytes,2,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`
+	UnlockKeyId   string `protobuf:"bytes,3,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	DekGeneration uint64 `protobuf:"varint,4,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5071,11 +5282,14 @@ func (x *ManagerLock) GetDekGeneration() uint64 {
 }
 
 type ControlLogsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	References    []string               `protobuf:"bytes,1,rep,name=references,proto3" json:"references,omitempty"` // services or tasks
-	Follow        bool                   `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
-	Tail          int64                  `protobuf:"varint,3,opt,name=tail,proto3" json:"tail,omitempty"`                      // of each task; -1: all
-	SinceNs       int64                  `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"` // no lines from before
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// References to services or tasks.
+	References []string `protobuf:"bytes,1,rep,name=references,proto3" json:"references,omitempty"`
+	Follow     bool     `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
+	// The number of lines to return from the end of each task's log, or -1 for all lines.
+	Tail int64 `protobuf:"varint,3,opt,name=tail,proto3" json:"tail,omitempty"`
+	// Lines from before this time are omitted.
+	SinceNs       int64 `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5139,9 +5353,10 @@ func (x *ControlLogsRequest) GetSinceNs() int64 {
 }
 
 type EventsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kinds         []Kind                 `protobuf:"varint,1,rep,packed,name=kinds,proto3,enum=warden.v1.Kind" json:"kinds,omitempty"` // none: all
-	SinceIndex    uint64                 `protobuf:"varint,2,opt,name=since_index,json=sinceIndex,proto3" json:"since_index,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If empty, events of all kinds are sent.
+	Kinds         []Kind `protobuf:"varint,1,rep,packed,name=kinds,proto3,enum=warden.v1.Kind" json:"kinds,omitempty"`
+	SinceIndex    uint64 `protobuf:"varint,2,opt,name=since_index,json=sinceIndex,proto3" json:"since_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5192,14 +5407,16 @@ func (x *EventsRequest) GetSinceIndex() uint64 {
 
 // Event is one committed change.
 type Event struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeNs        int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	Kind          Kind                   `protobuf:"varint,3,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
-	Id            string                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
-	Action        string                 `protobuf:"bytes,6,opt,name=action,proto3" json:"action,omitempty"` // "create", "update", "remove", "resync"
-	Detail        string                 `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"` // what changed, in words: "state: running", …
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TimeNs int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Index  uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Kind   Kind                   `protobuf:"varint,3,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
+	Id     string                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	Name   string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// One of "create", "update", "remove" and "resync".
+	Action string `protobuf:"bytes,6,opt,name=action,proto3" json:"action,omitempty"`
+	// A description of the change, such as "state: running".
+	Detail        string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5284,8 +5501,10 @@ func (x *Event) GetDetail() string {
 }
 
 type RevocationListRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Root          bool                   `protobuf:"varint,1,opt,name=root,proto3" json:"root,omitempty"` // the root CA's list, of issuing CAs; else the issuing CA's, of nodes
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If true, the call returns the root CA's list, which revokes issuing CAs. Otherwise it returns
+	// the issuing CA's list, which revokes node certificates.
+	Root          bool `protobuf:"varint,1,opt,name=root,proto3" json:"root,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5328,8 +5547,9 @@ func (x *RevocationListRequest) GetRoot() bool {
 }
 
 type RevocationListPart struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // of the list in DER
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next part of the DER-encoded list.
+	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -68,36 +68,50 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Control is the operators' API. Every manager serves it, and passes calls on to the leader unless they ask for its own copy (local).
-// A reference is an ID, an unambiguous prefix of one, or a name.
+// Control is the API for operators. Every manager serves it. A manager forwards calls to the
+// leader, unless the request sets local to ask for the manager's own replica.
+//
+// A reference is an ID, an unambiguous prefix of an ID, or a name.
 type ControlClient interface {
-	// List returns records of one kind, without anything secret in them. Without references it returns all, if one message can hold them.
+	// List returns records of one kind, with all secret fields removed. Without references, List
+	// returns all records of the kind, provided that they fit into one message.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListReply, error)
-	// Browse streams a list of nodes, services, tasks, secrets, configs or volumes of any length: filtered, sorted, and in at least one piece. The manager that
-	// was asked answers from its replica, as soon as this has all changes that were acknowledged before the call. If the reader keeps up, the
-	// whole list shows one moment; see control/browse.go.
+	// Browse streams a filtered and sorted list of nodes, services, tasks, secrets, configs or
+	// volumes. The list can have any length, and arrives in one or more replies.
+	//
+	// The manager that receives the call answers from its own replica, once the replica has every
+	// change that was acknowledged before the call. If the client reads fast enough, the whole list
+	// is a consistent snapshot; see control/browse.go.
 	Browse(ctx context.Context, in *BrowseRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BrowseReply], error)
 	UpdateCluster(ctx context.Context, in *UpdateClusterRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RotateUnlockKey replaces the unlock key while autolock is on. Every manager makes a new DEK and a new node key, and seals them to the new
-	// unlock key. Managers get only the public half: the caller made the private one and keeps it.
+	// RotateUnlockKey replaces the unlock key while autolock is on. Every manager generates a new
+	// data encryption key (DEK) and a new node key, and seals both to the new unlock key. The caller
+	// generates the unlock key, keeps the private half, and sends only the public half.
 	RotateUnlockKey(ctx context.Context, in *RotateUnlockKeyRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RotateDEK has every manager make a new DEK and seal its state again.
+	// RotateDEK makes every manager generate a new data encryption key (DEK) and seal its state with
+	// the new key.
 	RotateDEK(ctx context.Context, in *RotateDEKRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RotateIssuing makes a new issuing CA. Then every node automatically gets a new leaf.
+	// RotateIssuing creates a new issuing CA. Every node then gets a new leaf certificate
+	// automatically.
 	RotateIssuing(ctx context.Context, in *RotateIssuingRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RequestIssuing makes the key of the next issuing CA, unless one waits already. The cluster's record has its CSR.
+	// RequestIssuing generates the key of the next issuing CA, unless such a key is already pending.
+	// The CSR for the key is in Cluster.issuing_csr.
 	RequestIssuing(ctx context.Context, in *RequestIssuingRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RotateCA replaces the issuing CA, and the root unless the request names the present one. Then every node automatically gets a new leaf.
+	// RotateCA replaces the issuing CA. It also replaces the root, unless the request names the
+	// current root. Every node then gets a new leaf certificate automatically.
 	RotateCA(ctx context.Context, in *RotateCARequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RotateTunnelKeys has every node make new keys for the traffic between nodes. No connection ends.
+	// RotateTunnelKeys makes every node generate new keys for the traffic between nodes. Open
+	// connections are not interrupted.
 	RotateTunnelKeys(ctx context.Context, in *RotateTunnelKeysRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// ResetTime takes the cluster's time back to the managers' clocks after these were ahead. It revokes
-	// all join tokens and approvals, and every node gets a new leaf.
+	// ResetTime sets the cluster's time back to the managers' clocks. It repairs a cluster whose time
+	// is in the future because these clocks once ran ahead. ResetTime revokes all join tokens and
+	// approvals, and every node gets a new leaf certificate.
 	ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeReply, error)
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenReply, error)
 	RevokeToken(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	UpdateNode(ctx context.Context, in *UpdateNodeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// ApproveNode lets a node renew once that was away for too long to renew by itself. The node has to be connected.
+	// ApproveNode allows one certificate renewal for a node that was offline too long to renew
+	// automatically. The node must be connected.
 	ApproveNode(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveNode(ctx context.Context, in *RemoveNodeRequest, opts ...grpc.CallOption) (*RemoveNodeReply, error)
 	CreateZone(ctx context.Context, in *CreateZoneRequest, opts ...grpc.CallOption) (*ChangeReply, error)
@@ -105,45 +119,58 @@ type ControlClient interface {
 	RemoveZone(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	CreateNetwork(ctx context.Context, in *CreateNetworkRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveNetwork(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// DiagnoseNetwork finds problems of the network: on all nodes, for callers of one service, or between two services.
+	// DiagnoseNetwork looks for network problems. It checks all nodes, the paths to one service, or
+	// the paths between two services.
 	DiagnoseNetwork(ctx context.Context, in *DiagnoseNetworkRequest, opts ...grpc.CallOption) (*DiagnoseNetworkReply, error)
 	CreateService(ctx context.Context, in *CreateServiceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// UpdateService replaces the spec of a service. Tasks that no longer fit it are replaced as the update policy says.
+	// UpdateService replaces the spec of a service. Tasks that do not match the new spec are replaced
+	// according to the update policy.
 	UpdateService(ctx context.Context, in *UpdateServiceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	ScaleService(ctx context.Context, in *ScaleServiceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveService(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RollBackService gives a service the spec again that worked before its last update.
+	// RollBackService restores the spec that worked before the service's last update.
 	RollBackService(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RebalanceService moves tasks of a service to nodes that should have them by now, as its update policy says.
+	// RebalanceService moves tasks of a service to the nodes that the scheduler would choose for them
+	// today. The moves follow the service's update policy.
 	RebalanceService(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// ResolveImage returns the name of an image with the digest of what its tag names at present, for the spec of a service. The manager that was
-	// asked asks the image's registry. Where that does not tell, the name comes back as it was, with the reason.
+	// ResolveImage pins an image name to the digest that its tag currently points to, for use in a
+	// service's spec. The manager that receives the call queries the image's registry. If the
+	// registry gives no digest, the reply contains the unchanged name and the reason.
 	ResolveImage(ctx context.Context, in *ResolveImageRequest, opts ...grpc.CallOption) (*ResolveImageReply, error)
-	// ExplainPlacement says of each node whether it would take one more task of a service, or of one that does not exist yet, and why not. Nothing changes.
+	// ExplainPlacement reports for each node whether the node would accept one more task of a
+	// service, and if not, why. The service need not exist yet. The call changes nothing.
 	ExplainPlacement(ctx context.Context, in *ExplainPlacementRequest, opts ...grpc.CallOption) (*ExplainPlacementReply, error)
-	// Images lists the images of a node, or removes those that no task has and no service needs.
+	// Images lists the images on a node, or removes the images that no task uses and no service
+	// needs.
 	Images(ctx context.Context, in *NodeImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
 	CreateSecret(ctx context.Context, in *CreateSecretRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RotateSecret adds a version and makes it the current one; tasks of services that follow it are replaced.
+	// RotateSecret adds a version to a secret and makes it the current version. Services that follow
+	// the current version get the new one, as their on_change setting specifies.
 	RotateSecret(ctx context.Context, in *RotateSecretRequest, opts ...grpc.CallOption) (*RotateSecretReply, error)
-	// RemoveSecret removes a secret, or with "NAME@VERSION" one version that nothing uses.
+	// RemoveSecret removes a secret. With a reference of the form "NAME@VERSION", it removes a single
+	// unused version.
 	RemoveSecret(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// LogIn stores the password for a registry, in the place of an older one, unless the registry refuses it. RemoveSecret removes it.
+	// LogIn stores the password for a registry and replaces any earlier password. The call fails if
+	// the registry rejects the password. Use RemoveSecret to remove a login.
 	LogIn(ctx context.Context, in *LogInRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// The same for configs.
+	// CreateConfig, RotateConfig and RemoveConfig work like the corresponding calls for secrets.
 	CreateConfig(ctx context.Context, in *CreateSecretRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RotateConfig(ctx context.Context, in *RotateSecretRequest, opts ...grpc.CallOption) (*RotateSecretReply, error)
 	RemoveConfig(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// CreateVolume records a volume of a node, which makes it when the first task needs it. One that the node has already stays as it is.
+	// CreateVolume records a volume on a node. The node creates the directory when the first task
+	// needs it. If the node already has the volume, the volume is left unchanged.
 	CreateVolume(ctx context.Context, in *CreateVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// RemoveVolume has a node delete a volume with its data, and then forgets it.
+	// RemoveVolume makes a node delete a volume and its data, and then removes the volume's record.
 	RemoveVolume(ctx context.Context, in *RemoveVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// Status answers from the replica of the manager that was asked. It asks the leader for what only the leader knows.
+	// Status answers from the replica of the manager that receives the call. That manager asks the
+	// leader for the facts that only the leader knows.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
-	// RevocationList returns a certificate revocation list for programs outside the cluster, in pieces. The manager that was asked signs it.
+	// RevocationList streams a certificate revocation list for programs outside the cluster. The
+	// manager that receives the call signs the list.
 	RevocationList(ctx context.Context, in *RevocationListRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RevocationListPart], error)
-	// Logs streams the logs of tasks, wherever they run. Events streams committed changes as this manager applies them.
+	// Logs streams the logs of tasks, on whichever nodes they run.
 	Logs(ctx context.Context, in *ControlLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
+	// Events streams committed changes as this manager applies them.
 	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error)
 }
 
@@ -625,36 +652,50 @@ type Control_EventsClient = grpc.ServerStreamingClient[Event]
 // All implementations must embed UnimplementedControlServer
 // for forward compatibility.
 //
-// Control is the operators' API. Every manager serves it, and passes calls on to the leader unless they ask for its own copy (local).
-// A reference is an ID, an unambiguous prefix of one, or a name.
+// Control is the API for operators. Every manager serves it. A manager forwards calls to the
+// leader, unless the request sets local to ask for the manager's own replica.
+//
+// A reference is an ID, an unambiguous prefix of an ID, or a name.
 type ControlServer interface {
-	// List returns records of one kind, without anything secret in them. Without references it returns all, if one message can hold them.
+	// List returns records of one kind, with all secret fields removed. Without references, List
+	// returns all records of the kind, provided that they fit into one message.
 	List(context.Context, *ListRequest) (*ListReply, error)
-	// Browse streams a list of nodes, services, tasks, secrets, configs or volumes of any length: filtered, sorted, and in at least one piece. The manager that
-	// was asked answers from its replica, as soon as this has all changes that were acknowledged before the call. If the reader keeps up, the
-	// whole list shows one moment; see control/browse.go.
+	// Browse streams a filtered and sorted list of nodes, services, tasks, secrets, configs or
+	// volumes. The list can have any length, and arrives in one or more replies.
+	//
+	// The manager that receives the call answers from its own replica, once the replica has every
+	// change that was acknowledged before the call. If the client reads fast enough, the whole list
+	// is a consistent snapshot; see control/browse.go.
 	Browse(*BrowseRequest, grpc.ServerStreamingServer[BrowseReply]) error
 	UpdateCluster(context.Context, *UpdateClusterRequest) (*ChangeReply, error)
-	// RotateUnlockKey replaces the unlock key while autolock is on. Every manager makes a new DEK and a new node key, and seals them to the new
-	// unlock key. Managers get only the public half: the caller made the private one and keeps it.
+	// RotateUnlockKey replaces the unlock key while autolock is on. Every manager generates a new
+	// data encryption key (DEK) and a new node key, and seals both to the new unlock key. The caller
+	// generates the unlock key, keeps the private half, and sends only the public half.
 	RotateUnlockKey(context.Context, *RotateUnlockKeyRequest) (*ChangeReply, error)
-	// RotateDEK has every manager make a new DEK and seal its state again.
+	// RotateDEK makes every manager generate a new data encryption key (DEK) and seal its state with
+	// the new key.
 	RotateDEK(context.Context, *RotateDEKRequest) (*ChangeReply, error)
-	// RotateIssuing makes a new issuing CA. Then every node automatically gets a new leaf.
+	// RotateIssuing creates a new issuing CA. Every node then gets a new leaf certificate
+	// automatically.
 	RotateIssuing(context.Context, *RotateIssuingRequest) (*ChangeReply, error)
-	// RequestIssuing makes the key of the next issuing CA, unless one waits already. The cluster's record has its CSR.
+	// RequestIssuing generates the key of the next issuing CA, unless such a key is already pending.
+	// The CSR for the key is in Cluster.issuing_csr.
 	RequestIssuing(context.Context, *RequestIssuingRequest) (*ChangeReply, error)
-	// RotateCA replaces the issuing CA, and the root unless the request names the present one. Then every node automatically gets a new leaf.
+	// RotateCA replaces the issuing CA. It also replaces the root, unless the request names the
+	// current root. Every node then gets a new leaf certificate automatically.
 	RotateCA(context.Context, *RotateCARequest) (*ChangeReply, error)
-	// RotateTunnelKeys has every node make new keys for the traffic between nodes. No connection ends.
+	// RotateTunnelKeys makes every node generate new keys for the traffic between nodes. Open
+	// connections are not interrupted.
 	RotateTunnelKeys(context.Context, *RotateTunnelKeysRequest) (*ChangeReply, error)
-	// ResetTime takes the cluster's time back to the managers' clocks after these were ahead. It revokes
-	// all join tokens and approvals, and every node gets a new leaf.
+	// ResetTime sets the cluster's time back to the managers' clocks. It repairs a cluster whose time
+	// is in the future because these clocks once ran ahead. ResetTime revokes all join tokens and
+	// approvals, and every node gets a new leaf certificate.
 	ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeReply, error)
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenReply, error)
 	RevokeToken(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	UpdateNode(context.Context, *UpdateNodeRequest) (*ChangeReply, error)
-	// ApproveNode lets a node renew once that was away for too long to renew by itself. The node has to be connected.
+	// ApproveNode allows one certificate renewal for a node that was offline too long to renew
+	// automatically. The node must be connected.
 	ApproveNode(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeReply, error)
 	CreateZone(context.Context, *CreateZoneRequest) (*ChangeReply, error)
@@ -662,45 +703,58 @@ type ControlServer interface {
 	RemoveZone(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	CreateNetwork(context.Context, *CreateNetworkRequest) (*ChangeReply, error)
 	RemoveNetwork(context.Context, *ReferenceRequest) (*ChangeReply, error)
-	// DiagnoseNetwork finds problems of the network: on all nodes, for callers of one service, or between two services.
+	// DiagnoseNetwork looks for network problems. It checks all nodes, the paths to one service, or
+	// the paths between two services.
 	DiagnoseNetwork(context.Context, *DiagnoseNetworkRequest) (*DiagnoseNetworkReply, error)
 	CreateService(context.Context, *CreateServiceRequest) (*ChangeReply, error)
-	// UpdateService replaces the spec of a service. Tasks that no longer fit it are replaced as the update policy says.
+	// UpdateService replaces the spec of a service. Tasks that do not match the new spec are replaced
+	// according to the update policy.
 	UpdateService(context.Context, *UpdateServiceRequest) (*ChangeReply, error)
 	ScaleService(context.Context, *ScaleServiceRequest) (*ChangeReply, error)
 	RemoveService(context.Context, *ReferenceRequest) (*ChangeReply, error)
-	// RollBackService gives a service the spec again that worked before its last update.
+	// RollBackService restores the spec that worked before the service's last update.
 	RollBackService(context.Context, *ReferenceRequest) (*ChangeReply, error)
-	// RebalanceService moves tasks of a service to nodes that should have them by now, as its update policy says.
+	// RebalanceService moves tasks of a service to the nodes that the scheduler would choose for them
+	// today. The moves follow the service's update policy.
 	RebalanceService(context.Context, *ReferenceRequest) (*ChangeReply, error)
-	// ResolveImage returns the name of an image with the digest of what its tag names at present, for the spec of a service. The manager that was
-	// asked asks the image's registry. Where that does not tell, the name comes back as it was, with the reason.
+	// ResolveImage pins an image name to the digest that its tag currently points to, for use in a
+	// service's spec. The manager that receives the call queries the image's registry. If the
+	// registry gives no digest, the reply contains the unchanged name and the reason.
 	ResolveImage(context.Context, *ResolveImageRequest) (*ResolveImageReply, error)
-	// ExplainPlacement says of each node whether it would take one more task of a service, or of one that does not exist yet, and why not. Nothing changes.
+	// ExplainPlacement reports for each node whether the node would accept one more task of a
+	// service, and if not, why. The service need not exist yet. The call changes nothing.
 	ExplainPlacement(context.Context, *ExplainPlacementRequest) (*ExplainPlacementReply, error)
-	// Images lists the images of a node, or removes those that no task has and no service needs.
+	// Images lists the images on a node, or removes the images that no task uses and no service
+	// needs.
 	Images(context.Context, *NodeImagesRequest) (*ImagesReply, error)
 	CreateSecret(context.Context, *CreateSecretRequest) (*ChangeReply, error)
-	// RotateSecret adds a version and makes it the current one; tasks of services that follow it are replaced.
+	// RotateSecret adds a version to a secret and makes it the current version. Services that follow
+	// the current version get the new one, as their on_change setting specifies.
 	RotateSecret(context.Context, *RotateSecretRequest) (*RotateSecretReply, error)
-	// RemoveSecret removes a secret, or with "NAME@VERSION" one version that nothing uses.
+	// RemoveSecret removes a secret. With a reference of the form "NAME@VERSION", it removes a single
+	// unused version.
 	RemoveSecret(context.Context, *ReferenceRequest) (*ChangeReply, error)
-	// LogIn stores the password for a registry, in the place of an older one, unless the registry refuses it. RemoveSecret removes it.
+	// LogIn stores the password for a registry and replaces any earlier password. The call fails if
+	// the registry rejects the password. Use RemoveSecret to remove a login.
 	LogIn(context.Context, *LogInRequest) (*ChangeReply, error)
-	// The same for configs.
+	// CreateConfig, RotateConfig and RemoveConfig work like the corresponding calls for secrets.
 	CreateConfig(context.Context, *CreateSecretRequest) (*ChangeReply, error)
 	RotateConfig(context.Context, *RotateSecretRequest) (*RotateSecretReply, error)
 	RemoveConfig(context.Context, *ReferenceRequest) (*ChangeReply, error)
-	// CreateVolume records a volume of a node, which makes it when the first task needs it. One that the node has already stays as it is.
+	// CreateVolume records a volume on a node. The node creates the directory when the first task
+	// needs it. If the node already has the volume, the volume is left unchanged.
 	CreateVolume(context.Context, *CreateVolumeRequest) (*ChangeReply, error)
-	// RemoveVolume has a node delete a volume with its data, and then forgets it.
+	// RemoveVolume makes a node delete a volume and its data, and then removes the volume's record.
 	RemoveVolume(context.Context, *RemoveVolumeRequest) (*ChangeReply, error)
-	// Status answers from the replica of the manager that was asked. It asks the leader for what only the leader knows.
+	// Status answers from the replica of the manager that receives the call. That manager asks the
+	// leader for the facts that only the leader knows.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
-	// RevocationList returns a certificate revocation list for programs outside the cluster, in pieces. The manager that was asked signs it.
+	// RevocationList streams a certificate revocation list for programs outside the cluster. The
+	// manager that receives the call signs the list.
 	RevocationList(*RevocationListRequest, grpc.ServerStreamingServer[RevocationListPart]) error
-	// Logs streams the logs of tasks, wherever they run. Events streams committed changes as this manager applies them.
+	// Logs streams the logs of tasks, on whichever nodes they run.
 	Logs(*ControlLogsRequest, grpc.ServerStreamingServer[LogChunk]) error
+	// Events streams committed changes as this manager applies them.
 	Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error
 	mustEmbedUnimplementedControlServer()
 }

@@ -17,23 +17,23 @@ const (
 	dataPathMax = 1<<16 - 2
 )
 
-// DataPathOf returns the ports that a field data_path_port stands for; 0 stands for the default.
+// DataPathOf converts the value of a data_path_port field to a DataPath. 0 means the default port.
 func DataPathOf(port uint32) DataPath { return DataPath(cmp.Or(port, warden.TunnelPort)) }
 
 // Ports returns the two ports.
 func (p DataPath) Ports() [2]uint32 { return [2]uint32{uint32(p), uint32(p) + 1} }
 
-// Has reports whether a port is one of the two.
+// Has reports whether port is one of the two ports.
 func (p DataPath) Has(port uint32) bool { return port == uint32(p) || port == uint32(p)+1 }
 
 // String returns both ports, as in "51820 and 51821".
 func (p DataPath) String() string { return fmt.Sprintf("%d and %d", uint32(p), uint32(p)+1) }
 
-// Check refuses ports that no cluster can use. Errors: CodeInvalid.
+// Check returns a CodeInvalid error if the ports are out of range or include warden.PassPort.
 func (p DataPath) Check() error {
 	if p < dataPathMin || p > dataPathMax {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the data path port %d is out of range", uint32(p)),
-			fmt.Sprintf("choose a port from %d to %d; the nodes use the next port, too", dataPathMin, dataPathMax))
+			fmt.Sprintf("choose a port from %d to %d; the nodes also use the port after it", dataPathMin, dataPathMax))
 	}
 	if p.Has(warden.PassPort) {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the data path would use UDP ports %s, but the nodes need port %d inside their tunnels", p, warden.PassPort),

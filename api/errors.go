@@ -1,5 +1,9 @@
-// Package api holds the protobuf messages and services, and how errors cross them. Messages are the records themselves:
-// there is no second struct of a noun. Treat a message that came from the store as immutable: clone it to change it.
+// Package api holds Warden's protobuf messages and gRPC services, and converts errors to and from
+// their wire format.
+//
+// The messages serve directly as the records of the cluster; there are no separate in-memory
+// structs for them. Treat a message that came from the store as immutable, and clone it before you
+// change it.
 package api
 
 import (
@@ -12,7 +16,8 @@ import (
 	"warden"
 )
 
-// Error returns err as a gRPC status that carries its code and hint. The chain of causes becomes text. nil stays nil.
+// Error converts err to a gRPC status that carries the error's code and hint. Wrapped errors are
+// flattened into the text. Error(nil) returns nil.
 func Error(err error) error {
 	if err == nil {
 		return nil
@@ -30,8 +35,9 @@ func Error(err error) error {
 	return st.Err()
 }
 
-// FromError is the inverse of Error: the *warden.Error that the other side gave. A status that no Warden made becomes
-// CodeUnavailable, CodeTimeout or CodeInternal. nil stays nil.
+// FromError is the inverse of Error: it returns the *warden.Error that the other side sent. A gRPC
+// status that did not come from Error gets the closest code: CodeUnavailable, CodeTimeout,
+// CodeTooLarge, CodeUnsupported or CodeInternal. FromError(nil) returns nil.
 func FromError(err error) error {
 	if err == nil {
 		return nil
@@ -62,7 +68,7 @@ func FromError(err error) error {
 	return &warden.Error{Code: code, Err: errors.New(st.Message())}
 }
 
-// Err returns the detail as an error. An empty code is CodeInternal.
+// Err converts the detail to an error. An empty code becomes CodeInternal.
 func (e *ErrorDetail) Err() error {
 	code := warden.Code(e.GetCode())
 	if code == "" {
@@ -71,7 +77,7 @@ func (e *ErrorDetail) Err() error {
 	return &warden.Error{Code: code, Err: errors.New(e.GetText()), HintText: e.GetHint()}
 }
 
-// Detail returns err as a message for protocols without gRPC. nil stays nil.
+// Detail converts err to a message, for protocols that do not use gRPC. Detail(nil) returns nil.
 func Detail(err error) *ErrorDetail {
 	if err == nil {
 		return nil
@@ -79,7 +85,7 @@ func Detail(err error) *ErrorDetail {
 	return &ErrorDetail{Code: string(warden.CodeOf(err)), Text: err.Error(), Hint: warden.HintOf(err)}
 }
 
-// Transient reports whether trying the same call again may succeed.
+// Transient reports whether a retry of the call that returned err may succeed.
 func Transient(err error) bool {
 	switch warden.CodeOf(FromError(err)) {
 	case warden.CodeUnavailable, warden.CodeTimeout, warden.CodeNoLeader, warden.CodeNotLeader, warden.CodeConflict:

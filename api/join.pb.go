@@ -21,21 +21,33 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// JoinRequest is the only message that a joining node sends. It proves that the node knows the token's secret, without sending it.
+// JoinRequest is the only message that a joining node sends. The message proves that the node knows
+// the token's secret, without revealing the secret.
 type JoinRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TokenId       string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	Csr           []byte                 `protobuf:"bytes,2,opt,name=csr,proto3" json:"csr,omitempty"`     // only its public key is used
-	Proof         []byte                 `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"` // HMAC-SHA256(K, TLS exporter ‖ CSR)
-	Hostname      string                 `protobuf:"bytes,4,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	Advertise     string                 `protobuf:"bytes,5,opt,name=advertise,proto3" json:"advertise,omitempty"` // managers: host:port, or :port for the address that the connection comes from
-	Availability  Availability           `protobuf:"varint,6,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
-	TimeNs        int64                  `protobuf:"varint,7,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // the joiner's clock
-	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	ApplyVersion  uint32                 `protobuf:"varint,9,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // newest apply version that it supports; 0 means 1
-	Answers       bool                   `protobuf:"varint,20,opt,name=answers,proto3" json:"answers,omitempty"`                              // it proves its key at the address that it advertises; the manager checks this before it admits another manager
-	Withdraw      bool                   `protobuf:"varint,21,opt,name=withdraw,proto3" json:"withdraw,omitempty"`                            // take back the join that was made with this token and key
-	Approve       bool                   `protobuf:"varint,22,opt,name=approve,proto3" json:"approve,omitempty"`                              // the CSR has the key of a node that waits for an approval, which the token is to give
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TokenId string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	// The manager uses only the public key of the CSR.
+	Csr []byte `protobuf:"bytes,2,opt,name=csr,proto3" json:"csr,omitempty"`
+	// HMAC-SHA256(K, TLS exporter ‖ CSR), where K is the SHA-256 sum of the token's secret.
+	Proof    []byte `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`
+	Hostname string `protobuf:"bytes,4,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// The address of a joining manager, as host:port. With :port, the host is the source address of
+	// this connection.
+	Advertise    string       `protobuf:"bytes,5,opt,name=advertise,proto3" json:"advertise,omitempty"`
+	Availability Availability `protobuf:"varint,6,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
+	// The time on the joining node's clock.
+	TimeNs  int64  `protobuf:"varint,7,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Version string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
+	// The newest apply version that the node supports. 0 means 1.
+	ApplyVersion uint32 `protobuf:"varint,9,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`
+	// True if the node listens at its advertised address and proves its key there. The manager checks
+	// this before it admits another manager.
+	Answers bool `protobuf:"varint,20,opt,name=answers,proto3" json:"answers,omitempty"`
+	// If true, the request undoes the join that was made with this token and key.
+	Withdraw bool `protobuf:"varint,21,opt,name=withdraw,proto3" json:"withdraw,omitempty"`
+	// If true, the request uses the token to approve the renewal of an existing node. The CSR
+	// contains the key of that node.
+	Approve       bool `protobuf:"varint,22,opt,name=approve,proto3" json:"approve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,10 +168,12 @@ func (x *JoinRequest) GetApprove() bool {
 
 // JoinReply carries a grant and its MAC, or an error.
 type JoinReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Grant         []byte                 `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"` // a serialized JoinGrant
-	Mac           []byte                 `protobuf:"bytes,2,opt,name=mac,proto3" json:"mac,omitempty"`     // HMAC-SHA256(K, TLS exporter ‖ grant)
-	Error         *ErrorDetail           `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A serialized JoinGrant.
+	Grant []byte `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"`
+	// HMAC-SHA256(K, TLS exporter ‖ grant), with the same K as in JoinRequest.proof.
+	Mac           []byte       `protobuf:"bytes,2,opt,name=mac,proto3" json:"mac,omitempty"`
+	Error         *ErrorDetail `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,16 +230,19 @@ func (x *JoinReply) GetError() *ErrorDetail {
 }
 
 type JoinGrant struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Chain         [][]byte               `protobuf:"bytes,3,rep,name=chain,proto3" json:"chain,omitempty"` // leaf, issuing CA, root; DER
-	Role          Role                   `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
-	Zone          string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
-	Lock          *LockState             `protobuf:"bytes,6,opt,name=lock,proto3" json:"lock,omitempty"`
-	Managers      *ManagerList           `protobuf:"bytes,7,opt,name=managers,proto3" json:"managers,omitempty"`
-	Withdrawn     bool                   `protobuf:"varint,20,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"` // the answer to withdraw; all else is empty
-	Approved      bool                   `protobuf:"varint,21,opt,name=approved,proto3" json:"approved,omitempty"`   // the answer to approve; there is no chain
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NodeId    string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The certificates of the node, the issuing CA and the root, in this order, in DER.
+	Chain    [][]byte     `protobuf:"bytes,3,rep,name=chain,proto3" json:"chain,omitempty"`
+	Role     Role         `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	Zone     string       `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
+	Lock     *LockState   `protobuf:"bytes,6,opt,name=lock,proto3" json:"lock,omitempty"`
+	Managers *ManagerList `protobuf:"bytes,7,opt,name=managers,proto3" json:"managers,omitempty"`
+	// Confirms JoinRequest.withdraw. All other fields are then empty.
+	Withdrawn bool `protobuf:"varint,20,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`
+	// Confirms JoinRequest.approve. The grant then has no chain.
+	Approved      bool `protobuf:"varint,21,opt,name=approved,proto3" json:"approved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -323,13 +340,14 @@ func (x *JoinGrant) GetApproved() bool {
 	return false
 }
 
-// ErrorDetail is how an error crosses the wire.
+// ErrorDetail is the wire format of an error.
 type ErrorDetail struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
-	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
-	Hint          string                 `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
-	TimeNs        int64                  `protobuf:"varint,4,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // the answering side's clock
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Code  string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Text  string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	Hint  string                 `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
+	// The time on the clock of the side that sends the error.
+	TimeNs        int64 `protobuf:"varint,4,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

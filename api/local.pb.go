@@ -66,9 +66,11 @@ func (x *ReconnectRequest) GetAddress() string {
 }
 
 type ReconnectReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ManagerId     string                 `protobuf:"bytes,1,opt,name=manager_id,json=managerId,proto3" json:"manager_id,omitempty"` // who answers there
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`                      // with its port
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node ID of the manager that answered at the address.
+	ManagerId string `protobuf:"bytes,1,opt,name=manager_id,json=managerId,proto3" json:"manager_id,omitempty"`
+	// The manager's address, including the port.
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -118,21 +120,33 @@ func (x *ReconnectReply) GetAddress() string {
 }
 
 type InitRequest struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Advertise         string                 `protobuf:"bytes,1,opt,name=advertise,proto3" json:"advertise,omitempty"`
-	Autolock          bool                   `protobuf:"varint,2,opt,name=autolock,proto3" json:"autolock,omitempty"`
-	LeafTtlNs         int64                  `protobuf:"varint,3,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`                         // 0: the default
-	Availability      Availability           `protobuf:"varint,4,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`          // unspecified: drain
-	UnlockRecipient   []byte                 `protobuf:"bytes,5,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`          // with autolock: the X25519 public key of the unlock key, which the caller made and keeps
-	AddressPools      []string               `protobuf:"bytes,6,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                   // prefixes for the addresses of tasks and virtual IPs; none: the first usual one that overlaps no route of this host
-	AddressMaskLength uint32                 `protobuf:"varint,7,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"` // prefix length of the blocks that the pools are cut into; 0: the default
-	DataPathPort      uint32                 `protobuf:"varint,12,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`               // the first of the two UDP ports of the tunnels; 0: the default
-	RootKms           string                 `protobuf:"bytes,8,opt,name=root_kms,json=rootKms,proto3" json:"root_kms,omitempty"`                                  // the URI of the root key in an HSM
-	// A root whose key the caller keeps, its first issuing CA (both DER) and that CA's key (PKCS #8). The root names the ID of the cluster.
-	RootCert      []byte `protobuf:"bytes,9,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
-	IssuingCert   []byte `protobuf:"bytes,10,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`
-	IssuingKey    []byte `protobuf:"bytes,11,opt,name=issuing_key,json=issuingKey,proto3" json:"issuing_key,omitempty"`
-	RootCrl       []byte `protobuf:"bytes,20,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"` // optional: the first revocation list of that root, DER
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Advertise string                 `protobuf:"bytes,1,opt,name=advertise,proto3" json:"advertise,omitempty"`
+	Autolock  bool                   `protobuf:"varint,2,opt,name=autolock,proto3" json:"autolock,omitempty"`
+	// The lifetime of the nodes' leaf certificates, or 0 for the default.
+	LeafTtlNs int64 `protobuf:"varint,3,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`
+	// Unspecified means drain.
+	Availability Availability `protobuf:"varint,4,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
+	// With autolock, the X25519 public key of the unlock key. The caller generates the unlock key and
+	// keeps the private half.
+	UnlockRecipient []byte `protobuf:"bytes,5,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
+	// The IP prefixes for task addresses and virtual IPs. If empty, the daemon picks the first
+	// default prefix that overlaps no route of this host.
+	AddressPools []string `protobuf:"bytes,6,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`
+	// The prefix length of the blocks into which the pools are divided, or 0 for the default.
+	AddressMaskLength uint32 `protobuf:"varint,7,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"`
+	// The first of the two UDP ports that the tunnels use, or 0 for the default.
+	DataPathPort uint32 `protobuf:"varint,12,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
+	// The URI of the root key in an HSM.
+	RootKms string `protobuf:"bytes,8,opt,name=root_kms,json=rootKms,proto3" json:"root_kms,omitempty"`
+	// The next three fields set up a root CA whose key the caller keeps. They hold the root
+	// certificate (DER), the certificate of the first issuing CA (DER) and that CA's private key
+	// (PKCS #8). The root certificate contains the cluster's ID.
+	RootCert    []byte `protobuf:"bytes,9,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
+	IssuingCert []byte `protobuf:"bytes,10,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`
+	IssuingKey  []byte `protobuf:"bytes,11,opt,name=issuing_key,json=issuingKey,proto3" json:"issuing_key,omitempty"`
+	// Optional. The first revocation list of root_cert, in DER.
+	RootCrl       []byte `protobuf:"bytes,20,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -259,10 +273,11 @@ func (x *InitRequest) GetRootCrl() []byte {
 }
 
 type InitReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	UnlockKeyId   string                 `protobuf:"bytes,3,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"` // empty without autolock
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NodeId    string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Empty if autolock is off.
+	UnlockKeyId   string `protobuf:"bytes,3,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -387,12 +402,13 @@ func (x *LocalJoinRequest) GetAdvertise() string {
 }
 
 type LocalJoinReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Role          Role                   `protobuf:"varint,3,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
-	Zone          string                 `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
-	Approved      bool                   `protobuf:"varint,5,opt,name=approved,proto3" json:"approved,omitempty"` // the node waited for an approval, and the token has given it
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NodeId    string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Role      Role                   `protobuf:"varint,3,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	Zone      string                 `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
+	// True if the node was waiting for its renewal to be approved, and the token approved it.
+	Approved      bool `protobuf:"varint,5,opt,name=approved,proto3" json:"approved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -551,8 +567,9 @@ func (x *LeaveReply) GetWarnings() []string {
 }
 
 type UnlockRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SealedKey     []byte                 `protobuf:"bytes,1,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"` // the text form, sealed to InfoReply.unlock_inbox
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The unlock key in its text form, sealed to InfoReply.unlock_inbox.
+	SealedKey     []byte `protobuf:"bytes,1,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -639,8 +656,9 @@ func (x *UnlockReply) GetNodeId() string {
 }
 
 type InfoRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Facts         bool                   `protobuf:"varint,1,opt,name=facts,proto3" json:"facts,omitempty"` // with facts
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If true, the reply includes InfoReply.facts.
+	Facts         bool `protobuf:"varint,1,opt,name=facts,proto3" json:"facts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -682,34 +700,45 @@ func (x *InfoRequest) GetFacts() bool {
 	return false
 }
 
-// InfoReply says what the daemon is.
+// InfoReply describes the daemon and its current state.
 type InfoReply struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	State           string                 `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"` // "uninitialized", "locked", "starting", "running", "evicted", "failed"
-	ClusterId       string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId          string                 `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Role            Role                   `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
-	Zone            string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
-	Hostname        string                 `protobuf:"bytes,6,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	UnlockKeyId     string                 `protobuf:"bytes,7,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"` // where locked: the key that it needs
-	Message         string                 `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
-	Version         string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
-	LeafSubject     string                 `protobuf:"bytes,10,opt,name=leaf_subject,json=leafSubject,proto3" json:"leaf_subject,omitempty"`
-	LeafNotBeforeNs int64                  `protobuf:"varint,11,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
-	LeafNotAfterNs  int64                  `protobuf:"varint,12,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
-	SessionManager  string                 `protobuf:"bytes,13,opt,name=session_manager,json=sessionManager,proto3" json:"session_manager,omitempty"` // the manager that this node has its session with
-	SessionSinceNs  int64                  `protobuf:"varint,14,opt,name=session_since_ns,json=sessionSinceNs,proto3" json:"session_since_ns,omitempty"`
-	Tasks           []string               `protobuf:"bytes,15,rep,name=tasks,proto3" json:"tasks,omitempty"` // IDs of tasks on this node
-	StateDir        string                 `protobuf:"bytes,16,opt,name=state_dir,json=stateDir,proto3" json:"state_dir,omitempty"`
-	Executor        string                 `protobuf:"bytes,17,opt,name=executor,proto3" json:"executor,omitempty"`
-	Address         string                 `protobuf:"bytes,18,opt,name=address,proto3" json:"address,omitempty"`
-	UnlockInbox     []byte                 `protobuf:"bytes,19,opt,name=unlock_inbox,json=unlockInbox,proto3" json:"unlock_inbox,omitempty"`        // where locked: the daemon's one-time X25519 key for the unlock key
-	Facts           *Facts                 `protobuf:"bytes,20,opt,name=facts,proto3" json:"facts,omitempty"`                                       // where asked for
-	NeedsApproval   bool                   `protobuf:"varint,21,opt,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"` // a manager said that an operator has to approve the renewal of this node's leaf
-	ApplyVersion    uint32                 `protobuf:"varint,22,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`    // the newest that the daemon knows; 0 before version 4
-	Troubles        []*ErrorDetail         `protobuf:"bytes,30,rep,name=troubles,proto3" json:"troubles,omitempty"`                                 // what keeps this node from working, the root cause first
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of "uninitialized", "locked", "starting", "running", "evicted" and "failed".
+	State     string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NodeId    string `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Role      Role   `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	Zone      string `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
+	Hostname  string `protobuf:"bytes,6,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// If the daemon is locked, the ID of the unlock key that it needs.
+	UnlockKeyId     string `protobuf:"bytes,7,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	Message         string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
+	Version         string `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
+	LeafSubject     string `protobuf:"bytes,10,opt,name=leaf_subject,json=leafSubject,proto3" json:"leaf_subject,omitempty"`
+	LeafNotBeforeNs int64  `protobuf:"varint,11,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
+	LeafNotAfterNs  int64  `protobuf:"varint,12,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
+	// The manager with which this node has its session.
+	SessionManager string `protobuf:"bytes,13,opt,name=session_manager,json=sessionManager,proto3" json:"session_manager,omitempty"`
+	SessionSinceNs int64  `protobuf:"varint,14,opt,name=session_since_ns,json=sessionSinceNs,proto3" json:"session_since_ns,omitempty"`
+	// The IDs of the tasks on this node.
+	Tasks    []string `protobuf:"bytes,15,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	StateDir string   `protobuf:"bytes,16,opt,name=state_dir,json=stateDir,proto3" json:"state_dir,omitempty"`
+	Executor string   `protobuf:"bytes,17,opt,name=executor,proto3" json:"executor,omitempty"`
+	Address  string   `protobuf:"bytes,18,opt,name=address,proto3" json:"address,omitempty"`
+	// If the daemon is locked, a one-time X25519 public key to which the client seals the unlock key.
+	UnlockInbox []byte `protobuf:"bytes,19,opt,name=unlock_inbox,json=unlockInbox,proto3" json:"unlock_inbox,omitempty"`
+	// Set only if InfoRequest.facts is true.
+	Facts *Facts `protobuf:"bytes,20,opt,name=facts,proto3" json:"facts,omitempty"`
+	// True if a manager has said that an operator must approve the renewal of this node's leaf
+	// certificate.
+	NeedsApproval bool `protobuf:"varint,21,opt,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"`
+	// The newest apply version that the daemon supports. Daemons that do not support version 4 send
+	// 0.
+	ApplyVersion uint32 `protobuf:"varint,22,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`
+	// The problems that keep this node from working, with the root cause first.
+	Troubles      []*ErrorDetail `protobuf:"bytes,30,rep,name=troubles,proto3" json:"troubles,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InfoReply) Reset() {

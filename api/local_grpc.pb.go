@@ -31,14 +31,16 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Local is served on the Unix socket of a daemon, in every state of the daemon. Its calls are about the node itself.
+// Local is served on a daemon's Unix socket, whatever state the daemon is in. The calls concern the
+// daemon's own node.
 type LocalClient interface {
 	Init(ctx context.Context, in *InitRequest, opts ...grpc.CallOption) (*InitReply, error)
 	Join(ctx context.Context, in *LocalJoinRequest, opts ...grpc.CallOption) (*LocalJoinReply, error)
 	Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveReply, error)
 	Unlock(ctx context.Context, in *UnlockRequest, opts ...grpc.CallOption) (*UnlockReply, error)
 	Info(ctx context.Context, in *InfoRequest, opts ...grpc.CallOption) (*InfoReply, error)
-	// Reconnect gives the node the address of a manager of its cluster, when it cannot find one by itself.
+	// Reconnect gives the node the address of a manager in its cluster. Operators use it when the
+	// node cannot find a manager on its own.
 	Reconnect(ctx context.Context, in *ReconnectRequest, opts ...grpc.CallOption) (*ReconnectReply, error)
 }
 
@@ -114,14 +116,16 @@ func (c *localClient) Reconnect(ctx context.Context, in *ReconnectRequest, opts 
 // All implementations must embed UnimplementedLocalServer
 // for forward compatibility.
 //
-// Local is served on the Unix socket of a daemon, in every state of the daemon. Its calls are about the node itself.
+// Local is served on a daemon's Unix socket, whatever state the daemon is in. The calls concern the
+// daemon's own node.
 type LocalServer interface {
 	Init(context.Context, *InitRequest) (*InitReply, error)
 	Join(context.Context, *LocalJoinRequest) (*LocalJoinReply, error)
 	Leave(context.Context, *LeaveRequest) (*LeaveReply, error)
 	Unlock(context.Context, *UnlockRequest) (*UnlockReply, error)
 	Info(context.Context, *InfoRequest) (*InfoReply, error)
-	// Reconnect gives the node the address of a manager of its cluster, when it cannot find one by itself.
+	// Reconnect gives the node the address of a manager in its cluster. Operators use it when the
+	// node cannot find a manager on its own.
 	Reconnect(context.Context, *ReconnectRequest) (*ReconnectReply, error)
 	mustEmbedUnimplementedLocalServer()
 }

@@ -2,10 +2,12 @@ package api
 
 import "fmt"
 
-// Leaves reports whether the node is to move to another zone, and has yet to get rid of all that it has of its own.
+// Leaves reports whether the node is moving to another zone and is still in its old zone. In this
+// phase, the node ends its tasks and wipes what they left behind.
 func (n *Node) Leaves() bool { return n.GetNextZone() != "" && n.GetNextZone() != n.GetZone() }
 
-// ZoneStep returns what a node that has so many tasks does next on its way to another zone.
+// ZoneStep returns the node's next step in its move to another zone, given the number of tasks that
+// the node still has.
 func (n *Node) ZoneStep(tasks int) ZoneStep {
 	switch {
 	case n.GetNextZone() == "":
@@ -18,7 +20,7 @@ func (n *Node) ZoneStep(tasks int) ZoneStep {
 	return ZoneStep_ZONE_STEP_WIPE
 }
 
-// Word returns the step as users write it; "" for a node that stays in its zone.
+// Word returns the name of the step that users see, or "" for a node that is not moving.
 func (s ZoneStep) Word() string {
 	switch s {
 	case ZoneStep_ZONE_STEP_DRAIN:
@@ -31,7 +33,8 @@ func (s ZoneStep) Word() string {
 	return ""
 }
 
-// Moving says where the node moves and what that waits for; "" where it stays in its zone. Pure.
+// Moving describes the progress of the node's move to another zone, such as "moving to pci:
+// wiping". It returns "" if the node is not moving.
 func (n *Node) Moving(s *NodeState) string {
 	if n.GetNextZone() == "" {
 		return ""

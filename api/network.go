@@ -9,19 +9,23 @@ import (
 	"warden/taskspec"
 )
 
-// Classes of findings about the way from a node to its peer (NetworkFinding.peer_id). Managers join findings of these classes.
+// These are the classes of findings about the path from a node to a peer (NetworkFinding.peer_id).
+// Managers merge the findings of these classes from several nodes.
 const (
-	FindingSilent  = "tunnel-closed"  // nothing comes back
-	FindingOneWay  = "tunnel-one-way" // packets arrive from the peer, but packets to it are lost
-	FindingDropped = "dropped"        // the tunnel works, but what comes out of it is dropped
-	FindingLarge   = "mtu"            // only small packets get through
+	FindingSilent = "tunnel-closed" // the peer does not answer
+	// Packets from the peer arrive, but packets to the peer are lost.
+	FindingOneWay = "tunnel-one-way"
+	// The tunnel works, but packets are dropped after they leave it.
+	FindingDropped = "dropped"
+	FindingLarge   = "mtu" // only small packets get through
 )
 
-// FindingDiverted is the class of a finding about a foreign policy rule that takes the cluster's
-// traffic. The node answers no peer, so managers leave out what the peers find about the node.
+// FindingDiverted is the class of a finding about another program's policy routing rule that
+// diverts the cluster's traffic. The affected node cannot answer any peer, so managers omit the
+// peers' findings about that node.
 const FindingDiverted = "policy-rule"
 
-// Word returns the protocol as users write it; "" for one that does not exist.
+// Word returns the name of the protocol that users type, or "" for an unknown protocol.
 func (p Protocol) Word() string {
 	switch p {
 	case Protocol_PROTOCOL_TCP:
@@ -32,7 +36,7 @@ func (p Protocol) Word() string {
 	return ""
 }
 
-// Word returns the mode as users write it; "" for one that does not exist.
+// Word returns the name of the mode that users type, or "" for an unknown mode.
 func (m PublishMode) Word() string {
 	switch m {
 	case PublishMode_PUBLISH_INGRESS:
@@ -43,20 +47,22 @@ func (m PublishMode) Word() string {
 	return ""
 }
 
-// OwnNetwork reports whether tasks of the spec have a network namespace and an address of their own.
+// OwnNetwork reports whether tasks of the spec have a network namespace and an address of their
+// own.
 func (s *TaskSpec) OwnNetwork() bool { return s.GetNetwork().GetMode() == NetworkMode_NETWORK_MODE_OWN }
 
-// Serves reports whether the task takes connections: it runs, is healthy where it has a health check, and listens where it has a network of its own.
-// A task that was never healthy does not run yet.
+// Serves reports whether the task accepts connections. The task must be running. It must also be
+// healthy if it has a health check, and ready if it has its own network. A task with a health check
+// does not reach the running state until it has been healthy once.
 func (t *Task) Serves() bool {
 	s := t.GetStatus()
 	return s.GetState() == TaskState_TASK_RUNNING && s.GetHealth().Serves() && (s.GetReady() || !t.GetSpec().OwnNetwork())
 }
 
-// Serves reports whether a task with this health may take connections.
+// Serves reports whether a task with this health may receive connections.
 func (h Health) Serves() bool { return h == Health_HEALTH_UNSPECIFIED || h == Health_HEALTH_HEALTHY }
 
-// Word returns the health as Docker writes it; "" for a task without a health check.
+// Word returns Docker's name for the health, or "" for a task without a health check.
 func (h Health) Word() string {
 	switch h {
 	case Health_HEALTH_STARTING:
@@ -79,7 +85,8 @@ func (s *TaskSpec) NetworkIDs() (ids []string) {
 	return ids
 }
 
-// Answers returns the zones whose nodes answer the port of the service: its own, and with ingress those that the port names.
+// Answers returns the zones whose nodes accept connections on the published port p. These are the
+// service's own zone and, in ingress mode, the zones that p lists.
 func (s *Service) Answers(p *PortConfig) []string {
 	own := s.GetSpec().GetTask().GetZone()
 	if p.GetMode() == PublishMode_PUBLISH_HOST {
@@ -96,8 +103,9 @@ func (s *TaskSpec) SharesHostNetwork() bool {
 	return s.GetNetwork().GetMode() == NetworkMode_NETWORK_MODE_HOST
 }
 
-// Connects reports whether tasks with a network of their own can start on the node: it has its place among the addresses, and says at
-// present that others reach it by a key that the cluster took.
+// Connects reports whether the node can start tasks that have their own network. This is the case
+// if the node has been given its addresses and currently reports a tunnel key that the cluster has
+// accepted.
 func (n *Node) Connects() bool {
 	for _, reported := range n.GetDescription().GetNetwork().GetKeys() {
 		for _, taken := range n.GetNetwork().GetKeys() {
@@ -109,7 +117,8 @@ func (n *Node) Connects() bool {
 	return false
 }
 
-// UnconfirmedIPs returns the IPv4 addresses that the node reports and neither a manager has seen nor an operator has added.
+// UnconfirmedIPs returns the IPv4 addresses that the node reports but that no manager has seen and
+// no operator has added.
 func (n *Node) UnconfirmedIPs() (ips []string) {
 	seen := slices.Clone(n.GetAddedIps())
 	if at, err := netip.ParseAddr(n.GetIp()); err == nil {

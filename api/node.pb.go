@@ -25,9 +25,12 @@ const (
 type LineEnd int32
 
 const (
-	LineEnd_LINE_END_UNKNOWN LineEnd = 0 // older nodes don't say
+	// Older nodes do not report how a line ended.
+	LineEnd_LINE_END_UNKNOWN LineEnd = 0
 	LineEnd_LINE_END_NEWLINE LineEnd = 1
-	LineEnd_LINE_END_NONE    LineEnd = 2 // the line continues in the next chunk of the same output, or the output has ended
+	// The line has no newline. Either the line continues in the next chunk of the same stream (stdout
+	// or stderr), or the output has ended.
+	LineEnd_LINE_END_NONE LineEnd = 2
 )
 
 // Enum value maps for LineEnd.
@@ -72,10 +75,11 @@ func (LineEnd) EnumDescriptor() ([]byte, []int) {
 }
 
 type ManagerInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	KeyHashes     [][]byte               `protobuf:"bytes,3,rep,name=key_hashes,json=keyHashes,proto3" json:"key_hashes,omitempty"` // current and next
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	NodeId  string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Address string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// The hashes of the manager's current key and its next key.
+	KeyHashes     [][]byte `protobuf:"bytes,3,rep,name=key_hashes,json=keyHashes,proto3" json:"key_hashes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -132,11 +136,14 @@ func (x *ManagerInfo) GetKeyHashes() [][]byte {
 }
 
 type ManagerList struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Managers          []*ManagerInfo         `protobuf:"bytes,1,rep,name=managers,proto3" json:"managers,omitempty"`
-	Index             uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                                                 // applied index of the view it was made from
-	DistrustedIssuers []byte                 `protobuf:"bytes,3,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"` // concatenated SHA-256 sums
-	// As in Cluster. The roots are there only once a root was replaced.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Managers []*ManagerInfo         `protobuf:"bytes,1,rep,name=managers,proto3" json:"managers,omitempty"`
+	// The applied raft index of the state from which the list was made.
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// The concatenated SHA-256 sums of the distrusted issuing CA certificates.
+	DistrustedIssuers []byte `protobuf:"bytes,3,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"`
+	// The next three fields are copies of the fields in Cluster. root_cert and old_roots are set only
+	// after a root has been replaced.
 	DistrustedKeys []byte     `protobuf:"bytes,4,opt,name=distrusted_keys,json=distrustedKeys,proto3" json:"distrusted_keys,omitempty"`
 	RootCert       []byte     `protobuf:"bytes,5,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
 	OldRoots       []*OldRoot `protobuf:"bytes,6,rep,name=old_roots,json=oldRoots,proto3" json:"old_roots,omitempty"`
@@ -217,9 +224,12 @@ func (x *ManagerList) GetOldRoots() []*OldRoot {
 }
 
 type DescribeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeNs        int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`                      // the manager's clock
-	NeedsApproval bool                   `protobuf:"varint,2,opt,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"` // the node's leaf ended so long ago that an operator has to approve its renewal
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time on the manager's clock.
+	TimeNs int64 `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	// True if the node's leaf certificate expired so long ago that an operator must approve its
+	// renewal.
+	NeedsApproval bool `protobuf:"varint,2,opt,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,9 +279,10 @@ func (x *DescribeRequest) GetNeedsApproval() bool {
 }
 
 type DescribeReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeNs        int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // the node's clock
-	Description   *NodeDescription       `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time on the node's clock.
+	TimeNs        int64            `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Description   *NodeDescription `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -320,14 +331,17 @@ func (x *DescribeReply) GetDescription() *NodeDescription {
 	return nil
 }
 
-// SecretMaterial is one version of a secret or config in clear. It is only ever in memory.
+// SecretMaterial is one version of a secret or config in plain text. It is never written to disk.
 type SecretMaterial struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SecretId      string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	Zones         []string               `protobuf:"bytes,4,rep,name=zones,proto3" json:"zones,omitempty"`    // that the secret may enter, so that the node can refuse it; empty: any
-	Config        bool                   `protobuf:"varint,5,opt,name=config,proto3" json:"config,omitempty"` // it is of a config, which may be larger
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	SecretId string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	Version  uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Data     []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// The zones in which the secret is allowed, so that a node in another zone can reject it. Empty
+	// allows any zone.
+	Zones []string `protobuf:"bytes,4,rep,name=zones,proto3" json:"zones,omitempty"`
+	// True if the value is a config. Configs have a higher size limit than secrets.
+	Config        bool `protobuf:"varint,5,opt,name=config,proto3" json:"config,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -397,24 +411,34 @@ func (x *SecretMaterial) GetConfig() bool {
 	return false
 }
 
-// AssignmentSet is a part of what a node has to run. One set of each session is marked as complete: with it, the manager has sent all tasks of
-// the node. The node then ends all others.
+// AssignmentSet carries part of the tasks and secrets that are assigned to a node. In each session,
+// one set is marked as complete. When the node receives that set, it has the full list of its
+// tasks, and it ends every task that is not in the list.
 type AssignmentSet struct {
-	state                protoimpl.MessageState `protogen:"open.v1"`
-	Sequence             uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"` // 1, 2, … within a session; the node refuses any other order
-	Complete             bool                   `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"`
-	PutTasks             []*Task                `protobuf:"bytes,3,rep,name=put_tasks,json=putTasks,proto3" json:"put_tasks,omitempty"`
-	RemoveTasks          []string               `protobuf:"bytes,4,rep,name=remove_tasks,json=removeTasks,proto3" json:"remove_tasks,omitempty"`
-	PutSecrets           []*SecretMaterial      `protobuf:"bytes,5,rep,name=put_secrets,json=putSecrets,proto3" json:"put_secrets,omitempty"`
-	RemoveSecrets        []string               `protobuf:"bytes,6,rep,name=remove_secrets,json=removeSecrets,proto3" json:"remove_secrets,omitempty"`                         // "<secret id>@<version>"
-	Managers             *ManagerList           `protobuf:"bytes,7,opt,name=managers,proto3" json:"managers,omitempty"`                                                        // absent: as before
-	Zone                 string                 `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`                                                                // of the node, as the manager sees it; tasks of another zone are rejected
-	HostNetworkForbidden bool                   `protobuf:"varint,9,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"` // the zone forbids the host network: the node rejects tasks that ask for it
-	TaskPolicy           *TaskPolicy            `protobuf:"bytes,10,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`                                 // of the zone: the node rejects tasks that it does not allow
-	OfflineLimitNs       int64                  `protobuf:"varint,11,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`                  // of the zone
-	NodeAddress          string                 `protobuf:"bytes,12,opt,name=node_address,json=nodeAddress,proto3" json:"node_address,omitempty"`                              // the node's own address in the pools, at which its tasks reach it; empty if it has none
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Counts up from 1 within a session. The node rejects sets that are out of order.
+	Sequence    uint64            `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Complete    bool              `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"`
+	PutTasks    []*Task           `protobuf:"bytes,3,rep,name=put_tasks,json=putTasks,proto3" json:"put_tasks,omitempty"`
+	RemoveTasks []string          `protobuf:"bytes,4,rep,name=remove_tasks,json=removeTasks,proto3" json:"remove_tasks,omitempty"`
+	PutSecrets  []*SecretMaterial `protobuf:"bytes,5,rep,name=put_secrets,json=putSecrets,proto3" json:"put_secrets,omitempty"`
+	// Each entry has the form "<secret id>@<version>".
+	RemoveSecrets []string `protobuf:"bytes,6,rep,name=remove_secrets,json=removeSecrets,proto3" json:"remove_secrets,omitempty"`
+	// Absent if the list is unchanged.
+	Managers *ManagerList `protobuf:"bytes,7,opt,name=managers,proto3" json:"managers,omitempty"`
+	// The node's zone according to the manager. The node rejects tasks of any other zone.
+	Zone string `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`
+	// True if the zone forbids the host network. The node then rejects tasks that request it.
+	HostNetworkForbidden bool `protobuf:"varint,9,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"`
+	// The zone's task policy. The node rejects tasks that the policy does not allow.
+	TaskPolicy *TaskPolicy `protobuf:"bytes,10,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`
+	// The zone's offline limit; see Zone.offline_limit_ns.
+	OfflineLimitNs int64 `protobuf:"varint,11,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`
+	// The node's own address in the cluster's address pools, at which its tasks reach it. Empty if
+	// the node has no such address.
+	NodeAddress   string `protobuf:"bytes,12,opt,name=node_address,json=nodeAddress,proto3" json:"node_address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AssignmentSet) Reset() {
@@ -575,10 +599,11 @@ func (x *AssignmentAck) GetSequence() uint64 {
 	return 0
 }
 
-// WatchRequest is a heartbeat. The first one opens the stream.
+// WatchRequest is a heartbeat. The first heartbeat opens the stream.
 type WatchRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeNs        int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // the manager's clock
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time on the manager's clock.
+	TimeNs        int64 `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -620,14 +645,19 @@ func (x *WatchRequest) GetTimeNs() int64 {
 	return 0
 }
 
-// WatchReply answers a heartbeat, reports states of tasks, or both.
+// WatchReply answers a heartbeat, reports the states of tasks, or does both.
 type WatchReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeNs        int64                  `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // the node's clock where it answers a heartbeat, else 0
-	Description   *NodeDescription       `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`      // absent: as last said in this session
-	Reports       []*TaskReport          `protobuf:"bytes,3,rep,name=reports,proto3" json:"reports,omitempty"`
-	Leaving       bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"` // the node is about to leave the cluster, and takes no new tasks
-	Left          bool                   `protobuf:"varint,5,opt,name=left,proto3" json:"left,omitempty"`       // the node's last message: it runs no tasks. The manager ends the stream when the leader knows
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time on the node's clock if this message answers a heartbeat, and 0 otherwise.
+	TimeNs int64 `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	// Absent if the description has not changed since the node last sent it in this session.
+	Description *NodeDescription `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
+	Reports     []*TaskReport    `protobuf:"bytes,3,rep,name=reports,proto3" json:"reports,omitempty"`
+	// True if the node is about to leave the cluster and accepts no new tasks.
+	Leaving bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// True in the last message of a leaving node, which has stopped all its tasks. The manager ends
+	// the stream once the leader knows that the node has left.
+	Left          bool `protobuf:"varint,5,opt,name=left,proto3" json:"left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -910,12 +940,13 @@ func (x *RenewReply) GetCsr() []byte {
 }
 
 type LockState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Autolock      bool                   `protobuf:"varint,1,opt,name=autolock,proto3" json:"autolock,omitempty"`
-	Recipient     []byte                 `protobuf:"bytes,2,opt,name=recipient,proto3" json:"recipient,omitempty"`
-	KeyId         string                 `protobuf:"bytes,3,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
-	Generation    uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"` // lock_generation of the cluster: of two states the higher counts
-	DekGeneration uint64                 `protobuf:"varint,5,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Autolock  bool                   `protobuf:"varint,1,opt,name=autolock,proto3" json:"autolock,omitempty"`
+	Recipient []byte                 `protobuf:"bytes,2,opt,name=recipient,proto3" json:"recipient,omitempty"`
+	KeyId     string                 `protobuf:"bytes,3,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	// The cluster's lock_generation. Of two lock states, the one with the higher generation wins.
+	Generation    uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	DekGeneration uint64 `protobuf:"varint,5,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -986,12 +1017,13 @@ func (x *LockState) GetDekGeneration() uint64 {
 }
 
 type InstallRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Chain         [][]byte               `protobuf:"bytes,1,rep,name=chain,proto3" json:"chain,omitempty"` // leaf, issuing CA, root; DER
-	Role          Role                   `protobuf:"varint,2,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
-	Zone          string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
-	Lock          *LockState             `protobuf:"bytes,4,opt,name=lock,proto3" json:"lock,omitempty"`
-	Managers      *ManagerList           `protobuf:"bytes,5,opt,name=managers,proto3" json:"managers,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The certificates of the node, the issuing CA and the root, in this order, in DER.
+	Chain         [][]byte     `protobuf:"bytes,1,rep,name=chain,proto3" json:"chain,omitempty"`
+	Role          Role         `protobuf:"varint,2,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	Zone          string       `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	Lock          *LockState   `protobuf:"bytes,4,opt,name=lock,proto3" json:"lock,omitempty"`
+	Managers      *ManagerList `protobuf:"bytes,5,opt,name=managers,proto3" json:"managers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1098,11 +1130,13 @@ func (*InstallReply) Descriptor() ([]byte, []int) {
 }
 
 type LogsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Follow        bool                   `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
-	Tail          int64                  `protobuf:"varint,3,opt,name=tail,proto3" json:"tail,omitempty"`                      // -1: all
-	SinceNs       int64                  `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"` // leave out earlier lines; older nodes ignore it
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Follow bool                   `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
+	// The number of lines to return from the end of the log, or -1 for all lines.
+	Tail int64 `protobuf:"varint,3,opt,name=tail,proto3" json:"tail,omitempty"`
+	// Lines from before this time are omitted. Older nodes ignore this field.
+	SinceNs       int64 `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1166,14 +1200,16 @@ func (x *LogsRequest) GetSinceNs() int64 {
 }
 
 type LogChunk struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	TimeNs        int64                  `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
-	Stderr        bool                   `protobuf:"varint,4,opt,name=stderr,proto3" json:"stderr,omitempty"`
-	Data          []byte                 `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"` // one line without its end
-	End           LineEnd                `protobuf:"varint,6,opt,name=end,proto3,enum=warden.v1.LineEnd" json:"end,omitempty"`
-	Notice        bool                   `protobuf:"varint,7,opt,name=notice,proto3" json:"notice,omitempty"` // data is not a line of the log: it says which lines are missing, and why
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	NodeId string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	TimeNs int64                  `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Stderr bool                   `protobuf:"varint,4,opt,name=stderr,proto3" json:"stderr,omitempty"`
+	// One line, without the line terminator.
+	Data []byte  `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
+	End  LineEnd `protobuf:"varint,6,opt,name=end,proto3,enum=warden.v1.LineEnd" json:"end,omitempty"`
+	// If true, data is not a line of the log, but a notice that says which lines are missing and why.
+	Notice        bool `protobuf:"varint,7,opt,name=notice,proto3" json:"notice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1433,12 +1469,14 @@ func (*EvictReply) Descriptor() ([]byte, []int) {
 	return file_node_proto_rawDescGZIP(), []int{22}
 }
 
-// NetworkSet is a part of the network state of a node. Package network merges the sets.
+// NetworkSet carries part of a node's network state. Package network merges the sets.
 type NetworkSet struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`      // with this set, the node has all changes up to this raft index; 0: more sets follow
-	Settings      *NetworkSettings       `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"` // absent: as before
-	Scopes        []*NetworkScope        `protobuf:"bytes,3,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// After this set, the node has all changes up to this raft index. 0 means that more sets follow.
+	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// Absent if the settings are unchanged.
+	Settings      *NetworkSettings `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
+	Scopes        []*NetworkScope  `protobuf:"bytes,3,rep,name=scopes,proto3" json:"scopes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1494,17 +1532,23 @@ func (x *NetworkSet) GetScopes() []*NetworkScope {
 	return nil
 }
 
-// NetworkSettings are the settings of the node itself.
+// NetworkSettings holds the network settings of the receiving node.
 type NetworkSettings struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Zone          string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
-	Number        uint32                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`                                   // its own
-	Blocks        []string               `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`                                     // prefixes of its tasks
-	Pools         []string               `protobuf:"bytes,5,rep,name=pools,proto3" json:"pools,omitempty"`                                       // all prefixes with addresses of tasks and virtual IPs
-	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`                                      // the node has to have a tunnel key of this epoch
-	HostPorts     []*HostPort            `protobuf:"bytes,7,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`              // ports of the node that its tasks may call
-	DataPathPort  uint32                 `protobuf:"varint,20,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"` // the first of the two UDP ports for new tunnel keys; 0: the default
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Zone   string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	Number uint32                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// The node's own address in the cluster's address pools.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// The prefixes from which the node's tasks get their addresses.
+	Blocks []string `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`
+	// All prefixes from which the cluster allocates task addresses and virtual IPs.
+	Pools []string `protobuf:"bytes,5,rep,name=pools,proto3" json:"pools,omitempty"`
+	// The node must have a tunnel key for this epoch.
+	Epoch uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The ports of the node that its tasks may connect to.
+	HostPorts []*HostPort `protobuf:"bytes,7,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`
+	// The first of the two UDP ports for new tunnel keys, or 0 for the default.
+	DataPathPort  uint32 `protobuf:"varint,20,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1595,22 +1639,30 @@ func (x *NetworkSettings) GetDataPathPort() uint32 {
 	return 0
 }
 
-// NetworkScope is a part of one table that the node has a copy of. The table "peers/ZONE" has the nodes that nodes of the zone may exchange
-// packets with. "ports/ZONE" has the published services that these nodes answer for, and their tasks. The other tables have the ID of a
-// network, with its services and tasks.
+// NetworkScope carries part of one table that the node keeps a copy of. There are three kinds of
+// tables:
+//   - "peers/ZONE" lists the nodes with which the zone's nodes may exchange packets.
+//   - "ports/ZONE" lists the services whose ports the zone's nodes publish, and their tasks.
+//   - A table whose ID is a network's ID lists the services and tasks in that network.
 type NetworkScope struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Index          uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`     // with this part, the node's copy has all changes up to this raft index; 0: more parts follow
-	Whole          bool                   `protobuf:"varint,3,opt,name=whole,proto3" json:"whole,omitempty"`     // a new copy begins: the node drops the one that it has
-	Dropped        bool                   `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"` // the node no longer needs this table
-	Network        *Network               `protobuf:"bytes,5,opt,name=network,proto3" json:"network,omitempty"`  // of the table of a network; absent: as before
-	PutPeers       []*NetworkPeer         `protobuf:"bytes,6,rep,name=put_peers,json=putPeers,proto3" json:"put_peers,omitempty"`
-	RemovePeers    []string               `protobuf:"bytes,7,rep,name=remove_peers,json=removePeers,proto3" json:"remove_peers,omitempty"` // node IDs
-	PutServices    []*ServiceEndpoint     `protobuf:"bytes,8,rep,name=put_services,json=putServices,proto3" json:"put_services,omitempty"`
-	RemoveServices []string               `protobuf:"bytes,9,rep,name=remove_services,json=removeServices,proto3" json:"remove_services,omitempty"`
-	PutTasks       []*TaskEndpoint        `protobuf:"bytes,10,rep,name=put_tasks,json=putTasks,proto3" json:"put_tasks,omitempty"`
-	RemoveTasks    []string               `protobuf:"bytes,11,rep,name=remove_tasks,json=removeTasks,proto3" json:"remove_tasks,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// After this part, the node's copy of the table has all changes up to this raft index. 0 means
+	// that more parts follow.
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// If true, this part starts a full copy of the table, and the node discards its old copy.
+	Whole bool `protobuf:"varint,3,opt,name=whole,proto3" json:"whole,omitempty"`
+	// If true, the node does not need this table any more.
+	Dropped bool `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// The network's record, if this is the table of a network. Absent if the record is unchanged.
+	Network  *Network       `protobuf:"bytes,5,opt,name=network,proto3" json:"network,omitempty"`
+	PutPeers []*NetworkPeer `protobuf:"bytes,6,rep,name=put_peers,json=putPeers,proto3" json:"put_peers,omitempty"`
+	// The IDs of the nodes to remove.
+	RemovePeers    []string           `protobuf:"bytes,7,rep,name=remove_peers,json=removePeers,proto3" json:"remove_peers,omitempty"`
+	PutServices    []*ServiceEndpoint `protobuf:"bytes,8,rep,name=put_services,json=putServices,proto3" json:"put_services,omitempty"`
+	RemoveServices []string           `protobuf:"bytes,9,rep,name=remove_services,json=removeServices,proto3" json:"remove_services,omitempty"`
+	PutTasks       []*TaskEndpoint    `protobuf:"bytes,10,rep,name=put_tasks,json=putTasks,proto3" json:"put_tasks,omitempty"`
+	RemoveTasks    []string           `protobuf:"bytes,11,rep,name=remove_tasks,json=removeTasks,proto3" json:"remove_tasks,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1722,17 +1774,25 @@ func (x *NetworkScope) GetRemoveTasks() []string {
 	return nil
 }
 
-// NetworkPeer is a node as other nodes see it. A node gets its own entry, too.
+// NetworkPeer describes a node to other nodes. A node also receives the entry that describes
+// itself.
 type NetworkPeer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Number        uint32                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // its own in the pool
-	Blocks        []string               `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`   // prefixes of its tasks
-	Ips           []string               `protobuf:"bytes,5,rep,name=ips,proto3" json:"ips,omitempty"`         // addresses on the real network, as managers know them; tunnels lead to the first
-	Keys          []*TunnelKey           `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
-	SaidIps       []string               `protobuf:"bytes,7,rep,name=said_ips,json=saidIps,proto3" json:"said_ips,omitempty"` // more of them, as the node itself reports: nobody is refused anything because of these
-	Zone          string                 `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`                      // empty: the manager is too old to tell
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Number uint32                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// The node's own address in the cluster's address pools.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// The prefixes from which the node's tasks get their addresses.
+	Blocks []string `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`
+	// The node's addresses on the underlying network, as known to the managers. Tunnels connect to
+	// the first address.
+	Ips  []string     `protobuf:"bytes,5,rep,name=ips,proto3" json:"ips,omitempty"`
+	Keys []*TunnelKey `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	// Further addresses, as reported by the node itself. These addresses are unverified, so they are
+	// never used to block traffic.
+	SaidIps []string `protobuf:"bytes,7,rep,name=said_ips,json=saidIps,proto3" json:"said_ips,omitempty"`
+	// Empty if the manager's version is too old to send the zone.
+	Zone          string `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1823,14 +1883,17 @@ func (x *NetworkPeer) GetZone() string {
 	return ""
 }
 
-// ServiceEndpoint is a service as one table has it.
+// ServiceEndpoint is the entry for a service in one table of the network state.
 type ServiceEndpoint struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Aliases       []string               `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"`                      // in a network
-	VirtualIp     string                 `protobuf:"bytes,4,opt,name=virtual_ip,json=virtualIp,proto3" json:"virtual_ip,omitempty"` // in a network; empty with DNSRR
-	Ports         []*PortConfig          `protobuf:"bytes,5,rep,name=ports,proto3" json:"ports,omitempty"`                          // published ports; only in "ports/ZONE"
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Set only in the table of a network.
+	Aliases []string `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	// Set only in the table of a network. Empty with ENDPOINT_MODE_DNSRR.
+	VirtualIp string `protobuf:"bytes,4,opt,name=virtual_ip,json=virtualIp,proto3" json:"virtual_ip,omitempty"`
+	// The service's published ports. Set only in the table "ports/ZONE".
+	Ports         []*PortConfig `protobuf:"bytes,5,rep,name=ports,proto3" json:"ports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1900,15 +1963,19 @@ func (x *ServiceEndpoint) GetPorts() []*PortConfig {
 	return nil
 }
 
-// TaskEndpoint is a task that has an address.
+// TaskEndpoint is the entry for a task with an IP address in one table of the network state.
 type TaskEndpoint struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	ServiceId     string                 `protobuf:"bytes,2,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	Ready         bool                   `protobuf:"varint,4,opt,name=ready,proto3" json:"ready,omitempty"`     // new connections may go to it
-	Silent        []*HostPort            `protobuf:"bytes,5,rep,name=silent,proto3" json:"silent,omitempty"`    // of a ready task: the targets of published ports on which nothing listens
-	Checked       bool                   `protobuf:"varint,6,opt,name=checked,proto3" json:"checked,omitempty"` // with silent: the task has a health check, so it gets connections at these ports, too
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	TaskId    string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	ServiceId string                 `protobuf:"bytes,2,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Address   string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// True if new connections may be sent to the task.
+	Ready bool `protobuf:"varint,4,opt,name=ready,proto3" json:"ready,omitempty"`
+	// For a ready task, the target ports of the published ports on which the task does not listen.
+	Silent []*HostPort `protobuf:"bytes,5,rep,name=silent,proto3" json:"silent,omitempty"`
+	// Set together with silent if the task has a health check. Such a task gets connections even on
+	// its silent ports.
+	Checked       bool `protobuf:"varint,6,opt,name=checked,proto3" json:"checked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1986,10 +2053,14 @@ func (x *TaskEndpoint) GetChecked() bool {
 }
 
 type NetworkAck struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`                                                                         // of the set; 0 in the first
-	Have          map[string]uint64      `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // only in the first: the index of each table
-	Sums          map[string][]byte      `protobuf:"bytes,3,rep,name=sums,proto3" json:"sums,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`  // only in the first: the checksum of each table (network.Sum). A table without one is sent whole
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The index of the acknowledged set, or 0 in the first message of the stream.
+	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// The raft index of each table that the node has. Set only in the first message.
+	Have map[string]uint64 `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The checksum of each table that the node has (see network.Sum). Set only in the first message.
+	// The manager sends a table in full if its checksum is missing.
+	Sums          map[string][]byte `protobuf:"bytes,3,rep,name=sums,proto3" json:"sums,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2046,9 +2117,11 @@ func (x *NetworkAck) GetSums() map[string][]byte {
 }
 
 type CheckNetworkRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"` // check the path from this task of the node to address; empty: check the node in general
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If set, the node checks the path from this task to address. If empty, the node checks its
+	// network in general.
+	TaskId        string `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2098,9 +2171,10 @@ func (x *CheckNetworkRequest) GetAddress() string {
 }
 
 type CheckNetworkReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Findings      []*NetworkFinding      `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
-	Notes         []*NetworkFinding      `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"` // what an operator should know, though nothing is wrong
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Findings []*NetworkFinding      `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
+	// Observations that are not problems, but that an operator should know about.
+	Notes         []*NetworkFinding `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2149,13 +2223,15 @@ func (x *CheckNetworkReply) GetNotes() []*NetworkFinding {
 	return nil
 }
 
-// NetworkFinding is something that is wrong, or worth knowing.
+// NetworkFinding is a problem or a noteworthy fact that a network check found.
 type NetworkFinding struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Class         string                 `protobuf:"bytes,1,opt,name=class,proto3" json:"class,omitempty"` // one word
-	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
-	Hint          string                 `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
-	PeerId        string                 `protobuf:"bytes,4,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"` // the other node, if it is about the way to one
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One word that classifies the finding.
+	Class string `protobuf:"bytes,1,opt,name=class,proto3" json:"class,omitempty"`
+	Text  string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	Hint  string `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
+	// If the finding concerns the path to another node, the ID of that node.
+	PeerId        string `protobuf:"bytes,4,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2219,9 +2295,11 @@ func (x *NetworkFinding) GetPeerId() string {
 }
 
 type ImagesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prune         bool                   `protobuf:"varint,1,opt,name=prune,proto3" json:"prune,omitempty"`
-	Keep          []string               `protobuf:"bytes,2,rep,name=keep,proto3" json:"keep,omitempty"` // images that services run or may go back to, as their specs name them
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Prune bool                   `protobuf:"varint,1,opt,name=prune,proto3" json:"prune,omitempty"`
+	// The images that must not be pruned, because services run them or may roll back to them. The
+	// names are spelled as in the services' specs.
+	Keep          []string `protobuf:"bytes,2,rep,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2271,9 +2349,10 @@ func (x *ImagesRequest) GetKeep() []string {
 }
 
 type ImagesReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Images        []*NodeImage           `protobuf:"bytes,1,rep,name=images,proto3" json:"images,omitempty"` // that the node has; those that it removed, with prune
-	FreedBytes    int64                  `protobuf:"varint,2,opt,name=freed_bytes,json=freedBytes,proto3" json:"freed_bytes,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The images on the node or, with prune, the images that were removed.
+	Images        []*NodeImage `protobuf:"bytes,1,rep,name=images,proto3" json:"images,omitempty"`
+	FreedBytes    int64        `protobuf:"varint,2,opt,name=freed_bytes,json=freedBytes,proto3" json:"freed_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2323,12 +2402,15 @@ func (x *ImagesReply) GetFreedBytes() int64 {
 }
 
 type NodeImage struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // its digest
-	Names         []string               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
-	SizeBytes     int64                  `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	UsedNs        int64                  `protobuf:"varint,4,opt,name=used_ns,json=usedNs,proto3" json:"used_ns,omitempty"` // when a task got it last; 0: not known
-	InUse         bool                   `protobuf:"varint,5,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`    // a task has it
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The image's digest.
+	Id        string   `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Names     []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
+	SizeBytes int64    `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// The time when a task last used the image, or 0 if unknown.
+	UsedNs int64 `protobuf:"varint,4,opt,name=used_ns,json=usedNs,proto3" json:"used_ns,omitempty"`
+	// True if a task currently uses the image.
+	InUse         bool `protobuf:"varint,5,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

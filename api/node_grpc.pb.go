@@ -37,34 +37,44 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Session is served by a node, over the connection that the node opened to a manager. The manager is the client.
+// Session is served by a node, over a connection that the node itself opened to a manager. The
+// manager is the gRPC client.
 type SessionClient interface {
-	// Describe returns what the node is. A manager calls it once at the start of a session, and every few seconds if the node is only to
-	// renew its leaf.
+	// Describe returns the node's description. A manager calls Describe once at the start of a
+	// session. If the node may do nothing but renew its leaf certificate, the manager repeats the
+	// call every few seconds.
 	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*DescribeReply, error)
-	// Assign streams assignment sets to the node; the node acknowledges each by its sequence when it has taken it.
+	// Assign streams assignment sets to the node. The node acknowledges each set by its sequence
+	// number once it has accepted the set.
 	Assign(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AssignmentSet, AssignmentAck], error)
-	// Watch streams states of tasks: first all, then each change. It also carries the heartbeat: the manager asks every few seconds, and
-	// the node answers. A separate call for each heartbeat would cost a manager of 1,000 nodes a tenth of a core.
+	// Watch streams the states of the node's tasks: first all states, then each change. The stream
+	// also carries the heartbeat, which the manager sends every few seconds and the node answers.
+	// With 1,000 nodes, a separate call for each heartbeat would cost the manager a tenth of a CPU
+	// core.
 	Watch(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WatchRequest, WatchReply], error)
-	// Renew makes a new key on the node and returns a CSR for it.
+	// Renew generates a new key on the node and returns a CSR for that key.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewReply, error)
-	// Install gives the node the leaf for the key of the last Renew. The node stores it on disk, answers, and connects again.
+	// Install gives the node the leaf certificate for the key from the last Renew call. The node
+	// stores the certificate on disk, replies, and reconnects.
 	Install(ctx context.Context, in *InstallRequest, opts ...grpc.CallOption) (*InstallReply, error)
-	// Network streams the network state that the node needs for its tasks: first what it lacks, then each change. The node begins with an
-	// acknowledgement that says what it has. Nodes whose version has no networks answer Unimplemented.
+	// Network streams the network state that the node needs for its tasks. The node starts with a
+	// NetworkAck that describes the state it already has. The manager then sends the missing state,
+	// followed by each change. Nodes whose version does not support networks answer Unimplemented.
 	Network(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[NetworkSet, NetworkAck], error)
 	// CheckNetwork returns the problems that the node finds in its network.
 	CheckNetwork(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
-	// Images lists the images that the node has, or removes those that nobody needs.
+	// Images lists the images on the node, or removes the unneeded images.
 	Images(ctx context.Context, in *ImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
 	Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
-	// DeleteVolume deletes a volume of the node with its data. A manager calls it only if an operator removes the volume.
+	// DeleteVolume deletes one of the node's volumes, including its data. A manager makes this call
+	// only when an operator removes the volume.
 	DeleteVolume(ctx context.Context, in *DeleteVolumeRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error)
-	// Wipe returns when nothing is left on the node of the tasks that it had, in memory or on disk, but their volumes and images. The manager has told it
-	// before to end them all. Nodes of older versions answer Unimplemented.
+	// Wipe returns once nothing of the node's former tasks is left in memory or on disk, except their
+	// volumes and images. Before this call, the manager has told the node to end all tasks. Nodes of
+	// older versions answer Unimplemented.
 	Wipe(ctx context.Context, in *WipeRequest, opts ...grpc.CallOption) (*WipeReply, error)
-	// Evict is the last message that a node gets. The node stops its tasks and deletes its keys, state and secrets.
+	// Evict is the last message that a node gets. The node stops its tasks and deletes its keys,
+	// state and secrets.
 	Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictReply, error)
 }
 
@@ -218,34 +228,44 @@ func (c *sessionClient) Evict(ctx context.Context, in *EvictRequest, opts ...grp
 // All implementations must embed UnimplementedSessionServer
 // for forward compatibility.
 //
-// Session is served by a node, over the connection that the node opened to a manager. The manager is the client.
+// Session is served by a node, over a connection that the node itself opened to a manager. The
+// manager is the gRPC client.
 type SessionServer interface {
-	// Describe returns what the node is. A manager calls it once at the start of a session, and every few seconds if the node is only to
-	// renew its leaf.
+	// Describe returns the node's description. A manager calls Describe once at the start of a
+	// session. If the node may do nothing but renew its leaf certificate, the manager repeats the
+	// call every few seconds.
 	Describe(context.Context, *DescribeRequest) (*DescribeReply, error)
-	// Assign streams assignment sets to the node; the node acknowledges each by its sequence when it has taken it.
+	// Assign streams assignment sets to the node. The node acknowledges each set by its sequence
+	// number once it has accepted the set.
 	Assign(grpc.BidiStreamingServer[AssignmentSet, AssignmentAck]) error
-	// Watch streams states of tasks: first all, then each change. It also carries the heartbeat: the manager asks every few seconds, and
-	// the node answers. A separate call for each heartbeat would cost a manager of 1,000 nodes a tenth of a core.
+	// Watch streams the states of the node's tasks: first all states, then each change. The stream
+	// also carries the heartbeat, which the manager sends every few seconds and the node answers.
+	// With 1,000 nodes, a separate call for each heartbeat would cost the manager a tenth of a CPU
+	// core.
 	Watch(grpc.BidiStreamingServer[WatchRequest, WatchReply]) error
-	// Renew makes a new key on the node and returns a CSR for it.
+	// Renew generates a new key on the node and returns a CSR for that key.
 	Renew(context.Context, *RenewRequest) (*RenewReply, error)
-	// Install gives the node the leaf for the key of the last Renew. The node stores it on disk, answers, and connects again.
+	// Install gives the node the leaf certificate for the key from the last Renew call. The node
+	// stores the certificate on disk, replies, and reconnects.
 	Install(context.Context, *InstallRequest) (*InstallReply, error)
-	// Network streams the network state that the node needs for its tasks: first what it lacks, then each change. The node begins with an
-	// acknowledgement that says what it has. Nodes whose version has no networks answer Unimplemented.
+	// Network streams the network state that the node needs for its tasks. The node starts with a
+	// NetworkAck that describes the state it already has. The manager then sends the missing state,
+	// followed by each change. Nodes whose version does not support networks answer Unimplemented.
 	Network(grpc.BidiStreamingServer[NetworkSet, NetworkAck]) error
 	// CheckNetwork returns the problems that the node finds in its network.
 	CheckNetwork(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error)
-	// Images lists the images that the node has, or removes those that nobody needs.
+	// Images lists the images on the node, or removes the unneeded images.
 	Images(context.Context, *ImagesRequest) (*ImagesReply, error)
 	Logs(*LogsRequest, grpc.ServerStreamingServer[LogChunk]) error
-	// DeleteVolume deletes a volume of the node with its data. A manager calls it only if an operator removes the volume.
+	// DeleteVolume deletes one of the node's volumes, including its data. A manager makes this call
+	// only when an operator removes the volume.
 	DeleteVolume(context.Context, *DeleteVolumeRequest) (*DeleteVolumeReply, error)
-	// Wipe returns when nothing is left on the node of the tasks that it had, in memory or on disk, but their volumes and images. The manager has told it
-	// before to end them all. Nodes of older versions answer Unimplemented.
+	// Wipe returns once nothing of the node's former tasks is left in memory or on disk, except their
+	// volumes and images. Before this call, the manager has told the node to end all tasks. Nodes of
+	// older versions answer Unimplemented.
 	Wipe(context.Context, *WipeRequest) (*WipeReply, error)
-	// Evict is the last message that a node gets. The node stops its tasks and deletes its keys, state and secrets.
+	// Evict is the last message that a node gets. The node stops its tasks and deletes its keys,
+	// state and secrets.
 	Evict(context.Context, *EvictRequest) (*EvictReply, error)
 	mustEmbedUnimplementedSessionServer()
 }

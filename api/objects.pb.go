@@ -4,7 +4,12 @@
 // 	protoc        (unknown)
 // source: objects.proto
 
-// The records of Warden: one message per noun, the same on the wire, in the log and in memory.
+// This file defines Warden's records. Each kind of record is one message, which is used on the
+// wire, in the raft log and in memory.
+//
+// The comments use three terms. The "store" is the replicated state machine, which applies each
+// command on every manager. The "command time" is the timestamp that the leader gave a command. The
+// "apply version" is the version of the store's rules that the cluster follows (see version.go).
 
 package api
 
@@ -40,7 +45,8 @@ const (
 	Kind_KIND_EXPOSURE       Kind = 10
 	Kind_KIND_NETWORK        Kind = 11
 	Kind_KIND_ADDRESS_BLOCK  Kind = 12
-	Kind_KIND_CONFIG         Kind = 13 // since apply version 4
+	// Configs and volumes require apply version 4.
+	Kind_KIND_CONFIG         Kind = 13
 	Kind_KIND_CONFIG_VERSION Kind = 14
 	Kind_KIND_VOLUME         Kind = 15
 )
@@ -166,8 +172,10 @@ type Availability int32
 const (
 	Availability_AVAILABILITY_UNSPECIFIED Availability = 0
 	Availability_AVAILABILITY_ACTIVE      Availability = 1
-	Availability_AVAILABILITY_PAUSE       Availability = 2 // keeps its tasks, gets no new ones
-	Availability_AVAILABILITY_DRAIN       Availability = 3 // its tasks move
+	// The node keeps its tasks but gets no new tasks.
+	Availability_AVAILABILITY_PAUSE Availability = 2
+	// The node's tasks move to other nodes.
+	Availability_AVAILABILITY_DRAIN Availability = 3
 )
 
 // Enum value maps for Availability.
@@ -213,7 +221,7 @@ func (Availability) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{2}
 }
 
-// RootPlace is where the key of the root is.
+// RootPlace says where the root CA's private key is kept.
 type RootPlace int32
 
 const (
@@ -266,13 +274,17 @@ func (RootPlace) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{3}
 }
 
-// OnDeadline is what becomes of the nodes that a root rotation has not reached by its deadline.
+// OnDeadline says what happens to nodes that have not moved to the new root by the deadline of a
+// rotation.
 type OnDeadline int32
 
 const (
-	OnDeadline_ON_DEADLINE_RE_ENROL OnDeadline = 0 // they come back as nodes do that were away for long
-	OnDeadline_ON_DEADLINE_EXPEL    OnDeadline = 1
-	OnDeadline_ON_DEADLINE_WAIT     OnDeadline = 2
+	// The rotation ends. The nodes can return later, like any node that was offline for a long time.
+	OnDeadline_ON_DEADLINE_RE_ENROL OnDeadline = 0
+	// The rotation ends, and the nodes are removed from the cluster.
+	OnDeadline_ON_DEADLINE_EXPEL OnDeadline = 1
+	// The rotation continues until the nodes are back or an operator removes them.
+	OnDeadline_ON_DEADLINE_WAIT OnDeadline = 2
 )
 
 // Enum value maps for OnDeadline.
@@ -365,14 +377,19 @@ func (Protocol) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{5}
 }
 
-// OnChange says how a running task gets a new version of a secret or config that its service follows.
+// OnChange says how a running task gets a new version of a secret or config that its service
+// follows.
 type OnChange int32
 
 const (
-	OnChange_ON_CHANGE_UNSPECIFIED OnChange = 0 // RESTART
-	OnChange_ON_CHANGE_RESTART     OnChange = 1 // tasks are replaced, as the service's update policy says
-	OnChange_ON_CHANGE_SIGNAL      OnChange = 2 // the file is replaced in place, and the task's program gets a signal
-	OnChange_ON_CHANGE_NONE        OnChange = 3 // the file is replaced in place
+	// The same as ON_CHANGE_RESTART.
+	OnChange_ON_CHANGE_UNSPECIFIED OnChange = 0
+	// The tasks are replaced according to the service's update policy.
+	OnChange_ON_CHANGE_RESTART OnChange = 1
+	// The file is replaced in the running task, and the task's program gets a signal.
+	OnChange_ON_CHANGE_SIGNAL OnChange = 2
+	// The file is replaced in the running task, and no signal is sent.
+	OnChange_ON_CHANGE_NONE OnChange = 3
 )
 
 // Enum value maps for OnChange.
@@ -474,9 +491,12 @@ type MountType int32
 
 const (
 	MountType_MOUNT_TYPE_UNSPECIFIED MountType = 0
-	MountType_MOUNT_TYPE_VOLUME      MountType = 1 // a folder that its node keeps when the task ends
-	MountType_MOUNT_TYPE_BIND        MountType = 2 // a file or folder of the node itself
-	MountType_MOUNT_TYPE_TMPFS       MountType = 3 // memory that ends with the task
+	// A directory that the node keeps after the task ends.
+	MountType_MOUNT_TYPE_VOLUME MountType = 1
+	// A file or directory of the node's own file system.
+	MountType_MOUNT_TYPE_BIND MountType = 2
+	// An in-memory file system that is discarded when the task ends.
+	MountType_MOUNT_TYPE_TMPFS MountType = 3
 )
 
 // Enum value maps for MountType.
@@ -522,13 +542,17 @@ func (MountType) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{8}
 }
 
-// Confinement is what a program may do beside its own work.
+// Confinement says how tightly a task's program is restricted.
 type Confinement int32
 
 const (
-	Confinement_CONFINEMENT_UNSPECIFIED Confinement = 0 // strict
-	Confinement_CONFINEMENT_STRICT      Confinement = 1 // a user without any right, and a root that cannot be written
-	Confinement_CONFINEMENT_ORDINARY    Confinement = 2 // as ordinary images expect it: its own root, who may change to other users of the image, and a root that can be written
+	// The same as CONFINEMENT_STRICT.
+	Confinement_CONFINEMENT_UNSPECIFIED Confinement = 0
+	// The program runs as a user without any privileges, on a read-only root file system.
+	Confinement_CONFINEMENT_STRICT Confinement = 1
+	// The program gets the environment that ordinary images expect. The task has a root user, who may
+	// switch to the image's other users, and a writable root file system.
+	Confinement_CONFINEMENT_ORDINARY Confinement = 2
 )
 
 // Enum value maps for Confinement.
@@ -576,9 +600,12 @@ type NetworkMode int32
 
 const (
 	NetworkMode_NETWORK_MODE_UNSPECIFIED NetworkMode = 0
-	NetworkMode_NETWORK_MODE_HOST        NetworkMode = 1 // the network of its node
-	NetworkMode_NETWORK_MODE_NONE        NetworkMode = 2 // a namespace with only a loopback device
-	NetworkMode_NETWORK_MODE_OWN         NetworkMode = 3 // a namespace and an address of its own
+	// The task uses the network of its node.
+	NetworkMode_NETWORK_MODE_HOST NetworkMode = 1
+	// The task gets a network namespace with only a loopback device.
+	NetworkMode_NETWORK_MODE_NONE NetworkMode = 2
+	// The task gets its own network namespace and its own address.
+	NetworkMode_NETWORK_MODE_OWN NetworkMode = 3
 )
 
 // Enum value maps for NetworkMode.
@@ -628,8 +655,11 @@ type PublishMode int32
 
 const (
 	PublishMode_PUBLISH_UNSPECIFIED PublishMode = 0
-	PublishMode_PUBLISH_INGRESS     PublishMode = 1 // every node answers
-	PublishMode_PUBLISH_HOST        PublishMode = 2 // only the nodes of the tasks answer, each for its own task
+	// Every node accepts connections on the port.
+	PublishMode_PUBLISH_INGRESS PublishMode = 1
+	// Only nodes that run a task of the service accept connections, and each passes them to its own
+	// task.
+	PublishMode_PUBLISH_HOST PublishMode = 2
 )
 
 // Enum value maps for PublishMode.
@@ -676,9 +706,12 @@ func (PublishMode) EnumDescriptor() ([]byte, []int) {
 type EndpointMode int32
 
 const (
-	EndpointMode_ENDPOINT_MODE_UNSPECIFIED EndpointMode = 0 // VIP
-	EndpointMode_ENDPOINT_MODE_VIP         EndpointMode = 1 // the service's name gives its virtual IP
-	EndpointMode_ENDPOINT_MODE_DNSRR       EndpointMode = 2 // the service's name gives the addresses of its ready tasks
+	// The same as ENDPOINT_MODE_VIP.
+	EndpointMode_ENDPOINT_MODE_UNSPECIFIED EndpointMode = 0
+	// The service's name resolves to its virtual IP.
+	EndpointMode_ENDPOINT_MODE_VIP EndpointMode = 1
+	// The service's name resolves to the addresses of its ready tasks.
+	EndpointMode_ENDPOINT_MODE_DNSRR EndpointMode = 2
 )
 
 // Enum value maps for EndpointMode.
@@ -722,14 +755,16 @@ func (EndpointMode) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
-// FailureAction says what becomes of an update when too many new tasks fail.
+// FailureAction says what happens to an update when too many new tasks fail.
 type FailureAction int32
 
 const (
-	FailureAction_FAILURE_ACTION_UNSPECIFIED FailureAction = 0 // PAUSE
+	// The same as FAILURE_ACTION_PAUSE.
+	FailureAction_FAILURE_ACTION_UNSPECIFIED FailureAction = 0
 	FailureAction_FAILURE_ACTION_PAUSE       FailureAction = 1
 	FailureAction_FAILURE_ACTION_CONTINUE    FailureAction = 2
-	FailureAction_FAILURE_ACTION_ROLLBACK    FailureAction = 3 // not of a rollback itself
+	// Not allowed in the policy for rollbacks.
+	FailureAction_FAILURE_ACTION_ROLLBACK FailureAction = 3
 )
 
 // Enum value maps for FailureAction.
@@ -778,9 +813,11 @@ func (FailureAction) EnumDescriptor() ([]byte, []int) {
 type UpdateOrder int32
 
 const (
-	UpdateOrder_UPDATE_ORDER_UNSPECIFIED UpdateOrder = 0 // STOP_FIRST
+	// The same as UPDATE_ORDER_STOP_FIRST.
+	UpdateOrder_UPDATE_ORDER_UNSPECIFIED UpdateOrder = 0
 	UpdateOrder_UPDATE_ORDER_STOP_FIRST  UpdateOrder = 1
-	UpdateOrder_UPDATE_ORDER_START_FIRST UpdateOrder = 2 // the old task stops once the new one takes connections
+	// The old task is stopped once the new task accepts connections.
+	UpdateOrder_UPDATE_ORDER_START_FIRST UpdateOrder = 2
 )
 
 // Enum value maps for UpdateOrder.
@@ -827,10 +864,14 @@ func (UpdateOrder) EnumDescriptor() ([]byte, []int) {
 type PlacementStrategy int32
 
 const (
-	PlacementStrategy_PLACEMENT_STRATEGY_UNSPECIFIED PlacementStrategy = 0 // SPREAD
-	PlacementStrategy_PLACEMENT_STRATEGY_SPREAD      PlacementStrategy = 1 // to the node with the fewest tasks of the service, then with the fewest at all
-	PlacementStrategy_PLACEMENT_STRATEGY_BINPACK     PlacementStrategy = 2 // to the node with the most tasks
-	PlacementStrategy_PLACEMENT_STRATEGY_RANDOM      PlacementStrategy = 3
+	// The same as PLACEMENT_STRATEGY_SPREAD.
+	PlacementStrategy_PLACEMENT_STRATEGY_UNSPECIFIED PlacementStrategy = 0
+	// Prefers the node with the fewest tasks of the service, then the node with the fewest tasks in
+	// total.
+	PlacementStrategy_PLACEMENT_STRATEGY_SPREAD PlacementStrategy = 1
+	// Prefers the node with the most tasks.
+	PlacementStrategy_PLACEMENT_STRATEGY_BINPACK PlacementStrategy = 2
+	PlacementStrategy_PLACEMENT_STRATEGY_RANDOM  PlacementStrategy = 3
 )
 
 // Enum value maps for PlacementStrategy.
@@ -876,15 +917,20 @@ func (PlacementStrategy) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
-// ServiceMode says how many tasks a service has. The fields that depend on it are from apply version 4.
+// ServiceMode determines how many tasks a service has. The mode and the fields that depend on it
+// require apply version 4.
 type ServiceMode int32
 
 const (
-	ServiceMode_SERVICE_MODE_UNSPECIFIED    ServiceMode = 0 // REPLICATED
-	ServiceMode_SERVICE_MODE_REPLICATED     ServiceMode = 1
-	ServiceMode_SERVICE_MODE_GLOBAL         ServiceMode = 2 // one on each node that fits
-	ServiceMode_SERVICE_MODE_REPLICATED_JOB ServiceMode = 3 // replicas that each end with success once
-	ServiceMode_SERVICE_MODE_GLOBAL_JOB     ServiceMode = 4 // one on each node that fits, which ends with success once
+	// The same as SERVICE_MODE_REPLICATED.
+	ServiceMode_SERVICE_MODE_UNSPECIFIED ServiceMode = 0
+	ServiceMode_SERVICE_MODE_REPLICATED  ServiceMode = 1
+	// One task runs on each eligible node.
+	ServiceMode_SERVICE_MODE_GLOBAL ServiceMode = 2
+	// Each replica runs until it has completed successfully once.
+	ServiceMode_SERVICE_MODE_REPLICATED_JOB ServiceMode = 3
+	// One task runs on each eligible node until it has completed successfully once.
+	ServiceMode_SERVICE_MODE_GLOBAL_JOB ServiceMode = 4
 )
 
 // Enum value maps for ServiceMode.
@@ -935,11 +981,15 @@ func (ServiceMode) EnumDescriptor() ([]byte, []int) {
 type UpdateState int32
 
 const (
-	UpdateState_UPDATE_UNSPECIFIED     UpdateState = 0
-	UpdateState_UPDATE_UPDATING        UpdateState = 1
-	UpdateState_UPDATE_PAUSED          UpdateState = 2 // a new task failed too soon: no more tasks are replaced, and tasks that start run the previous spec
-	UpdateState_UPDATE_COMPLETED       UpdateState = 3
-	UpdateState_UPDATE_ROLLING_BACK    UpdateState = 4 // this and the next two: the same after a rollback, from apply version 4 on
+	UpdateState_UPDATE_UNSPECIFIED UpdateState = 0
+	UpdateState_UPDATE_UPDATING    UpdateState = 1
+	// A new task failed within the monitor period. No more tasks are replaced, and any task that has
+	// to start uses the previous spec.
+	UpdateState_UPDATE_PAUSED    UpdateState = 2
+	UpdateState_UPDATE_COMPLETED UpdateState = 3
+	// This state and the next two correspond to the three above, but for a rollback. They require
+	// apply version 4.
+	UpdateState_UPDATE_ROLLING_BACK    UpdateState = 4
 	UpdateState_UPDATE_ROLLBACK_PAUSED UpdateState = 5
 	UpdateState_UPDATE_ROLLED_BACK     UpdateState = 6
 )
@@ -1072,14 +1122,17 @@ func (TaskState) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
-// Health is what the checks of a task say. A task with a health check is starting, as a TaskState, until it is healthy for the first time.
+// Health is the result of a task's health checks. A task with a health check stays in the state
+// TASK_STARTING until it is healthy for the first time.
 type Health int32
 
 const (
 	Health_HEALTH_UNSPECIFIED Health = 0
-	Health_HEALTH_STARTING    Health = 1 // none has succeeded yet
-	Health_HEALTH_HEALTHY     Health = 2
-	Health_HEALTH_UNHEALTHY   Health = 3 // too many have failed in a row: its node ends the task
+	// No check has succeeded yet.
+	Health_HEALTH_STARTING Health = 1
+	Health_HEALTH_HEALTHY  Health = 2
+	// Too many consecutive checks have failed. The node ends the task.
+	Health_HEALTH_UNHEALTHY Health = 3
 )
 
 // Enum value maps for Health.
@@ -1125,13 +1178,18 @@ func (Health) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
-// Meta is set by the apply. Values in a command are ignored.
+// Meta holds the version and the timestamps of a record. The store sets Meta when it applies a
+// command, and ignores the values in the command.
 type Meta struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`                      // counter per object, 1 at creation
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                          // raft index of the last change
-	CreatedNs     int64                  `protobuf:"varint,3,opt,name=created_ns,json=createdNs,proto3" json:"created_ns,omitempty"` // command time of the creation, Unix nanoseconds
-	UpdatedNs     int64                  `protobuf:"varint,4,opt,name=updated_ns,json=updatedNs,proto3" json:"updated_ns,omitempty"` // command time of the last change, Unix nanoseconds
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The version of the record. It starts at 1 and increases with each change.
+	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// The raft index of the last change.
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// The command time of the creation, in Unix nanoseconds.
+	CreatedNs int64 `protobuf:"varint,3,opt,name=created_ns,json=createdNs,proto3" json:"created_ns,omitempty"`
+	// The command time of the last change, in Unix nanoseconds.
+	UpdatedNs     int64 `protobuf:"varint,4,opt,name=updated_ns,json=updatedNs,proto3" json:"updated_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1194,53 +1252,100 @@ func (x *Meta) GetUpdatedNs() int64 {
 	return 0
 }
 
-// Cluster is the one record of the cluster itself. Its ID never changes.
+// Cluster holds the settings and keys of the cluster. There is exactly one such record, and its ID
+// never changes.
 type Cluster struct {
-	state               protoimpl.MessageState `protogen:"open.v1"`
-	Id                  string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta                *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	RootCert            []byte                 `protobuf:"bytes,3,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`                              // DER
-	IssuingCert         []byte                 `protobuf:"bytes,4,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`                     // DER, the issuing CA that signs now
-	SealedRootKey       []byte                 `protobuf:"bytes,5,opt,name=sealed_root_key,json=sealedRootKey,proto3" json:"sealed_root_key,omitempty"`             // PKCS #8 under the keyset, bound to (cluster, "root-ca-key"); empty: see root_place
-	SealedIssuingKey    []byte                 `protobuf:"bytes,6,opt,name=sealed_issuing_key,json=sealedIssuingKey,proto3" json:"sealed_issuing_key,omitempty"`    // PKCS #8 under the keyset, bound to (cluster, "issuing-ca-key")
-	IssuingGeneration   uint64                 `protobuf:"varint,7,opt,name=issuing_generation,json=issuingGeneration,proto3" json:"issuing_generation,omitempty"`  // 1 at init, raised by each rotation of the issuing CA
-	LeafTtlNs           int64                  `protobuf:"varint,8,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`                        // lifetime of node leaves
-	LeafTtlChangedNs    int64                  `protobuf:"varint,9,opt,name=leaf_ttl_changed_ns,json=leafTtlChangedNs,proto3" json:"leaf_ttl_changed_ns,omitempty"` // command time of the last change of leaf_ttl_ns
-	Autolock            bool                   `protobuf:"varint,10,opt,name=autolock,proto3" json:"autolock,omitempty"`
-	UnlockRecipient     []byte                 `protobuf:"bytes,11,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"` // X25519 public key; empty where autolock is off
-	UnlockKeyId         string                 `protobuf:"bytes,12,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
-	Keyset              []byte                 `protobuf:"bytes,13,opt,name=keyset,proto3" json:"keyset,omitempty"` // Tink AEAD keyset, readable to managers only: all state on disk is sealed
-	KeysetGeneration    uint64                 `protobuf:"varint,14,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
-	ApplyVersion        uint32                 `protobuf:"varint,15,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                                                 // raised only when every manager supports it
-	RotatedIndex        uint64                 `protobuf:"varint,17,opt,name=rotated_index,json=rotatedIndex,proto3" json:"rotated_index,omitempty"`                                                 // the cluster has made new keys since all evictions of managers up to this raft index
-	DistrustedIssuers   []byte                 `protobuf:"bytes,16,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"`                                   // concatenated SHA-256 sums of issuing certificates that are no longer accepted
-	LockGeneration      uint64                 `protobuf:"varint,18,opt,name=lock_generation,json=lockGeneration,proto3" json:"lock_generation,omitempty"`                                           // raised by each change of autolock or of unlock_recipient
-	DekGeneration       uint64                 `protobuf:"varint,19,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`                                              // a manager with a DEK and a node key of an older generation makes new ones
-	DekChangedNs        int64                  `protobuf:"varint,20,opt,name=dek_changed_ns,json=dekChangedNs,proto3" json:"dek_changed_ns,omitempty"`                                               // when dek_generation was raised last; set by the apply
-	RecoveredGeneration uint64                 `protobuf:"varint,30,opt,name=recovered_generation,json=recoveredGeneration,proto3" json:"recovered_generation,omitempty"`                            // issuing_generation when the cluster was last recovered from the loss of its managers; 0: never
-	AddressPools        []string               `protobuf:"bytes,31,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`                                                  // prefixes that blocks of addresses are cut from; never empty from apply version 3 on
-	AddressMaskLength   uint32                 `protobuf:"varint,32,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"`                                // prefix length of such a block
-	TunnelEpoch         uint64                 `protobuf:"varint,33,opt,name=tunnel_epoch,json=tunnelEpoch,proto3" json:"tunnel_epoch,omitempty"`                                                    // when it rises, all nodes make new keys for the traffic between them
-	DataPathPort        uint32                 `protobuf:"varint,70,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`                                               // the first of the two UDP ports of the tunnels; 0: the default. From apply version 5 on
-	PlacementStrategy   PlacementStrategy      `protobuf:"varint,34,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"` // of services that choose none; from apply version 4 on
-	OldIssuers          []*IssuedCertificate   `protobuf:"bytes,35,rep,name=old_issuers,json=oldIssuers,proto3" json:"old_issuers,omitempty"`                                                        // issuing CAs before the present one that have not expired; those that were replaced from apply version 4 on
-	// The rest is from apply version 4 on.
-	RootPlace      RootPlace `protobuf:"varint,36,opt,name=root_place,json=rootPlace,proto3,enum=warden.v1.RootPlace" json:"root_place,omitempty"`
-	RootKms        string    `protobuf:"bytes,37,opt,name=root_kms,json=rootKms,proto3" json:"root_kms,omitempty"`                       // the URI of the root key in an HSM, without its PIN
-	SealedRootKms  []byte    `protobuf:"bytes,38,opt,name=sealed_root_kms,json=sealedRootKms,proto3" json:"sealed_root_kms,omitempty"`   // the whole URI under the keyset, bound to (cluster, "root-ca-kms")
-	SealedNextKey  []byte    `protobuf:"bytes,39,opt,name=sealed_next_key,json=sealedNextKey,proto3" json:"sealed_next_key,omitempty"`   // the key of an issuing CA that waits for its certificate, bound to (cluster, "next-issuing-ca-key")
-	IssuingCsr     []byte    `protobuf:"bytes,40,opt,name=issuing_csr,json=issuingCsr,proto3" json:"issuing_csr,omitempty"`              // DER, for that key
-	IssuingExposed bool      `protobuf:"varint,41,opt,name=issuing_exposed,json=issuingExposed,proto3" json:"issuing_exposed,omitempty"` // a removed manager knows the key of the issuing CA
-	CrossCert      []byte    `protobuf:"bytes,42,opt,name=cross_cert,json=crossCert,proto3" json:"cross_cert,omitempty"`                 // DER: the issuing CA, signed by the root before this one; empty if that key was not at hand
-	// SHA-256 sums of the SPKI of the newest distrusted_issuers, in their order. One key can have many certificates: anybody can change an ECDSA signature.
-	DistrustedKeys []byte        `protobuf:"bytes,43,opt,name=distrusted_keys,json=distrustedKeys,proto3" json:"distrusted_keys,omitempty"`
-	OldRoots       []*OldRoot    `protobuf:"bytes,44,rep,name=old_roots,json=oldRoots,proto3" json:"old_roots,omitempty"`             // the roots before this one, the oldest first
-	OldRootKeys    []byte        `protobuf:"bytes,45,opt,name=old_root_keys,json=oldRootKeys,proto3" json:"old_root_keys,omitempty"`  // SHA-256 sums of the SPKI of replaced roots. None comes back, since its distrusted issuers are forgotten
-	RootRotation   *RootRotation `protobuf:"bytes,46,opt,name=root_rotation,json=rootRotation,proto3" json:"root_rotation,omitempty"` // the latest; absent: there was none
-	// These three are from apply version 5 on. Only programs outside the cluster need them.
-	RootChain     *RootChain `protobuf:"bytes,60,opt,name=root_chain,json=rootChain,proto3" json:"root_chain,omitempty"` // absent: no operator has said which CAs are above the root
-	RootCrl       []byte     `protobuf:"bytes,61,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`       // DER: the revocation list that wardenctl has signed with an offline root key
-	CrossCrl      []byte     `protobuf:"bytes,62,opt,name=cross_crl,json=crossCrl,proto3" json:"cross_crl,omitempty"`    // DER: the last revocation list of the root that has signed cross_cert
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta  *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	// The certificate of the root CA, in DER.
+	RootCert []byte `protobuf:"bytes,3,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
+	// The certificate of the current issuing CA, in DER.
+	IssuingCert []byte `protobuf:"bytes,4,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`
+	// The root CA's private key in PKCS #8, sealed with the keyset and bound to (cluster,
+	// "root-ca-key"). Empty if the key is kept elsewhere; see root_place.
+	SealedRootKey []byte `protobuf:"bytes,5,opt,name=sealed_root_key,json=sealedRootKey,proto3" json:"sealed_root_key,omitempty"`
+	// The issuing CA's private key in PKCS #8, sealed with the keyset and bound to (cluster,
+	// "issuing-ca-key").
+	SealedIssuingKey []byte `protobuf:"bytes,6,opt,name=sealed_issuing_key,json=sealedIssuingKey,proto3" json:"sealed_issuing_key,omitempty"`
+	// Starts at 1 and increases with each rotation of the issuing CA.
+	IssuingGeneration uint64 `protobuf:"varint,7,opt,name=issuing_generation,json=issuingGeneration,proto3" json:"issuing_generation,omitempty"`
+	// The lifetime of the nodes' leaf certificates.
+	LeafTtlNs int64 `protobuf:"varint,8,opt,name=leaf_ttl_ns,json=leafTtlNs,proto3" json:"leaf_ttl_ns,omitempty"`
+	// The command time of the last change of leaf_ttl_ns.
+	LeafTtlChangedNs int64 `protobuf:"varint,9,opt,name=leaf_ttl_changed_ns,json=leafTtlChangedNs,proto3" json:"leaf_ttl_changed_ns,omitempty"`
+	Autolock         bool  `protobuf:"varint,10,opt,name=autolock,proto3" json:"autolock,omitempty"`
+	// The X25519 public key of the unlock key. Empty if autolock is off.
+	UnlockRecipient []byte `protobuf:"bytes,11,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
+	UnlockKeyId     string `protobuf:"bytes,12,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	// The Tink AEAD keyset. Only managers can read the keyset, because all state on disk is sealed.
+	Keyset           []byte `protobuf:"bytes,13,opt,name=keyset,proto3" json:"keyset,omitempty"`
+	KeysetGeneration uint64 `protobuf:"varint,14,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
+	// The version of the rules that the store follows. The leader raises the version only when every
+	// manager supports the new one.
+	ApplyVersion uint32 `protobuf:"varint,15,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`
+	// The cluster's keys have been rotated after every removal of a manager up to this raft index.
+	RotatedIndex uint64 `protobuf:"varint,17,opt,name=rotated_index,json=rotatedIndex,proto3" json:"rotated_index,omitempty"`
+	// The concatenated SHA-256 sums of the issuing CA certificates that the cluster does not accept.
+	DistrustedIssuers []byte `protobuf:"bytes,16,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"`
+	// Increases with each change of autolock or unlock_recipient.
+	LockGeneration uint64 `protobuf:"varint,18,opt,name=lock_generation,json=lockGeneration,proto3" json:"lock_generation,omitempty"`
+	// A manager replaces its data encryption key (DEK) and its node key if they belong to an older
+	// generation than this one.
+	DekGeneration uint64 `protobuf:"varint,19,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	// The time when dek_generation last increased. Set by the store.
+	DekChangedNs int64 `protobuf:"varint,20,opt,name=dek_changed_ns,json=dekChangedNs,proto3" json:"dek_changed_ns,omitempty"`
+	// The value of issuing_generation when the cluster was last recovered from the loss of its
+	// managers, or 0 if it was never recovered.
+	RecoveredGeneration uint64 `protobuf:"varint,30,opt,name=recovered_generation,json=recoveredGeneration,proto3" json:"recovered_generation,omitempty"`
+	// The IP prefixes from which address blocks are allocated. Never empty from apply version 3 on.
+	AddressPools []string `protobuf:"bytes,31,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`
+	// The prefix length of an address block.
+	AddressMaskLength uint32 `protobuf:"varint,32,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"`
+	// When this number increases, all nodes generate new keys for the tunnels between them.
+	TunnelEpoch uint64 `protobuf:"varint,33,opt,name=tunnel_epoch,json=tunnelEpoch,proto3" json:"tunnel_epoch,omitempty"`
+	// The first of the two UDP ports that the tunnels use, or 0 for the default. Requires apply
+	// version 5.
+	DataPathPort uint32 `protobuf:"varint,70,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
+	// The strategy for services that do not specify their own. Requires apply version 4.
+	PlacementStrategy PlacementStrategy `protobuf:"varint,34,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"`
+	// The earlier issuing CAs that have not expired. CAs that were replaced before apply version 4
+	// are not listed.
+	OldIssuers []*IssuedCertificate `protobuf:"bytes,35,rep,name=old_issuers,json=oldIssuers,proto3" json:"old_issuers,omitempty"`
+	// Where the root key is kept. This field and all that follow require apply version 4 or higher.
+	RootPlace RootPlace `protobuf:"varint,36,opt,name=root_place,json=rootPlace,proto3,enum=warden.v1.RootPlace" json:"root_place,omitempty"`
+	// The URI of the root key in an HSM, without the PIN.
+	RootKms string `protobuf:"bytes,37,opt,name=root_kms,json=rootKms,proto3" json:"root_kms,omitempty"`
+	// The full URI of the root key, sealed with the keyset and bound to (cluster, "root-ca-kms").
+	SealedRootKms []byte `protobuf:"bytes,38,opt,name=sealed_root_kms,json=sealedRootKms,proto3" json:"sealed_root_kms,omitempty"`
+	// The private key of the next issuing CA, whose certificate has not been signed yet. The key is
+	// sealed and bound to (cluster, "next-issuing-ca-key").
+	SealedNextKey []byte `protobuf:"bytes,39,opt,name=sealed_next_key,json=sealedNextKey,proto3" json:"sealed_next_key,omitempty"`
+	// The CSR for the key in sealed_next_key, in DER.
+	IssuingCsr []byte `protobuf:"bytes,40,opt,name=issuing_csr,json=issuingCsr,proto3" json:"issuing_csr,omitempty"`
+	// True if a removed manager knows the key of the issuing CA.
+	IssuingExposed bool `protobuf:"varint,41,opt,name=issuing_exposed,json=issuingExposed,proto3" json:"issuing_exposed,omitempty"`
+	// The issuing CA's certificate, cross-signed by the previous root, in DER. Empty if the previous
+	// root's key was not available.
+	CrossCert []byte `protobuf:"bytes,42,opt,name=cross_cert,json=crossCert,proto3" json:"cross_cert,omitempty"`
+	// The SHA-256 sums of the public keys (SPKI) of the newest entries of distrusted_issuers, in the
+	// same order. The certificate's hash is not enough, because anybody can alter an ECDSA signature
+	// and so get another valid certificate for the same key.
+	DistrustedKeys []byte `protobuf:"bytes,43,opt,name=distrusted_keys,json=distrustedKeys,proto3" json:"distrusted_keys,omitempty"`
+	// The previous roots, oldest first.
+	OldRoots []*OldRoot `protobuf:"bytes,44,rep,name=old_roots,json=oldRoots,proto3" json:"old_roots,omitempty"`
+	// The SHA-256 sums of the public keys (SPKI) of replaced roots. Such a key must not become the
+	// root again, because the cluster has forgotten which of its issuing CAs were distrusted.
+	OldRootKeys []byte `protobuf:"bytes,45,opt,name=old_root_keys,json=oldRootKeys,proto3" json:"old_root_keys,omitempty"`
+	// The latest root rotation. Absent if the root was never rotated.
+	RootRotation *RootRotation `protobuf:"bytes,46,opt,name=root_rotation,json=rootRotation,proto3" json:"root_rotation,omitempty"`
+	// The CAs above the root. Absent if no operator has supplied them. This field and the next two
+	// require apply version 5, and only programs outside the cluster need them.
+	RootChain *RootChain `protobuf:"bytes,60,opt,name=root_chain,json=rootChain,proto3" json:"root_chain,omitempty"`
+	// The revocation list that wardenctl signed with an offline root key, in DER.
+	RootCrl []byte `protobuf:"bytes,61,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
+	// The last revocation list of the root that signed cross_cert, in DER.
+	CrossCrl      []byte `protobuf:"bytes,62,opt,name=cross_crl,json=crossCrl,proto3" json:"cross_crl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1562,10 +1667,13 @@ func (x *Cluster) GetCrossCrl() []byte {
 	return nil
 }
 
-// RootChain has the CAs above a root that is an intermediate CA. The cluster does not trust them.
+// RootChain lists the CAs above the cluster's root if that root is itself an intermediate CA. The
+// cluster does not trust these CAs.
 type RootChain struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Certs         [][]byte               `protobuf:"bytes,1,rep,name=certs,proto3" json:"certs,omitempty"` // DER: the issuer of the root first, and as far up as the operator has given them
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The certificates in DER, starting with the issuer of the root. The chain goes as far up as the
+	// operator supplied it.
+	Certs         [][]byte `protobuf:"bytes,1,rep,name=certs,proto3" json:"certs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1609,11 +1717,14 @@ func (x *RootChain) GetCerts() [][]byte {
 
 // OldRoot is a root that the cluster has replaced. All certificates are DER.
 type OldRoot struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cert          []byte                 `protobuf:"bytes,1,opt,name=cert,proto3" json:"cert,omitempty"`
-	IssuingCert   []byte                 `protobuf:"bytes,2,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"` // its last issuing CA
-	Handover      []byte                 `protobuf:"bytes,3,opt,name=handover,proto3" json:"handover,omitempty"`                          // by which that issuing CA names the next root: see ca/handover.go
-	LeftNs        int64                  `protobuf:"varint,4,opt,name=left_ns,json=leftNs,proto3" json:"left_ns,omitempty"`               // when the cluster stopped trusting it; 0: it is trusted
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cert  []byte                 `protobuf:"bytes,1,opt,name=cert,proto3" json:"cert,omitempty"`
+	// The last issuing CA under this root.
+	IssuingCert []byte `protobuf:"bytes,2,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`
+	// The certificate with which issuing_cert vouches for the next root; see ca/handover.go.
+	Handover []byte `protobuf:"bytes,3,opt,name=handover,proto3" json:"handover,omitempty"`
+	// The time when the cluster stopped trusting this root, or 0 if the root is still trusted.
+	LeftNs        int64 `protobuf:"varint,4,opt,name=left_ns,json=leftNs,proto3" json:"left_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1676,20 +1787,29 @@ func (x *OldRoot) GetLeftNs() int64 {
 	return 0
 }
 
-// RootRotation is the move of all nodes to the present root. One that begins before the last has ended takes its place.
+// RootRotation tracks the move of all nodes to the current root. A rotation that starts before the
+// previous one has ended replaces the previous one.
 type RootRotation struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Generation     uint64                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"` // the first issuing_generation under the new root
-	StartedNs      int64                  `protobuf:"varint,2,opt,name=started_ns,json=startedNs,proto3" json:"started_ns,omitempty"`
-	DeadlineNs     int64                  `protobuf:"varint,3,opt,name=deadline_ns,json=deadlineNs,proto3" json:"deadline_ns,omitempty"`
-	OnDeadline     OnDeadline             `protobuf:"varint,4,opt,name=on_deadline,json=onDeadline,proto3,enum=warden.v1.OnDeadline" json:"on_deadline,omitempty"`
-	EndedNs        int64                  `protobuf:"varint,5,opt,name=ended_ns,json=endedNs,proto3" json:"ended_ns,omitempty"`                      // 0: it is under way
-	LeavingIssuers uint32                 `protobuf:"varint,6,opt,name=leaving_issuers,json=leavingIssuers,proto3" json:"leaving_issuers,omitempty"` // how many of the first distrusted_issuers are under root keys that leave at the end
-	ActorKind      string                 `protobuf:"bytes,7,opt,name=actor_kind,json=actorKind,proto3" json:"actor_kind,omitempty"`                 // who asked for it, and is the author of the removals at the deadline
-	ActorName      string                 `protobuf:"bytes,8,opt,name=actor_name,json=actorName,proto3" json:"actor_name,omitempty"`
-	LeavingChain   [][]byte               `protobuf:"bytes,9,rep,name=leaving_chain,json=leavingChain,proto3" json:"leaving_chain,omitempty"` // DER: the CAs above the old roots, until those roots leave; from apply version 5 on
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first issuing_generation under the new root.
+	Generation uint64     `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	StartedNs  int64      `protobuf:"varint,2,opt,name=started_ns,json=startedNs,proto3" json:"started_ns,omitempty"`
+	DeadlineNs int64      `protobuf:"varint,3,opt,name=deadline_ns,json=deadlineNs,proto3" json:"deadline_ns,omitempty"`
+	OnDeadline OnDeadline `protobuf:"varint,4,opt,name=on_deadline,json=onDeadline,proto3,enum=warden.v1.OnDeadline" json:"on_deadline,omitempty"`
+	// The time when the rotation ended, or 0 while it is in progress.
+	EndedNs int64 `protobuf:"varint,5,opt,name=ended_ns,json=endedNs,proto3" json:"ended_ns,omitempty"`
+	// The number of entries at the start of distrusted_issuers that belong to old root keys. These
+	// entries are dropped when the rotation ends.
+	LeavingIssuers uint32 `protobuf:"varint,6,opt,name=leaving_issuers,json=leavingIssuers,proto3" json:"leaving_issuers,omitempty"`
+	// actor_kind and actor_name identify who requested the rotation. If nodes are removed at the
+	// deadline, this actor is recorded as the author of the removals.
+	ActorKind string `protobuf:"bytes,7,opt,name=actor_kind,json=actorKind,proto3" json:"actor_kind,omitempty"`
+	ActorName string `protobuf:"bytes,8,opt,name=actor_name,json=actorName,proto3" json:"actor_name,omitempty"`
+	// The CAs above the old roots, in DER. They are kept until the rotation ends. Requires apply
+	// version 5.
+	LeavingChain  [][]byte `protobuf:"bytes,9,rep,name=leaving_chain,json=leavingChain,proto3" json:"leaving_chain,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RootRotation) Reset() {
@@ -1787,21 +1907,28 @@ func (x *RootRotation) GetLeavingChain() [][]byte {
 
 // NodeDescription is what a node reports about itself. Security never depends on it.
 type NodeDescription struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Hostname         string                 `protobuf:"bytes,1,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	Os               string                 `protobuf:"bytes,2,opt,name=os,proto3" json:"os,omitempty"`
-	Arch             string                 `protobuf:"bytes,3,opt,name=arch,proto3" json:"arch,omitempty"`
-	NanoCpus         int64                  `protobuf:"varint,4,opt,name=nano_cpus,json=nanoCpus,proto3" json:"nano_cpus,omitempty"`
-	MemoryBytes      int64                  `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	EngineLabels     map[string]string      `protobuf:"bytes,6,rep,name=engine_labels,json=engineLabels,proto3" json:"engine_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Version          string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
-	Executor         string                 `protobuf:"bytes,8,opt,name=executor,proto3" json:"executor,omitempty"`
-	SecretMounts     string                 `protobuf:"bytes,9,opt,name=secret_mounts,json=secretMounts,proto3" json:"secret_mounts,omitempty"`                                                                                         // "detached" or "bind": how secrets reach a task on this kernel
-	Advertise        string                 `protobuf:"bytes,10,opt,name=advertise,proto3" json:"advertise,omitempty"`                                                                                                                  // host:port, or :port, where it would serve as a manager
-	ApplyVersion     uint32                 `protobuf:"varint,11,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                                                                                       // newest apply version that it supports; 0 means 1
-	Abilities        []*Ability             `protobuf:"bytes,12,rep,name=abilities,proto3" json:"abilities,omitempty"`                                                                                                                  // what it can run; empty from old versions, which report only the executor
-	Network          *NetworkReport         `protobuf:"bytes,13,opt,name=network,proto3" json:"network,omitempty"`                                                                                                                      // absent if its version has no networks
-	GenericResources map[string]int64       `protobuf:"bytes,14,rep,name=generic_resources,json=genericResources,proto3" json:"generic_resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // things of other kinds that tasks can reserve: {"gpu": 2}
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Hostname     string                 `protobuf:"bytes,1,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Os           string                 `protobuf:"bytes,2,opt,name=os,proto3" json:"os,omitempty"`
+	Arch         string                 `protobuf:"bytes,3,opt,name=arch,proto3" json:"arch,omitempty"`
+	NanoCpus     int64                  `protobuf:"varint,4,opt,name=nano_cpus,json=nanoCpus,proto3" json:"nano_cpus,omitempty"`
+	MemoryBytes  int64                  `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	EngineLabels map[string]string      `protobuf:"bytes,6,rep,name=engine_labels,json=engineLabels,proto3" json:"engine_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Version      string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
+	Executor     string                 `protobuf:"bytes,8,opt,name=executor,proto3" json:"executor,omitempty"`
+	// How secrets are mounted into a task on this kernel: "detached" or "bind".
+	SecretMounts string `protobuf:"bytes,9,opt,name=secret_mounts,json=secretMounts,proto3" json:"secret_mounts,omitempty"`
+	// The address at which the node would serve as a manager, as host:port or :port.
+	Advertise string `protobuf:"bytes,10,opt,name=advertise,proto3" json:"advertise,omitempty"`
+	// The newest apply version that the node supports. 0 means 1.
+	ApplyVersion uint32 `protobuf:"varint,11,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`
+	// The kinds of images that the node can run. Old versions leave this empty and report only the
+	// executor.
+	Abilities []*Ability `protobuf:"bytes,12,rep,name=abilities,proto3" json:"abilities,omitempty"`
+	// Absent if the node's version does not support networks.
+	Network *NetworkReport `protobuf:"bytes,13,opt,name=network,proto3" json:"network,omitempty"`
+	// Other resources that tasks can reserve, such as {"gpu": 2}.
+	GenericResources map[string]int64 `protobuf:"bytes,14,rep,name=generic_resources,json=genericResources,proto3" json:"generic_resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1934,13 +2061,18 @@ func (x *NodeDescription) GetGenericResources() map[string]int64 {
 	return nil
 }
 
-// NetworkReport says whether a node can connect its tasks to networks, and how other nodes reach them.
+// NetworkReport says whether a node can connect its tasks to networks, and how other nodes reach
+// them.
 type NetworkReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []*TunnelKey           `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`       // none: it can connect no tasks
-	Trouble       string                 `protobuf:"bytes,2,opt,name=trouble,proto3" json:"trouble,omitempty"` // what is wrong with its network at present; "": nothing
-	Tunnel        string                 `protobuf:"bytes,3,opt,name=tunnel,proto3" json:"tunnel,omitempty"`   // what encrypts: "kernel" or "userspace"
-	Ips           []string               `protobuf:"bytes,4,rep,name=ips,proto3" json:"ips,omitempty"`         // IPv4 addresses of the host, as the node reports them
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node's tunnel keys. A node without keys cannot connect tasks to networks.
+	Keys []*TunnelKey `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The current problem with the node's network, or empty if there is none.
+	Trouble string `protobuf:"bytes,2,opt,name=trouble,proto3" json:"trouble,omitempty"`
+	// The WireGuard implementation in use: "kernel" or "userspace".
+	Tunnel string `protobuf:"bytes,3,opt,name=tunnel,proto3" json:"tunnel,omitempty"`
+	// The IPv4 addresses of the host, as reported by the node.
+	Ips           []string `protobuf:"bytes,4,rep,name=ips,proto3" json:"ips,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2003,12 +2135,15 @@ func (x *NetworkReport) GetIps() []string {
 	return nil
 }
 
-// TunnelKey is a WireGuard public key of a node, and the UDP port where the node receives the traffic for it.
+// TunnelKey is a node's WireGuard public key, together with the UDP port on which the node receives
+// the traffic for that key.
 type TunnelKey struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`                         // the cluster's tunnel_epoch that the key was made for
-	PublicKey     []byte                 `protobuf:"bytes,2,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // X25519, 32 bytes
-	Port          uint32                 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster's tunnel_epoch for which the key was generated.
+	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// An X25519 key of 32 bytes.
+	PublicKey     []byte `protobuf:"bytes,2,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	Port          uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2064,12 +2199,16 @@ func (x *TunnelKey) GetPort() uint32 {
 	return 0
 }
 
-// NodeNetwork has the address and the tunnel keys of a node. The apply sets it when the node reports its first key.
+// NodeNetwork holds the address and the tunnel keys of a node. The store creates it when the node
+// reports its first key.
 type NodeNetwork struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`  // 1 to 2^24-1; no other node has it
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"` // its own, the first of its first block
-	Keys          []*TunnelKey           `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`       // as last reported; no two nodes have the same key
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A number from 1 to 2^24-1 that is unique among the nodes.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// The node's own address, which is the first address of its first block.
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// The keys that the node last reported. No two nodes have the same key.
+	Keys          []*TunnelKey `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2125,16 +2264,25 @@ func (x *NodeNetwork) GetKeys() []*TunnelKey {
 	return nil
 }
 
-// Ability is a kind of image that a node has an executor for.
+// Ability describes a kind of image that a node can run, and the executor that runs it.
 type Ability struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                      // "host": the node's own programs; "image": all other images
-	Executor      string                 `protobuf:"bytes,2,opt,name=executor,proto3" json:"executor,omitempty"`                              // which runs it
-	Trouble       string                 `protobuf:"bytes,3,opt,name=trouble,proto3" json:"trouble,omitempty"`                                // why it can start no such task at present; "": it can
-	LimitsCpu     bool                   `protobuf:"varint,4,opt,name=limits_cpu,json=limitsCpu,proto3" json:"limits_cpu,omitempty"`          // it holds tasks to their limit of CPU
-	LimitsMemory  bool                   `protobuf:"varint,5,opt,name=limits_memory,json=limitsMemory,proto3" json:"limits_memory,omitempty"` // and of memory
-	SharesRoot    bool                   `protobuf:"varint,6,opt,name=shares_root,json=sharesRoot,proto3" json:"shares_root,omitempty"`       // root of an image with ordinary confinement is root of the node
-	GrantsAny     bool                   `protobuf:"varint,7,opt,name=grants_any,json=grantsAny,proto3" json:"grants_any,omitempty"`          // it gives tasks each capability, also those over the node
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "host" for programs that are installed on the node, or "image" for all other images.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The name of the executor that runs this kind of image.
+	Executor string `protobuf:"bytes,2,opt,name=executor,proto3" json:"executor,omitempty"`
+	// The reason why the executor cannot start tasks at the moment, or empty if it can.
+	Trouble string `protobuf:"bytes,3,opt,name=trouble,proto3" json:"trouble,omitempty"`
+	// True if the executor enforces CPU limits.
+	LimitsCpu bool `protobuf:"varint,4,opt,name=limits_cpu,json=limitsCpu,proto3" json:"limits_cpu,omitempty"`
+	// True if the executor enforces memory limits.
+	LimitsMemory bool `protobuf:"varint,5,opt,name=limits_memory,json=limitsMemory,proto3" json:"limits_memory,omitempty"`
+	// True if the root user of a task with ordinary confinement is also the node's root user, because
+	// user IDs are not remapped.
+	SharesRoot bool `protobuf:"varint,6,opt,name=shares_root,json=sharesRoot,proto3" json:"shares_root,omitempty"`
+	// True if the executor can grant tasks any capability, including capabilities that affect the
+	// whole node.
+	GrantsAny     bool `protobuf:"varint,7,opt,name=grants_any,json=grantsAny,proto3" json:"grants_any,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2219,36 +2367,71 @@ func (x *Ability) GetGrantsAny() bool {
 }
 
 type Node struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Id                string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta              *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Hostname          string                 `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`                                               // as last reported; before apply version 2, as it was admitted
-	Role              Role                   `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`                                  // its role in raft
-	DesiredRole       Role                   `protobuf:"varint,5,opt,name=desired_role,json=desiredRole,proto3,enum=warden.v1.Role" json:"desired_role,omitempty"` // as the operator asked; the node acts as a manager only while both roles are manager
-	Zone              string                 `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`                                                       // name of the zone
-	Availability      Availability           `protobuf:"varint,7,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
-	Labels            map[string]string      `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // set by operators
-	Description       *NodeDescription       `protobuf:"bytes,9,opt,name=description,proto3" json:"description,omitempty"`                                                                 // as last reported
-	Address           string                 `protobuf:"bytes,10,opt,name=address,proto3" json:"address,omitempty"`                                                                        // managers: host:port where peers and nodes dial; workers: empty
-	Ip                string                 `protobuf:"bytes,11,opt,name=ip,proto3" json:"ip,omitempty"`                                                                                  // its IP address as a manager saw it
-	KeyHash           []byte                 `protobuf:"bytes,12,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"`                                                         // SHA-256 of the SPKI of the current leaf
-	NextKeyHash       []byte                 `protobuf:"bytes,13,opt,name=next_key_hash,json=nextKeyHash,proto3" json:"next_key_hash,omitempty"`                                           // of the leaf that is being installed; empty if there is none
-	Leaf              []byte                 `protobuf:"bytes,14,opt,name=leaf,proto3" json:"leaf,omitempty"`                                                                              // DER of the newest leaf issued
-	LeafNotBeforeNs   int64                  `protobuf:"varint,15,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`                            // of the current leaf
-	LeafNotAfterNs    int64                  `protobuf:"varint,16,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
-	TokenId           string                 `protobuf:"bytes,17,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`                         // the token it joined with
-	JoinKeyHash       []byte                 `protobuf:"bytes,18,opt,name=join_key_hash,json=joinKeyHash,proto3" json:"join_key_hash,omitempty"`           // SHA-256 of the SPKI in the CSR of the join: makes a repeated join the same join
-	LeafRole          Role                   `protobuf:"varint,19,opt,name=leaf_role,json=leafRole,proto3,enum=warden.v1.Role" json:"leaf_role,omitempty"` // role in the newest leaf issued
-	LeafZone          string                 `protobuf:"bytes,20,opt,name=leaf_zone,json=leafZone,proto3" json:"leaf_zone,omitempty"`
-	LeafGeneration    uint64                 `protobuf:"varint,21,opt,name=leaf_generation,json=leafGeneration,proto3" json:"leaf_generation,omitempty"`            // issuing_generation that signed the newest leaf
-	WasManager        bool                   `protobuf:"varint,22,opt,name=was_manager,json=wasManager,proto3" json:"was_manager,omitempty"`                        // set by the apply and never cleared: the node knew what managers know
-	LeafDekGeneration uint64                 `protobuf:"varint,23,opt,name=leaf_dek_generation,json=leafDekGeneration,proto3" json:"leaf_dek_generation,omitempty"` // dek_generation when the newest leaf was issued; managers
-	Network           *NodeNetwork           `protobuf:"bytes,24,opt,name=network,proto3" json:"network,omitempty"`                                                 // absent: tasks with their own network cannot run there
-	AddedIps          []string               `protobuf:"bytes,25,rep,name=added_ips,json=addedIps,proto3" json:"added_ips,omitempty"`                               // further IPv4 addresses of the host, which operators added; from apply version 4 on
-	Issued            []*IssuedCertificate   `protobuf:"bytes,26,rep,name=issued,proto3" json:"issued,omitempty"`                                                   // its certificates that have not expired, the newest last; from apply version 4 on
-	ApprovedNs        int64                  `protobuf:"varint,27,opt,name=approved_ns,json=approvedNs,proto3" json:"approved_ns,omitempty"`                        // when an operator approved the renewal of a leaf that ended long ago, set by the apply; 0 from the next change of its key on. From apply version 4 on
-	// Where the node moves; empty: it stays. As long as this is another zone than its own, it gets rid of all that it has of its own. Then zone
-	// becomes the same. It is cleared when the node has its certificate for the zone. Until then it gets no tasks. From apply version 4 on.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta  *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	// The host name that the node last reported. Before apply version 2, this is the name with which
+	// the node joined.
+	Hostname string `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// The node's role in raft.
+	Role Role `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	// The role that the operator requested. The node acts as a manager only while both role and
+	// desired_role are manager.
+	DesiredRole Role `protobuf:"varint,5,opt,name=desired_role,json=desiredRole,proto3,enum=warden.v1.Role" json:"desired_role,omitempty"`
+	// The name of the node's zone.
+	Zone         string       `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
+	Availability Availability `protobuf:"varint,7,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
+	// The labels that operators set.
+	Labels map[string]string `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The description that the node last reported.
+	Description *NodeDescription `protobuf:"bytes,9,opt,name=description,proto3" json:"description,omitempty"`
+	// The host:port at which other nodes dial this manager. Empty for workers.
+	Address string `protobuf:"bytes,10,opt,name=address,proto3" json:"address,omitempty"`
+	// The node's IP address as seen by a manager.
+	Ip string `protobuf:"bytes,11,opt,name=ip,proto3" json:"ip,omitempty"`
+	// The SHA-256 sum of the public key (SPKI) of the node's current leaf certificate.
+	KeyHash []byte `protobuf:"bytes,12,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"`
+	// Like key_hash, but for the leaf certificate that is being installed. Empty if no renewal is in
+	// progress.
+	NextKeyHash []byte `protobuf:"bytes,13,opt,name=next_key_hash,json=nextKeyHash,proto3" json:"next_key_hash,omitempty"`
+	// The newest leaf certificate that was issued to the node, in DER.
+	Leaf []byte `protobuf:"bytes,14,opt,name=leaf,proto3" json:"leaf,omitempty"`
+	// leaf_not_before_ns and leaf_not_after_ns are the validity period of the current leaf
+	// certificate.
+	LeafNotBeforeNs int64 `protobuf:"varint,15,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
+	LeafNotAfterNs  int64 `protobuf:"varint,16,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
+	// The ID of the token with which the node joined.
+	TokenId string `protobuf:"bytes,17,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	// The SHA-256 sum of the public key (SPKI) in the CSR with which the node joined. Managers use
+	// the sum to recognise a retry of the same join.
+	JoinKeyHash []byte `protobuf:"bytes,18,opt,name=join_key_hash,json=joinKeyHash,proto3" json:"join_key_hash,omitempty"`
+	// The role in the newest leaf certificate.
+	LeafRole Role   `protobuf:"varint,19,opt,name=leaf_role,json=leafRole,proto3,enum=warden.v1.Role" json:"leaf_role,omitempty"`
+	LeafZone string `protobuf:"bytes,20,opt,name=leaf_zone,json=leafZone,proto3" json:"leaf_zone,omitempty"`
+	// The issuing_generation of the CA that signed the newest leaf certificate.
+	LeafGeneration uint64 `protobuf:"varint,21,opt,name=leaf_generation,json=leafGeneration,proto3" json:"leaf_generation,omitempty"`
+	// True if the node has ever been a manager, and so has had access to the managers' keys and
+	// state. The store sets this field and never clears it.
+	WasManager bool `protobuf:"varint,22,opt,name=was_manager,json=wasManager,proto3" json:"was_manager,omitempty"`
+	// The cluster's dek_generation when the newest leaf certificate was issued. Used only for
+	// managers.
+	LeafDekGeneration uint64 `protobuf:"varint,23,opt,name=leaf_dek_generation,json=leafDekGeneration,proto3" json:"leaf_dek_generation,omitempty"`
+	// If absent, the node cannot run tasks that have their own network.
+	Network *NodeNetwork `protobuf:"bytes,24,opt,name=network,proto3" json:"network,omitempty"`
+	// Additional IPv4 addresses of the host that operators added. Requires apply version 4.
+	AddedIps []string `protobuf:"bytes,25,rep,name=added_ips,json=addedIps,proto3" json:"added_ips,omitempty"`
+	// The node's unexpired certificates, oldest first. Requires apply version 4.
+	Issued []*IssuedCertificate `protobuf:"bytes,26,rep,name=issued,proto3" json:"issued,omitempty"`
+	// The time when an operator approved the renewal of a leaf certificate that expired long ago. The
+	// store sets this field, and resets it to 0 when the node's key next changes. Requires apply
+	// version 4.
+	ApprovedNs int64 `protobuf:"varint,27,opt,name=approved_ns,json=approvedNs,proto3" json:"approved_ns,omitempty"`
+	// The zone to which the node is moving, or empty if the node is not moving. The node gets no
+	// tasks while this field is set. Requires apply version 4.
+	//
+	// While next_zone differs from zone, the node ends its tasks and wipes what they left behind.
+	// Then zone is set to next_zone. The field is cleared when the node has a certificate for the new
+	// zone.
 	NextZone      string `protobuf:"bytes,30,opt,name=next_zone,json=nextZone,proto3" json:"next_zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2480,13 +2663,17 @@ func (x *Node) GetNextZone() string {
 	return ""
 }
 
-// IssuedCertificate is what it takes to revoke a certificate.
+// IssuedCertificate holds the data that is needed to revoke a certificate.
 type IssuedCertificate struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Serial        []byte                 `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"` // 16 bytes, or more where another CA chose it
-	NotAfterNs    int64                  `protobuf:"varint,2,opt,name=not_after_ns,json=notAfterNs,proto3" json:"not_after_ns,omitempty"`
-	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`                // of a node: issuing_generation that signed it; of an issuing CA: its own
-	RevokedNs     int64                  `protobuf:"varint,4,opt,name=revoked_ns,json=revokedNs,proto3" json:"revoked_ns,omitempty"` // of an issuing CA: when the cluster made the next one
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The serial number. It has 16 bytes, or more if another CA chose it.
+	Serial     []byte `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	NotAfterNs int64  `protobuf:"varint,2,opt,name=not_after_ns,json=notAfterNs,proto3" json:"not_after_ns,omitempty"`
+	// For a node's certificate, the issuing_generation of the CA that signed it. For an issuing CA,
+	// the CA's own generation.
+	Generation uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	// For an issuing CA, the time when the cluster replaced it.
+	RevokedNs     int64 `protobuf:"varint,4,opt,name=revoked_ns,json=revokedNs,proto3" json:"revoked_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2549,20 +2736,28 @@ func (x *IssuedCertificate) GetRevokedNs() int64 {
 	return 0
 }
 
-// Tombstone records that a node was removed, so that its ID and keys never come back. Tombstones are never deleted.
+// Tombstone records that a node was removed, so that the node's ID and keys can never be used
+// again. Tombstones are never deleted.
 type Tombstone struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // the node's
-	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Hostname      string                 `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	Role          Role                   `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
-	Zone          string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
-	KeyHashes     [][]byte               `protobuf:"bytes,6,rep,name=key_hashes,json=keyHashes,proto3" json:"key_hashes,omitempty"` // no node may join with one of these again
-	Compromised   bool                   `protobuf:"varint,7,opt,name=compromised,proto3" json:"compromised,omitempty"`
-	RemovedNs     int64                  `protobuf:"varint,8,opt,name=removed_ns,json=removedNs,proto3" json:"removed_ns,omitempty"`
-	WasManager    bool                   `protobuf:"varint,9,opt,name=was_manager,json=wasManager,proto3" json:"was_manager,omitempty"`  // as in the node's record
-	Issued        []*IssuedCertificate   `protobuf:"bytes,10,rep,name=issued,proto3" json:"issued,omitempty"`                            // as in the node's record; set by the apply
-	LeftBehind    bool                   `protobuf:"varint,20,opt,name=left_behind,json=leftBehind,proto3" json:"left_behind,omitempty"` // a recovery went on without this manager: it is refused, but not told to delete its data, which may be newer
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the removed node.
+	Id       string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta     *Meta  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Hostname string `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Role     Role   `protobuf:"varint,4,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	Zone     string `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The hashes of the node's keys. No node may join with one of these keys.
+	KeyHashes   [][]byte `protobuf:"bytes,6,rep,name=key_hashes,json=keyHashes,proto3" json:"key_hashes,omitempty"`
+	Compromised bool     `protobuf:"varint,7,opt,name=compromised,proto3" json:"compromised,omitempty"`
+	RemovedNs   int64    `protobuf:"varint,8,opt,name=removed_ns,json=removedNs,proto3" json:"removed_ns,omitempty"`
+	// A copy of Node.was_manager.
+	WasManager bool `protobuf:"varint,9,opt,name=was_manager,json=wasManager,proto3" json:"was_manager,omitempty"`
+	// A copy of Node.issued. Set by the store.
+	Issued []*IssuedCertificate `protobuf:"bytes,10,rep,name=issued,proto3" json:"issued,omitempty"`
+	// True if the cluster was recovered without this manager. The cluster refuses the manager's
+	// connections, but does not tell it to delete its data, because that data may be newer than the
+	// cluster's.
+	LeftBehind    bool `protobuf:"varint,20,opt,name=left_behind,json=leftBehind,proto3" json:"left_behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2675,16 +2870,22 @@ func (x *Tombstone) GetLeftBehind() bool {
 }
 
 type Zone struct {
-	state                protoimpl.MessageState `protogen:"open.v1"`
-	Id                   string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta                 *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Name                 string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	HostNetworkForbidden bool                   `protobuf:"varint,4,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"` // no task may share its node's network
-	HostPorts            []*HostPort            `protobuf:"bytes,5,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`                                     // ports of its nodes that tasks with their own network may call
-	TaskPolicy           *TaskPolicy            `protobuf:"bytes,6,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`                                  // absent, as before apply version 4: ordinary confinement, its standard capabilities, any image
-	OfflineLimitNs       int64                  `protobuf:"varint,7,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`                   // a node without a session for longer ends its tasks and wipes their secrets; 0, as before apply version 4: never
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta  *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Name  string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// If true, no task in the zone may use its node's network.
+	HostNetworkForbidden bool `protobuf:"varint,4,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"`
+	// The ports of the zone's nodes that tasks with their own network may connect to.
+	HostPorts []*HostPort `protobuf:"bytes,5,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`
+	// If absent, the zone allows ordinary confinement with its standard capabilities, and any image.
+	// Always absent before apply version 4.
+	TaskPolicy *TaskPolicy `protobuf:"bytes,6,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`
+	// A node that has had no session with a manager for longer than this ends its tasks and wipes
+	// their secrets. 0 means no limit. Always 0 before apply version 4.
+	OfflineLimitNs int64 `protobuf:"varint,7,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Zone) Reset() {
@@ -2766,16 +2967,25 @@ func (x *Zone) GetOfflineLimitNs() int64 {
 	return 0
 }
 
-// TaskPolicy is what tasks of a zone may be.
+// TaskPolicy limits what the tasks in a zone may ask for.
 type TaskPolicy struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Confinement    Confinement            `protobuf:"varint,1,opt,name=confinement,proto3,enum=warden.v1.Confinement" json:"confinement,omitempty"` // unspecified: ordinary. With strict, the zone has no standard capabilities
-	CapabilityAdd  []string               `protobuf:"bytes,2,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`    // allowed beside the standard ones: "NET_ADMIN", "ALL"
-	CapabilityDrop []string               `protobuf:"bytes,3,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"` // standard ones that are not allowed; "ALL"
-	Images         []string               `protobuf:"bytes,4,rep,name=images,proto3" json:"images,omitempty"`                                       // as taskspec.ImagePattern returns them; empty: any
-	BindMounts     []string               `protobuf:"bytes,5,rep,name=bind_mounts,json=bindMounts,proto3" json:"bind_mounts,omitempty"`             // absolute paths of nodes that tasks may mount, with all below them; empty: none
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The weakest confinement that the zone allows. Unspecified means ordinary. With strict, the zone
+	// has no standard capabilities.
+	Confinement Confinement `protobuf:"varint,1,opt,name=confinement,proto3,enum=warden.v1.Confinement" json:"confinement,omitempty"`
+	// The capabilities that are allowed in addition to the standard set, such as "NET_ADMIN" or
+	// "ALL".
+	CapabilityAdd []string `protobuf:"bytes,2,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`
+	// The standard capabilities that are forbidden. "ALL" forbids all of them.
+	CapabilityDrop []string `protobuf:"bytes,3,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"`
+	// The patterns of the allowed images, in the form that taskspec.ImagePattern returns. If empty,
+	// any image is allowed.
+	Images []string `protobuf:"bytes,4,rep,name=images,proto3" json:"images,omitempty"`
+	// The absolute paths on the nodes that tasks may bind-mount, including everything below these
+	// paths. If empty, bind mounts are forbidden.
+	BindMounts    []string `protobuf:"bytes,5,rep,name=bind_mounts,json=bindMounts,proto3" json:"bind_mounts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskPolicy) Reset() {
@@ -2843,7 +3053,7 @@ func (x *TaskPolicy) GetBindMounts() []string {
 	return nil
 }
 
-// HostPort is a port of a node itself.
+// HostPort is a port number with its protocol, such as a port of a node.
 type HostPort struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Protocol      Protocol               `protobuf:"varint,1,opt,name=protocol,proto3,enum=warden.v1.Protocol" json:"protocol,omitempty"`
@@ -2896,16 +3106,22 @@ func (x *HostPort) GetPort() uint32 {
 	return 0
 }
 
-// Network is a set of tasks that may call each other. Tasks get their addresses from their nodes. Only virtual IPs belong to a network.
+// Network is a set of tasks that may connect to each other. A task's address comes from its node,
+// not from the network. Only virtual IPs belong to a network.
 type Network struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Zones         []string               `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"`        // names of the zones whose tasks may be in it; never empty
-	Internal      bool                   `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"` // tasks that are only in internal networks reach nothing outside the cluster, and nothing outside reaches them
-	Subnet        string                 `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`      // prefix for its virtual IPs; empty: they come from the cluster's pools
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta   *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Name   string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Labels map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The names of the zones whose tasks may join the network. Never empty.
+	Zones []string `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"`
+	// Tasks that are only in internal networks cannot reach anything outside the cluster, and cannot
+	// be reached from outside.
+	Internal bool `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"`
+	// The prefix from which the network's virtual IPs are allocated. If empty, they come from the
+	// cluster's address pools.
+	Subnet        string `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2989,16 +3205,19 @@ func (x *Network) GetSubnet() string {
 	return ""
 }
 
-// AddressBlock is a prefix that belongs to one node, for its tasks, or to one network, for its virtual IPs. Only the apply creates
-// blocks.
+// AddressBlock is an IP prefix that belongs either to a node, for the addresses of its tasks, or to
+// a network, for its virtual IPs. Only the store creates blocks.
 type AddressBlock struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // its first address in hexadecimal
-	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Prefix        string                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	NodeId        string                 `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	NetworkId     string                 `protobuf:"bytes,5,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
-	Next          uint32                 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"` // offset where the search for a free address begins, so that a freed address is not used again soon
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first address of the block, in hexadecimal.
+	Id        string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta      *Meta  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Prefix    string `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	NodeId    string `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NetworkId string `protobuf:"bytes,5,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
+	// The offset at which the search for a free address starts, so that a freed address is not reused
+	// soon.
+	Next          uint32 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3075,21 +3294,28 @@ func (x *AddressBlock) GetNext() uint32 {
 	return 0
 }
 
-// Token is what the state holds of a join token: never the secret itself.
+// Token is the stored record of a join token. The record never contains the token's secret.
 type Token struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Role          Role                   `protobuf:"varint,3,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
-	Zone          string                 `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`         // empty: the default zone
-	Hostname      string                 `protobuf:"bytes,5,opt,name=hostname,proto3" json:"hostname,omitempty"` // empty: any
-	Cidr          string                 `protobuf:"bytes,6,opt,name=cidr,proto3" json:"cidr,omitempty"`         // empty: any
-	ExpiresNs     int64                  `protobuf:"varint,7,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
-	UsesMax       uint64                 `protobuf:"varint,8,opt,name=uses_max,json=usesMax,proto3" json:"uses_max,omitempty"` // 0: not limited
-	Uses          uint64                 `protobuf:"varint,9,opt,name=uses,proto3" json:"uses,omitempty"`
-	Key           []byte                 `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`                               // SHA-256 of the secret; whoever has it can join
-	RevokedNs     int64                  `protobuf:"varint,11,opt,name=revoked_ns,json=revokedNs,proto3" json:"revoked_ns,omitempty"` // 0: not revoked
-	RootHash      []byte                 `protobuf:"bytes,12,opt,name=root_hash,json=rootHash,proto3" json:"root_hash,omitempty"`     // SHA-256 of the root it pins
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta  *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Role  Role                   `protobuf:"varint,3,opt,name=role,proto3,enum=warden.v1.Role" json:"role,omitempty"`
+	// The zone that the node joins. Empty means the default zone.
+	Zone string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The host name that the joining node must have. Empty allows any name.
+	Hostname string `protobuf:"bytes,5,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// The address range from which the node must connect. Empty allows any address.
+	Cidr      string `protobuf:"bytes,6,opt,name=cidr,proto3" json:"cidr,omitempty"`
+	ExpiresNs int64  `protobuf:"varint,7,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
+	// The maximum number of uses, or 0 for no limit.
+	UsesMax uint64 `protobuf:"varint,8,opt,name=uses_max,json=usesMax,proto3" json:"uses_max,omitempty"`
+	Uses    uint64 `protobuf:"varint,9,opt,name=uses,proto3" json:"uses,omitempty"`
+	// The SHA-256 sum of the token's secret. Anyone who knows this sum can join.
+	Key []byte `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`
+	// The time when the token was revoked, or 0 if it was not revoked.
+	RevokedNs int64 `protobuf:"varint,11,opt,name=revoked_ns,json=revokedNs,proto3" json:"revoked_ns,omitempty"`
+	// The SHA-256 sum of the root certificate that the token pins.
+	RootHash      []byte `protobuf:"bytes,12,opt,name=root_hash,json=rootHash,proto3" json:"root_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3210,16 +3436,22 @@ func (x *Token) GetRootHash() []byte {
 
 // SecretReference says which secret or config a task gets as a file, and how.
 type SecretReference struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SecretId      string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
-	SecretName    string                 `protobuf:"bytes,2,opt,name=secret_name,json=secretName,proto3" json:"secret_name,omitempty"`
-	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // in a service: the pinned version, or 0 to follow the current one; in a task: the version that it gets
-	Target        string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`    // of a secret: file name under /run/secrets; of a config: absolute path
-	Uid           uint32                 `protobuf:"varint,5,opt,name=uid,proto3" json:"uid,omitempty"`
-	Gid           uint32                 `protobuf:"varint,6,opt,name=gid,proto3" json:"gid,omitempty"`
-	Mode          uint32                 `protobuf:"varint,7,opt,name=mode,proto3" json:"mode,omitempty"`                                                 // 0400 unless asked otherwise; of a config 0444
-	OnChange      OnChange               `protobuf:"varint,8,opt,name=on_change,json=onChange,proto3,enum=warden.v1.OnChange" json:"on_change,omitempty"` // what a new version does to a running task
-	Signal        string                 `protobuf:"bytes,9,opt,name=signal,proto3" json:"signal,omitempty"`                                              // "SIGHUP"; only with ON_CHANGE_SIGNAL
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	SecretId   string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	SecretName string                 `protobuf:"bytes,2,opt,name=secret_name,json=secretName,proto3" json:"secret_name,omitempty"`
+	// In a service's spec, the pinned version, or 0 to follow the current version. In a task's spec,
+	// the version that the task gets.
+	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// For a secret, the file name under /run/secrets. For a config, an absolute path.
+	Target string `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
+	Uid    uint32 `protobuf:"varint,5,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid    uint32 `protobuf:"varint,6,opt,name=gid,proto3" json:"gid,omitempty"`
+	// The file's permission bits. The default is 0400 for a secret and 0444 for a config.
+	Mode uint32 `protobuf:"varint,7,opt,name=mode,proto3" json:"mode,omitempty"`
+	// How a running task gets a new version.
+	OnChange OnChange `protobuf:"varint,8,opt,name=on_change,json=onChange,proto3,enum=warden.v1.OnChange" json:"on_change,omitempty"`
+	// The signal to send, such as "SIGHUP". Used only with ON_CHANGE_SIGNAL.
+	Signal        string `protobuf:"bytes,9,opt,name=signal,proto3" json:"signal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3323,10 +3555,12 @@ type Resources struct {
 	ReserveMemoryBytes int64                  `protobuf:"varint,2,opt,name=reserve_memory_bytes,json=reserveMemoryBytes,proto3" json:"reserve_memory_bytes,omitempty"`
 	LimitNanoCpus      int64                  `protobuf:"varint,3,opt,name=limit_nano_cpus,json=limitNanoCpus,proto3" json:"limit_nano_cpus,omitempty"`
 	LimitMemoryBytes   int64                  `protobuf:"varint,4,opt,name=limit_memory_bytes,json=limitMemoryBytes,proto3" json:"limit_memory_bytes,omitempty"`
-	LimitPids          int64                  `protobuf:"varint,5,opt,name=limit_pids,json=limitPids,proto3" json:"limit_pids,omitempty"`                                                      // processes and threads; 0: what the confinement allows
-	Generic            map[string]int64       `protobuf:"bytes,6,rep,name=generic,proto3" json:"generic,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // reserved things of other kinds: {"gpu": 2}; none before apply version 4
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The maximum number of processes and threads, or 0 for the default of the task's confinement.
+	LimitPids int64 `protobuf:"varint,5,opt,name=limit_pids,json=limitPids,proto3" json:"limit_pids,omitempty"`
+	// The generic resources to reserve, such as {"gpu": 2}. Requires apply version 4.
+	Generic       map[string]int64 `protobuf:"bytes,6,rep,name=generic,proto3" json:"generic,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Resources) Reset() {
@@ -3402,29 +3636,43 @@ func (x *Resources) GetGeneric() map[string]int64 {
 }
 
 type TaskSpec struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	Image              string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
-	Command            []string               `protobuf:"bytes,2,rep,name=command,proto3" json:"command,omitempty"`
-	Env                []string               `protobuf:"bytes,3,rep,name=env,proto3" json:"env,omitempty"` // KEY=VALUE
-	Labels             map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Zone               string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
-	Constraints        []string               `protobuf:"bytes,6,rep,name=constraints,proto3" json:"constraints,omitempty"`
-	Secrets            []*SecretReference     `protobuf:"bytes,7,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	Resources          *Resources             `protobuf:"bytes,8,opt,name=resources,proto3" json:"resources,omitempty"`
-	Restart            RestartCondition       `protobuf:"varint,9,opt,name=restart,proto3,enum=warden.v1.RestartCondition" json:"restart,omitempty"`
-	StopGraceNs        int64                  `protobuf:"varint,10,opt,name=stop_grace_ns,json=stopGraceNs,proto3" json:"stop_grace_ns,omitempty"`
-	RestartDelayNs     int64                  `protobuf:"varint,11,opt,name=restart_delay_ns,json=restartDelayNs,proto3" json:"restart_delay_ns,omitempty"`             // base of the back-off
-	RestartAttemptsMax uint32                 `protobuf:"varint,12,opt,name=restart_attempts_max,json=restartAttemptsMax,proto3" json:"restart_attempts_max,omitempty"` // 0: not limited
-	Force              uint64                 `protobuf:"varint,13,opt,name=force,proto3" json:"force,omitempty"`                                                       // raised to replace all tasks although nothing else changed
-	Network            *TaskNetwork           `protobuf:"bytes,14,opt,name=network,proto3" json:"network,omitempty"`                                                    // absent in specs from before apply version 3: the image "host" uses its node's network, other images the engine's default bridge
-	Container          *Container             `protobuf:"bytes,15,opt,name=container,proto3" json:"container,omitempty"`                                                // absent, as before apply version 4: strict confinement, and all else as its image says
-	Configs            []*SecretReference     `protobuf:"bytes,16,rep,name=configs,proto3" json:"configs,omitempty"`                                                    // none before apply version 4
-	Mounts             []*Mount               `protobuf:"bytes,17,rep,name=mounts,proto3" json:"mounts,omitempty"`                                                      // none before apply version 4
-	Health             *HealthCheck           `protobuf:"bytes,18,opt,name=health,proto3" json:"health,omitempty"`                                                      // absent, as before apply version 4: as the image says
-	RestartWindowNs    int64                  `protobuf:"varint,19,opt,name=restart_window_ns,json=restartWindowNs,proto3" json:"restart_window_ns,omitempty"`          // restart_attempts_max counts the restarts of so much time; 0: those in a row
-	Platforms          *ImagePlatforms        `protobuf:"bytes,30,opt,name=platforms,proto3" json:"platforms,omitempty"`                                                // absent: unknown, as before apply version 4
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Image   string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
+	Command []string               `protobuf:"bytes,2,rep,name=command,proto3" json:"command,omitempty"`
+	// Environment variables in the form KEY=VALUE.
+	Env         []string           `protobuf:"bytes,3,rep,name=env,proto3" json:"env,omitempty"`
+	Labels      map[string]string  `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Zone        string             `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
+	Constraints []string           `protobuf:"bytes,6,rep,name=constraints,proto3" json:"constraints,omitempty"`
+	Secrets     []*SecretReference `protobuf:"bytes,7,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	Resources   *Resources         `protobuf:"bytes,8,opt,name=resources,proto3" json:"resources,omitempty"`
+	Restart     RestartCondition   `protobuf:"varint,9,opt,name=restart,proto3,enum=warden.v1.RestartCondition" json:"restart,omitempty"`
+	StopGraceNs int64              `protobuf:"varint,10,opt,name=stop_grace_ns,json=stopGraceNs,proto3" json:"stop_grace_ns,omitempty"`
+	// The initial delay of the exponential backoff between restarts.
+	RestartDelayNs int64 `protobuf:"varint,11,opt,name=restart_delay_ns,json=restartDelayNs,proto3" json:"restart_delay_ns,omitempty"`
+	// The maximum number of restarts, or 0 for no limit.
+	RestartAttemptsMax uint32 `protobuf:"varint,12,opt,name=restart_attempts_max,json=restartAttemptsMax,proto3" json:"restart_attempts_max,omitempty"`
+	// Increasing this counter replaces all tasks even if nothing else changed.
+	Force uint64 `protobuf:"varint,13,opt,name=force,proto3" json:"force,omitempty"`
+	// Absent in specs from before apply version 3. In that case, the image "host" uses the node's
+	// network, and other images use the Docker Engine's default bridge.
+	Network *TaskNetwork `protobuf:"bytes,14,opt,name=network,proto3" json:"network,omitempty"`
+	// If absent, the task has strict confinement and takes all other settings from its image. Always
+	// absent before apply version 4.
+	Container *Container `protobuf:"bytes,15,opt,name=container,proto3" json:"container,omitempty"`
+	// Requires apply version 4.
+	Configs []*SecretReference `protobuf:"bytes,16,rep,name=configs,proto3" json:"configs,omitempty"`
+	// Requires apply version 4.
+	Mounts []*Mount `protobuf:"bytes,17,rep,name=mounts,proto3" json:"mounts,omitempty"`
+	// If absent, the image's health check applies. Always absent before apply version 4.
+	Health *HealthCheck `protobuf:"bytes,18,opt,name=health,proto3" json:"health,omitempty"`
+	// restart_attempts_max counts the restarts within a window of this length. If 0,
+	// restart_attempts_max counts consecutive restarts.
+	RestartWindowNs int64 `protobuf:"varint,19,opt,name=restart_window_ns,json=restartWindowNs,proto3" json:"restart_window_ns,omitempty"`
+	// Absent if the image's platforms are unknown. Always absent before apply version 4.
+	Platforms     *ImagePlatforms `protobuf:"bytes,30,opt,name=platforms,proto3" json:"platforms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -3597,11 +3845,15 @@ func (x *TaskSpec) GetPlatforms() *ImagePlatforms {
 	return nil
 }
 
-// ImagePlatforms says what an image is made for. It counts when a task is placed.
+// ImagePlatforms lists the platforms that an image was built for. The list matters only when a task
+// is placed.
 type ImagePlatforms struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Image         string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"` // as in the spec: an older client that changes the image leaves the platforms of the last one behind
-	Names         []string               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"` // "linux/amd64", as scheduler.Platform returns them
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The image that the list describes, spelled as in the spec. The name reveals a stale list,
+	// because an older client can change the spec's image without updating the platforms.
+	Image string `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
+	// The platforms in the form that scheduler.Platform returns, such as "linux/amd64".
+	Names         []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3650,16 +3902,24 @@ func (x *ImagePlatforms) GetNames() []string {
 	return nil
 }
 
-// HealthCheck says how a node finds out whether a task's program works, with Docker's meaning. What is empty or 0 is as the image says, or else the
-// default.
+// HealthCheck says how a node checks whether a task's program works. The fields have the same
+// meaning as in Docker. A field that is empty or 0 takes the image's value, or the default if the
+// image has none.
 type HealthCheck struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Test            []string               `protobuf:"bytes,1,rep,name=test,proto3" json:"test,omitempty"`                                                 // "NONE"; "CMD" and a command; "CMD-SHELL" and a line for the shell
-	IntervalNs      int64                  `protobuf:"varint,2,opt,name=interval_ns,json=intervalNs,proto3" json:"interval_ns,omitempty"`                  // from the end of a check to the next
-	TimeoutNs       int64                  `protobuf:"varint,3,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`                     // for one check
-	Retries         uint32                 `protobuf:"varint,4,opt,name=retries,proto3" json:"retries,omitempty"`                                          // so many failures in a row make the task unhealthy
-	StartPeriodNs   int64                  `protobuf:"varint,5,opt,name=start_period_ns,json=startPeriodNs,proto3" json:"start_period_ns,omitempty"`       // failures in this time after the start do not count
-	StartIntervalNs int64                  `protobuf:"varint,6,opt,name=start_interval_ns,json=startIntervalNs,proto3" json:"start_interval_ns,omitempty"` // as interval_ns, until the first check succeeds within that time
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of three forms: "NONE", "CMD" followed by a command, or "CMD-SHELL" followed by a shell
+	// command line.
+	Test []string `protobuf:"bytes,1,rep,name=test,proto3" json:"test,omitempty"`
+	// The time from the end of one check to the start of the next.
+	IntervalNs int64 `protobuf:"varint,2,opt,name=interval_ns,json=intervalNs,proto3" json:"interval_ns,omitempty"`
+	// The timeout of a single check.
+	TimeoutNs int64 `protobuf:"varint,3,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
+	// The number of consecutive failures that make the task unhealthy.
+	Retries uint32 `protobuf:"varint,4,opt,name=retries,proto3" json:"retries,omitempty"`
+	// Failed checks do not count during this period after the task starts.
+	StartPeriodNs int64 `protobuf:"varint,5,opt,name=start_period_ns,json=startPeriodNs,proto3" json:"start_period_ns,omitempty"`
+	// The interval that applies during the start period, until the first check succeeds.
+	StartIntervalNs int64 `protobuf:"varint,6,opt,name=start_interval_ns,json=startIntervalNs,proto3" json:"start_interval_ns,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3736,23 +3996,36 @@ func (x *HealthCheck) GetStartIntervalNs() int64 {
 	return 0
 }
 
-// Mount is a place in a task's file system that is not its image's.
+// Mount attaches a volume, a path of the node or a tmpfs to a task's file system.
 type Mount struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Type           MountType              `protobuf:"varint,1,opt,name=type,proto3,enum=warden.v1.MountType" json:"type,omitempty"`
-	Source         string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"` // of a volume: its name, or empty for one that ends with the task; of a bind mount: the absolute path on the node
-	Target         string                 `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"` // absolute path in the task
-	ReadOnly       bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	Propagation    string                 `protobuf:"bytes,5,opt,name=propagation,proto3" json:"propagation,omitempty"`                                                                 // of a bind mount: "rprivate" unless asked otherwise
-	NonRecursive   bool                   `protobuf:"varint,6,opt,name=non_recursive,json=nonRecursive,proto3" json:"non_recursive,omitempty"`                                          // of a bind mount: without what is mounted below its source
-	NoCopy         bool                   `protobuf:"varint,7,opt,name=no_copy,json=noCopy,proto3" json:"no_copy,omitempty"`                                                            // of a volume: a new one stays empty, and does not get what the image has at the target
-	Subpath        string                 `protobuf:"bytes,8,opt,name=subpath,proto3" json:"subpath,omitempty"`                                                                         // of a volume: the folder in it that is mounted
-	Labels         map[string]string      `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of a volume that this task makes
-	TmpfsSizeBytes int64                  `protobuf:"varint,10,opt,name=tmpfs_size_bytes,json=tmpfsSizeBytes,proto3" json:"tmpfs_size_bytes,omitempty"`                                 // 0: as much as the task may have
-	TmpfsMode      uint32                 `protobuf:"varint,11,opt,name=tmpfs_mode,json=tmpfsMode,proto3" json:"tmpfs_mode,omitempty"`                                                  // 0: 01777
-	WritableBelow  bool                   `protobuf:"varint,12,opt,name=writable_below,json=writableBelow,proto3" json:"writable_below,omitempty"`                                      // of a read-only bind mount: what is mounted below its source stays writable
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Type  MountType              `protobuf:"varint,1,opt,name=type,proto3,enum=warden.v1.MountType" json:"type,omitempty"`
+	// For a volume, its name, or empty for an anonymous volume that is deleted when the task ends.
+	// For a bind mount, the absolute path on the node.
+	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	// The absolute path inside the task.
+	Target   string `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`
+	ReadOnly bool   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	// The propagation mode of a bind mount. The default is "rprivate".
+	Propagation string `protobuf:"bytes,5,opt,name=propagation,proto3" json:"propagation,omitempty"`
+	// If true, a bind mount leaves out the file systems that are mounted below its source.
+	NonRecursive bool `protobuf:"varint,6,opt,name=non_recursive,json=nonRecursive,proto3" json:"non_recursive,omitempty"`
+	// If true, a new volume starts empty instead of getting a copy of the image's files at the
+	// target.
+	NoCopy bool `protobuf:"varint,7,opt,name=no_copy,json=noCopy,proto3" json:"no_copy,omitempty"`
+	// The directory inside the volume to mount.
+	Subpath string `protobuf:"bytes,8,opt,name=subpath,proto3" json:"subpath,omitempty"`
+	// The labels that the volume gets if this task creates it.
+	Labels map[string]string `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The size limit of a tmpfs. If 0, only the task's memory limit applies.
+	TmpfsSizeBytes int64 `protobuf:"varint,10,opt,name=tmpfs_size_bytes,json=tmpfsSizeBytes,proto3" json:"tmpfs_size_bytes,omitempty"`
+	// The permission bits of a tmpfs. 0 means 01777.
+	TmpfsMode uint32 `protobuf:"varint,11,opt,name=tmpfs_mode,json=tmpfsMode,proto3" json:"tmpfs_mode,omitempty"`
+	// If true, the file systems that are mounted below the source of a read-only bind mount stay
+	// writable.
+	WritableBelow bool `protobuf:"varint,12,opt,name=writable_below,json=writableBelow,proto3" json:"writable_below,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Mount) Reset() {
@@ -3869,28 +4142,40 @@ func (x *Mount) GetWritableBelow() bool {
 	return false
 }
 
-// Container is what a program finds around it, and what it may do there. What is empty is as its image says.
+// Container describes the environment and the privileges of a task's program. An empty field takes
+// the image's value.
 type Container struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Confinement    Confinement            `protobuf:"varint,1,opt,name=confinement,proto3,enum=warden.v1.Confinement" json:"confinement,omitempty"`
-	ReadOnly       bool                   `protobuf:"varint,2,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`                  // the root; of strict confinement it always is
-	User           string                 `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`                                           // NAME or UID, with :GROUP or :GID behind it
-	Groups         []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`                                       // further ones of the user, by name or GID
-	CapabilityAdd  []string               `protobuf:"bytes,5,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`    // "NET_ADMIN"
-	CapabilityDrop []string               `protobuf:"bytes,6,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"` // "ALL": each that the confinement allows
-	Hostname       string                 `protobuf:"bytes,7,opt,name=hostname,proto3" json:"hostname,omitempty"`                                   // empty: the start of the task's ID
-	Workdir        string                 `protobuf:"bytes,8,opt,name=workdir,proto3" json:"workdir,omitempty"`
-	Entrypoint     []string               `protobuf:"bytes,9,rep,name=entrypoint,proto3" json:"entrypoint,omitempty"` // takes the place of the image's, and of its default command; one empty word: none
-	Tty            bool                   `protobuf:"varint,10,opt,name=tty,proto3" json:"tty,omitempty"`
-	StopSignal     string                 `protobuf:"bytes,11,opt,name=stop_signal,json=stopSignal,proto3" json:"stop_signal,omitempty"` // "SIGQUIT"
-	Sysctls        map[string]string      `protobuf:"bytes,12,rep,name=sysctls,proto3" json:"sysctls,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Ulimits        []*Ulimit              `protobuf:"bytes,13,rep,name=ulimits,proto3" json:"ulimits,omitempty"`
-	DnsServers     []string               `protobuf:"bytes,14,rep,name=dns_servers,json=dnsServers,proto3" json:"dns_servers,omitempty"` // asked for names that no service has
-	DnsSearches    []string               `protobuf:"bytes,15,rep,name=dns_searches,json=dnsSearches,proto3" json:"dns_searches,omitempty"`
-	DnsOptions     []string               `protobuf:"bytes,16,rep,name=dns_options,json=dnsOptions,proto3" json:"dns_options,omitempty"`
-	Hosts          []*HostEntry           `protobuf:"bytes,17,rep,name=hosts,proto3" json:"hosts,omitempty"` // of its /etc/hosts
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Confinement Confinement            `protobuf:"varint,1,opt,name=confinement,proto3,enum=warden.v1.Confinement" json:"confinement,omitempty"`
+	// Makes the root file system read-only. With strict confinement, it is always read-only.
+	ReadOnly bool `protobuf:"varint,2,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	// NAME or UID, optionally followed by :GROUP or :GID.
+	User string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
+	// The user's supplementary groups, by name or GID.
+	Groups []string `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
+	// The capabilities to add, such as "NET_ADMIN".
+	CapabilityAdd []string `protobuf:"bytes,5,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`
+	// The capabilities to drop. "ALL" drops every capability that the confinement allows.
+	CapabilityDrop []string `protobuf:"bytes,6,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"`
+	// If empty, the host name is a prefix of the task's ID.
+	Hostname string `protobuf:"bytes,7,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Workdir  string `protobuf:"bytes,8,opt,name=workdir,proto3" json:"workdir,omitempty"`
+	// Replaces the image's entrypoint and discards the image's default command. A single empty string
+	// means no entrypoint.
+	Entrypoint []string `protobuf:"bytes,9,rep,name=entrypoint,proto3" json:"entrypoint,omitempty"`
+	Tty        bool     `protobuf:"varint,10,opt,name=tty,proto3" json:"tty,omitempty"`
+	// The name of a signal, such as "SIGQUIT".
+	StopSignal string            `protobuf:"bytes,11,opt,name=stop_signal,json=stopSignal,proto3" json:"stop_signal,omitempty"`
+	Sysctls    map[string]string `protobuf:"bytes,12,rep,name=sysctls,proto3" json:"sysctls,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Ulimits    []*Ulimit         `protobuf:"bytes,13,rep,name=ulimits,proto3" json:"ulimits,omitempty"`
+	// The DNS servers that resolve names other than those of services.
+	DnsServers  []string `protobuf:"bytes,14,rep,name=dns_servers,json=dnsServers,proto3" json:"dns_servers,omitempty"`
+	DnsSearches []string `protobuf:"bytes,15,rep,name=dns_searches,json=dnsSearches,proto3" json:"dns_searches,omitempty"`
+	DnsOptions  []string `protobuf:"bytes,16,rep,name=dns_options,json=dnsOptions,proto3" json:"dns_options,omitempty"`
+	// Additional entries for the task's /etc/hosts.
+	Hosts         []*HostEntry `protobuf:"bytes,17,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Container) Reset() {
@@ -4043,10 +4328,12 @@ func (x *Container) GetHosts() []*HostEntry {
 }
 
 type Ulimit struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`  // "nofile"
-	Soft          int64                  `protobuf:"varint,2,opt,name=soft,proto3" json:"soft,omitempty"` // -1: not limited
-	Hard          int64                  `protobuf:"varint,3,opt,name=hard,proto3" json:"hard,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the resource, such as "nofile".
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// -1 means no limit.
+	Soft          int64 `protobuf:"varint,2,opt,name=soft,proto3" json:"soft,omitempty"`
+	Hard          int64 `protobuf:"varint,3,opt,name=hard,proto3" json:"hard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4156,9 +4443,11 @@ func (x *HostEntry) GetAddress() string {
 
 // TaskNetwork says how a task is connected.
 type TaskNetwork struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mode          NetworkMode            `protobuf:"varint,1,opt,name=mode,proto3,enum=warden.v1.NetworkMode" json:"mode,omitempty"`
-	Networks      []*NetworkAttachment   `protobuf:"bytes,2,rep,name=networks,proto3" json:"networks,omitempty"` // only with mode OWN; empty: only the outside world and its published ports
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Mode  NetworkMode            `protobuf:"varint,1,opt,name=mode,proto3,enum=warden.v1.NetworkMode" json:"mode,omitempty"`
+	// The networks that the task joins. Allowed only with NETWORK_MODE_OWN. A task without networks
+	// can still reach hosts outside the cluster, and can be reached at its published ports.
+	Networks      []*NetworkAttachment `protobuf:"bytes,2,rep,name=networks,proto3" json:"networks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4208,10 +4497,11 @@ func (x *TaskNetwork) GetNetworks() []*NetworkAttachment {
 }
 
 type NetworkAttachment struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NetworkId     string                 `protobuf:"bytes,1,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
-	NetworkName   string                 `protobuf:"bytes,2,opt,name=network_name,json=networkName,proto3" json:"network_name,omitempty"`
-	Aliases       []string               `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"` // further names of the service in this network
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	NetworkId   string                 `protobuf:"bytes,1,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
+	NetworkName string                 `protobuf:"bytes,2,opt,name=network_name,json=networkName,proto3" json:"network_name,omitempty"`
+	// Additional DNS names of the service in this network.
+	Aliases       []string `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4269,12 +4559,16 @@ func (x *NetworkAttachment) GetAliases() []string {
 
 // PortConfig makes a port of a service's tasks reachable from outside the cluster.
 type PortConfig struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Protocol      Protocol               `protobuf:"varint,1,opt,name=protocol,proto3,enum=warden.v1.Protocol" json:"protocol,omitempty"`
-	Target        uint32                 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`       // port of the task
-	Published     uint32                 `protobuf:"varint,3,opt,name=published,proto3" json:"published,omitempty"` // port of the nodes; 0 in a spec: the cluster chooses one
-	Mode          PublishMode            `protobuf:"varint,4,opt,name=mode,proto3,enum=warden.v1.PublishMode" json:"mode,omitempty"`
-	Zones         []string               `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"` // names of more zones whose nodes answer; those of the service's own zone always do
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Protocol Protocol               `protobuf:"varint,1,opt,name=protocol,proto3,enum=warden.v1.Protocol" json:"protocol,omitempty"`
+	// The port on which the task listens.
+	Target uint32 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`
+	// The port on the nodes. If this is 0 in a spec, the cluster chooses a port.
+	Published uint32      `protobuf:"varint,3,opt,name=published,proto3" json:"published,omitempty"`
+	Mode      PublishMode `protobuf:"varint,4,opt,name=mode,proto3,enum=warden.v1.PublishMode" json:"mode,omitempty"`
+	// The names of additional zones whose nodes serve the port. The nodes of the service's own zone
+	// always serve it.
+	Zones         []string `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4344,15 +4638,22 @@ func (x *PortConfig) GetZones() []string {
 	return nil
 }
 
-// UpdatePolicy says how tasks are replaced when the spec of the tasks changes. Absent: one at a time, without delay.
+// UpdatePolicy says how a service's tasks are replaced when their spec changes. Without a policy,
+// tasks are replaced one at a time, without delay.
 type UpdatePolicy struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Parallelism     uint32                 `protobuf:"varint,1,opt,name=parallelism,proto3" json:"parallelism,omitempty"`                                                       // how many slots may wait for their new task to run at the same time; 0: all
-	DelayNs         int64                  `protobuf:"varint,2,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"`                                                // from when a new task runs until the next old one stops
-	FailureAction   FailureAction          `protobuf:"varint,3,opt,name=failure_action,json=failureAction,proto3,enum=warden.v1.FailureAction" json:"failure_action,omitempty"` // the fields from here on are from apply version 4
-	MonitorNs       int64                  `protobuf:"varint,4,opt,name=monitor_ns,json=monitorNs,proto3" json:"monitor_ns,omitempty"`                                          // a new task that ends sooner has failed; 0: warden.UpdateMonitor
-	MaxFailureRatio float64                `protobuf:"fixed64,5,opt,name=max_failure_ratio,json=maxFailureRatio,proto3" json:"max_failure_ratio,omitempty"`                     // the part of the slots, from 0 to 1, that may fail before failure_action is taken
-	Order           UpdateOrder            `protobuf:"varint,6,opt,name=order,proto3,enum=warden.v1.UpdateOrder" json:"order,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of slots that are updated at the same time, or 0 for all. A slot counts until its
+	// new task runs.
+	Parallelism uint32 `protobuf:"varint,1,opt,name=parallelism,proto3" json:"parallelism,omitempty"`
+	// The time to wait after a new task runs before the next old task is stopped.
+	DelayNs int64 `protobuf:"varint,2,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"`
+	// This field and all that follow require apply version 4.
+	FailureAction FailureAction `protobuf:"varint,3,opt,name=failure_action,json=failureAction,proto3,enum=warden.v1.FailureAction" json:"failure_action,omitempty"`
+	// A new task that ends within this time counts as failed. 0 means warden.UpdateMonitor.
+	MonitorNs int64 `protobuf:"varint,4,opt,name=monitor_ns,json=monitorNs,proto3" json:"monitor_ns,omitempty"`
+	// The fraction of the slots, from 0 to 1, that may fail before failure_action is taken.
+	MaxFailureRatio float64     `protobuf:"fixed64,5,opt,name=max_failure_ratio,json=maxFailureRatio,proto3" json:"max_failure_ratio,omitempty"`
+	Order           UpdateOrder `protobuf:"varint,6,opt,name=order,proto3,enum=warden.v1.UpdateOrder" json:"order,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4430,18 +4731,22 @@ func (x *UpdatePolicy) GetOrder() UpdateOrder {
 }
 
 type ServiceSpec struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Replicas      uint64                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
-	Task          *TaskSpec              `protobuf:"bytes,4,opt,name=task,proto3" json:"task,omitempty"`
-	Update        *UpdatePolicy          `protobuf:"bytes,5,opt,name=update,proto3" json:"update,omitempty"`
-	Ports         []*PortConfig          `protobuf:"bytes,6,rep,name=ports,proto3" json:"ports,omitempty"`
-	EndpointMode  EndpointMode           `protobuf:"varint,7,opt,name=endpoint_mode,json=endpointMode,proto3,enum=warden.v1.EndpointMode" json:"endpoint_mode,omitempty"`
-	Rollback      *UpdatePolicy          `protobuf:"bytes,8,opt,name=rollback,proto3" json:"rollback,omitempty"`                                  // how a rollback replaces tasks
-	Mode          ServiceMode            `protobuf:"varint,9,opt,name=mode,proto3,enum=warden.v1.ServiceMode" json:"mode,omitempty"`              // it never changes
-	MaxConcurrent uint64                 `protobuf:"varint,10,opt,name=max_concurrent,json=maxConcurrent,proto3" json:"max_concurrent,omitempty"` // of a replicated job: how many of its tasks run at the same time; 0: all
-	Placement     *Placement             `protobuf:"bytes,11,opt,name=placement,proto3" json:"placement,omitempty"`                               // absent, as before apply version 4: the cluster's strategy alone
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Labels       map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Replicas     uint64                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	Task         *TaskSpec              `protobuf:"bytes,4,opt,name=task,proto3" json:"task,omitempty"`
+	Update       *UpdatePolicy          `protobuf:"bytes,5,opt,name=update,proto3" json:"update,omitempty"`
+	Ports        []*PortConfig          `protobuf:"bytes,6,rep,name=ports,proto3" json:"ports,omitempty"`
+	EndpointMode EndpointMode           `protobuf:"varint,7,opt,name=endpoint_mode,json=endpointMode,proto3,enum=warden.v1.EndpointMode" json:"endpoint_mode,omitempty"`
+	// The policy by which a rollback replaces tasks.
+	Rollback *UpdatePolicy `protobuf:"bytes,8,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	// The mode cannot change after the service is created.
+	Mode ServiceMode `protobuf:"varint,9,opt,name=mode,proto3,enum=warden.v1.ServiceMode" json:"mode,omitempty"`
+	// For a replicated job, the maximum number of tasks that run at the same time, or 0 for no limit.
+	MaxConcurrent uint64 `protobuf:"varint,10,opt,name=max_concurrent,json=maxConcurrent,proto3" json:"max_concurrent,omitempty"`
+	// If absent, only the cluster's strategy applies. Always absent before apply version 4.
+	Placement     *Placement `protobuf:"bytes,11,opt,name=placement,proto3" json:"placement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4553,16 +4858,24 @@ func (x *ServiceSpec) GetPlacement() *Placement {
 	return nil
 }
 
-// Placement says on which of the nodes that can run a service's tasks they run. It counts when a task is placed: a change replaces none.
+// Placement says how to choose among the nodes that can run a service's tasks. The settings apply
+// when a task is placed, so changing them does not replace running tasks.
 type Placement struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	Spreads            []string               `protobuf:"bytes,1,rep,name=spreads,proto3" json:"spreads,omitempty"`                                                      // keys of labels, "node.labels.rack": tasks are spread over the values of the first, within these over those of the next, and so on
-	ReplicasMaxPerNode uint32                 `protobuf:"varint,2,opt,name=replicas_max_per_node,json=replicasMaxPerNode,proto3" json:"replicas_max_per_node,omitempty"` // 0: not limited
-	Affinities         []string               `protobuf:"bytes,3,rep,name=affinities,proto3" json:"affinities,omitempty"`                                                // "service==db": only on nodes that run a task of each
-	AntiAffinities     []string               `protobuf:"bytes,4,rep,name=anti_affinities,json=antiAffinities,proto3" json:"anti_affinities,omitempty"`                  // not on nodes that run a task of one of them
-	Strategy           PlacementStrategy      `protobuf:"varint,5,opt,name=strategy,proto3,enum=warden.v1.PlacementStrategy" json:"strategy,omitempty"`                  // unspecified: the cluster's
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Label keys, such as "node.labels.rack". Tasks are spread evenly over the values of the first
+	// label. Within each value, they are spread over the values of the second label, and so on.
+	Spreads []string `protobuf:"bytes,1,rep,name=spreads,proto3" json:"spreads,omitempty"`
+	// The maximum number of the service's tasks on one node, or 0 for no limit.
+	ReplicasMaxPerNode uint32 `protobuf:"varint,2,opt,name=replicas_max_per_node,json=replicasMaxPerNode,proto3" json:"replicas_max_per_node,omitempty"`
+	// Expressions such as "service==db". A node is eligible only if it runs a matching task for every
+	// expression.
+	Affinities []string `protobuf:"bytes,3,rep,name=affinities,proto3" json:"affinities,omitempty"`
+	// A node is not eligible if it runs a task that matches any of these expressions.
+	AntiAffinities []string `protobuf:"bytes,4,rep,name=anti_affinities,json=antiAffinities,proto3" json:"anti_affinities,omitempty"`
+	// If unspecified, the cluster's strategy applies.
+	Strategy      PlacementStrategy `protobuf:"varint,5,opt,name=strategy,proto3,enum=warden.v1.PlacementStrategy" json:"strategy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Placement) Reset() {
@@ -4631,16 +4944,24 @@ func (x *Placement) GetStrategy() PlacementStrategy {
 }
 
 type Service struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Spec          *ServiceSpec           `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
-	SpecVersion   uint64                 `protobuf:"varint,4,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`   // raised when spec.task changes
-	UpdateStatus  *UpdateStatus          `protobuf:"bytes,5,opt,name=update_status,json=updateStatus,proto3" json:"update_status,omitempty"` // set by the apply; a command that leaves it out resumes a paused update. Absent before apply version 2
-	Previous      *PreviousSpec          `protobuf:"bytes,6,opt,name=previous,proto3" json:"previous,omitempty"`                             // the spec that worked before the update; set by the apply. Absent if none is known
-	VirtualIps    []*VirtualIP           `protobuf:"bytes,7,rep,name=virtual_ips,json=virtualIps,proto3" json:"virtual_ips,omitempty"`       // one for each network of the spec, none with DNSRR; set by the apply
-	Ports         []*PortConfig          `protobuf:"bytes,8,rep,name=ports,proto3" json:"ports,omitempty"`                                   // those of the spec, each with its published port; set by the apply
-	Nodes         uint64                 `protobuf:"varint,9,opt,name=nodes,proto3" json:"nodes,omitempty"`                                  // of a global service: how many nodes fit; set by the apply
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta  *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Spec  *ServiceSpec           `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	// Increases whenever spec.task changes.
+	SpecVersion uint64 `protobuf:"varint,4,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`
+	// Set by the store. A command that writes the service without this field resumes a paused update.
+	// Always absent before apply version 2.
+	UpdateStatus *UpdateStatus `protobuf:"bytes,5,opt,name=update_status,json=updateStatus,proto3" json:"update_status,omitempty"`
+	// The last spec that worked before the update, or absent if none is known. Set by the store.
+	Previous *PreviousSpec `protobuf:"bytes,6,opt,name=previous,proto3" json:"previous,omitempty"`
+	// One virtual IP for each network in the spec, or none with ENDPOINT_MODE_DNSRR. Set by the
+	// store.
+	VirtualIps []*VirtualIP `protobuf:"bytes,7,rep,name=virtual_ips,json=virtualIps,proto3" json:"virtual_ips,omitempty"`
+	// The ports of the spec, each with its published port filled in. Set by the store.
+	Ports []*PortConfig `protobuf:"bytes,8,rep,name=ports,proto3" json:"ports,omitempty"`
+	// For a global service, the number of eligible nodes. Set by the store.
+	Nodes         uint64 `protobuf:"varint,9,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4790,17 +5111,25 @@ func (x *VirtualIP) GetAddress() string {
 	return ""
 }
 
-// UpdateStatus is the progress of the last change of a service's tasks: its creation, an update, or a new version of a secret. Progress
-// does not raise the version of the service, so no operator's update is refused because of it.
+// UpdateStatus is the progress of the latest change to a service's tasks. Such a change is the
+// creation of the service, an update, or a new version of a secret. Recording progress does not
+// increase the service's version, so it never conflicts with an operator's update.
 type UpdateStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         UpdateState            `protobuf:"varint,1,opt,name=state,proto3,enum=warden.v1.UpdateState" json:"state,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                          // raft index of the command that started or resumed it
-	StartedNs     int64                  `protobuf:"varint,3,opt,name=started_ns,json=startedNs,proto3" json:"started_ns,omitempty"` // command time of that
-	EndedNs       int64                  `protobuf:"varint,4,opt,name=ended_ns,json=endedNs,proto3" json:"ended_ns,omitempty"`       // when it was paused or completed
-	Steady        bool                   `protobuf:"varint,5,opt,name=steady,proto3" json:"steady,omitempty"`                        // its first tasks ran for long enough: the version works
-	Message       string                 `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`                       // why it is paused, or was rolled back
-	Rebalances    bool                   `protobuf:"varint,7,opt,name=rebalances,proto3" json:"rebalances,omitempty"`                // the spec is as before: tasks from before it move to nodes that should have them. From apply version 4 on
+	state protoimpl.MessageState `protogen:"open.v1"`
+	State UpdateState            `protobuf:"varint,1,opt,name=state,proto3,enum=warden.v1.UpdateState" json:"state,omitempty"`
+	// The raft index of the command that started or resumed the update.
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// The command time at which the update was started or resumed.
+	StartedNs int64 `protobuf:"varint,3,opt,name=started_ns,json=startedNs,proto3" json:"started_ns,omitempty"`
+	// The time when the update was paused or completed.
+	EndedNs int64 `protobuf:"varint,4,opt,name=ended_ns,json=endedNs,proto3" json:"ended_ns,omitempty"`
+	// True once the first new tasks have run long enough to show that the new spec works.
+	Steady bool `protobuf:"varint,5,opt,name=steady,proto3" json:"steady,omitempty"`
+	// The reason why the update was paused or rolled back.
+	Message string `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
+	// True if the update is a rebalance. The spec is unchanged, and existing tasks move to the nodes
+	// that the scheduler prefers. Requires apply version 4.
+	Rebalances    bool `protobuf:"varint,7,opt,name=rebalances,proto3" json:"rebalances,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4884,7 +5213,9 @@ func (x *UpdateStatus) GetRebalances() bool {
 	return false
 }
 
-// PreviousSpec is an earlier spec of a service, with the versions of its secrets and then of its configs at that time, in the order of the references.
+// PreviousSpec is an earlier spec of a service. secret_versions holds the version that each
+// referenced secret and config had at that time: first the secrets, then the configs, in the order
+// of the spec.
 type PreviousSpec struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Spec           *ServiceSpec           `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
@@ -4946,17 +5277,28 @@ func (x *PreviousSpec) GetSecretVersions() []uint64 {
 }
 
 type TaskStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         TaskState              `protobuf:"varint,1,opt,name=state,proto3,enum=warden.v1.TaskState" json:"state,omitempty"`
-	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"` // what it is doing, or why it can't be placed
-	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`     // why it failed
-	ExitCode      int32                  `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
-	TimeNs        int64                  `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`               // as the node reports it
-	ReasonClass   string                 `protobuf:"bytes,6,opt,name=reason_class,json=reasonClass,proto3" json:"reason_class,omitempty"` // one word for why no node fits (scheduler.Classes); empty if it does not wait for a node, or if the leader runs the first release
-	Ready         bool                   `protobuf:"varint,7,opt,name=ready,proto3" json:"ready,omitempty"`                               // it runs and takes connections; only for tasks with their own network
-	Refreshes     uint32                 `protobuf:"varint,8,opt,name=refreshes,proto3" json:"refreshes,omitempty"`                       // so many of Task.refreshes its node has carried out
-	Health        Health                 `protobuf:"varint,9,opt,name=health,proto3,enum=warden.v1.Health" json:"health,omitempty"`       // unspecified: it has no health check
-	Silent        []*HostPort            `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`                             // the targets of published ports on which nothing listens. From apply version 5 on
+	state protoimpl.MessageState `protogen:"open.v1"`
+	State TaskState              `protobuf:"varint,1,opt,name=state,proto3,enum=warden.v1.TaskState" json:"state,omitempty"`
+	// What the task is doing, or why it cannot be placed.
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// The reason why the task failed.
+	Error    string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	ExitCode int32  `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
+	// The time of the status, as reported by the node.
+	TimeNs int64 `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	// One word from scheduler.Classes that says why no node fits. Empty if the task is not waiting
+	// for a node, or if the leader runs Warden's first release.
+	ReasonClass string `protobuf:"bytes,6,opt,name=reason_class,json=reasonClass,proto3" json:"reason_class,omitempty"`
+	// True if the task runs and accepts connections. Set only for tasks with their own network.
+	Ready bool `protobuf:"varint,7,opt,name=ready,proto3" json:"ready,omitempty"`
+	// The number of in-place updates of secrets and configs that the node has carried out. The task
+	// is up to date when this equals Task.refreshes.
+	Refreshes uint32 `protobuf:"varint,8,opt,name=refreshes,proto3" json:"refreshes,omitempty"`
+	// Unspecified if the task has no health check.
+	Health Health `protobuf:"varint,9,opt,name=health,proto3,enum=warden.v1.Health" json:"health,omitempty"`
+	// The target ports of the service's published ports on which the task does not listen. Requires
+	// apply version 5.
+	Silent        []*HostPort `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5062,30 +5404,49 @@ func (x *TaskStatus) GetSilent() []*HostPort {
 }
 
 type Task struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Id              string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta            *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	ServiceId       string                 `protobuf:"bytes,3,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	ServiceName     string                 `protobuf:"bytes,4,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
-	Slot            uint64                 `protobuf:"varint,5,opt,name=slot,proto3" json:"slot,omitempty"`
-	NodeId          string                 `protobuf:"bytes,6,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                                             // empty: not placed yet
-	DesiredState    TaskState              `protobuf:"varint,7,opt,name=desired_state,json=desiredState,proto3,enum=warden.v1.TaskState" json:"desired_state,omitempty"` // TASK_RUNNING or TASK_SHUTDOWN
-	Status          *TaskStatus            `protobuf:"bytes,8,opt,name=status,proto3" json:"status,omitempty"`
-	Spec            *TaskSpec              `protobuf:"bytes,9,opt,name=spec,proto3" json:"spec,omitempty"`
-	SpecVersion     uint64                 `protobuf:"varint,10,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`
-	StartAfterNs    int64                  `protobuf:"varint,11,opt,name=start_after_ns,json=startAfterNs,proto3" json:"start_after_ns,omitempty"` // back-off: not placed before this command time
-	Restarts        uint32                 `protobuf:"varint,12,opt,name=restarts,proto3" json:"restarts,omitempty"`                               // consecutive failures of this slot before this task
-	RunningNs       int64                  `protobuf:"varint,13,opt,name=running_ns,json=runningNs,proto3" json:"running_ns,omitempty"`            // command time of the report that it runs; set by the apply, from apply version 2 on
-	Address         string                 `protobuf:"bytes,14,opt,name=address,proto3" json:"address,omitempty"`                                  // set by the apply when it places a task with its own network
-	OnlyNode        string                 `protobuf:"bytes,18,opt,name=only_node,json=onlyNode,proto3" json:"only_node,omitempty"`                // of a global service: the ID of the node that it is for
-	Attempts        uint32                 `protobuf:"varint,16,opt,name=attempts,proto3" json:"attempts,omitempty"`                               // restarts of this slot since attempts_since_ns; counted where the service has a restart window
-	AttemptsSinceNs int64                  `protobuf:"varint,17,opt,name=attempts_since_ns,json=attemptsSinceNs,proto3" json:"attempts_since_ns,omitempty"`
-	Refreshes       uint32                 `protobuf:"varint,15,opt,name=refreshes,proto3" json:"refreshes,omitempty"`                                // how often its spec got other versions of secrets and configs that are replaced in place; set by the apply
-	Login           *SecretReference       `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`                                         // for the registry of its image; set by the apply when it places the task, from apply version 4 on
-	States          []*StateTime           `protobuf:"bytes,21,rep,name=states,proto3" json:"states,omitempty"`                                       // those that it has had, each once, in their order; set by the apply, from apply version 4 on
-	MovingSinceNs   int64                  `protobuf:"varint,22,opt,name=moving_since_ns,json=movingSinceNs,proto3" json:"moving_since_ns,omitempty"` // the task replaces one that has had to leave its node since this command time, and that runs until this one is ready. From apply version 5 on
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta        *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	ServiceId   string                 `protobuf:"bytes,3,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	ServiceName string                 `protobuf:"bytes,4,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
+	Slot        uint64                 `protobuf:"varint,5,opt,name=slot,proto3" json:"slot,omitempty"`
+	// Empty until the task is placed.
+	NodeId string `protobuf:"bytes,6,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Either TASK_RUNNING or TASK_SHUTDOWN.
+	DesiredState TaskState   `protobuf:"varint,7,opt,name=desired_state,json=desiredState,proto3,enum=warden.v1.TaskState" json:"desired_state,omitempty"`
+	Status       *TaskStatus `protobuf:"bytes,8,opt,name=status,proto3" json:"status,omitempty"`
+	Spec         *TaskSpec   `protobuf:"bytes,9,opt,name=spec,proto3" json:"spec,omitempty"`
+	SpecVersion  uint64      `protobuf:"varint,10,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`
+	// The task is not placed before this command time. This implements the restart backoff.
+	StartAfterNs int64 `protobuf:"varint,11,opt,name=start_after_ns,json=startAfterNs,proto3" json:"start_after_ns,omitempty"`
+	// The number of consecutive failures in this slot before this task.
+	Restarts uint32 `protobuf:"varint,12,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	// The command time at which the task was reported as running. Set by the store from apply version
+	// 2 on.
+	RunningNs int64 `protobuf:"varint,13,opt,name=running_ns,json=runningNs,proto3" json:"running_ns,omitempty"`
+	// The task's IP address. The store sets it when it places a task that has its own network.
+	Address string `protobuf:"bytes,14,opt,name=address,proto3" json:"address,omitempty"`
+	// For a task of a global service, the ID of the only node on which the task may run.
+	OnlyNode string `protobuf:"bytes,18,opt,name=only_node,json=onlyNode,proto3" json:"only_node,omitempty"`
+	// The number of restarts in this slot since attempts_since_ns. Counted only if the service has a
+	// restart window.
+	Attempts        uint32 `protobuf:"varint,16,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	AttemptsSinceNs int64  `protobuf:"varint,17,opt,name=attempts_since_ns,json=attemptsSinceNs,proto3" json:"attempts_since_ns,omitempty"`
+	// The number of times that the task's spec was updated in place with new versions of secrets or
+	// configs. Set by the store.
+	Refreshes uint32 `protobuf:"varint,15,opt,name=refreshes,proto3" json:"refreshes,omitempty"`
+	// The login for the registry of the task's image. The store sets it when it places the task.
+	// Requires apply version 4.
+	Login *SecretReference `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`
+	// The states that the task has been in, each listed once, in order. Set by the store from apply
+	// version 4 on.
+	States []*StateTime `protobuf:"bytes,21,rep,name=states,proto3" json:"states,omitempty"`
+	// Set if this task replaces a task that must leave its node. The value is the command time since
+	// which the old task has had to leave. The old task keeps running until this task is ready.
+	// Requires apply version 5.
+	MovingSinceNs int64 `protobuf:"varint,22,opt,name=moving_since_ns,json=movingSinceNs,proto3" json:"moving_since_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Task) Reset() {
@@ -5265,11 +5626,12 @@ func (x *Task) GetMovingSinceNs() int64 {
 	return 0
 }
 
-// StateTime says when a task came to a state.
+// StateTime records when a task entered a state.
 type StateTime struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         TaskState              `protobuf:"varint,1,opt,name=state,proto3,enum=warden.v1.TaskState" json:"state,omitempty"`
-	TimeNs        int64                  `protobuf:"varint,2,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // command time
+	state protoimpl.MessageState `protogen:"open.v1"`
+	State TaskState              `protobuf:"varint,1,opt,name=state,proto3,enum=warden.v1.TaskState" json:"state,omitempty"`
+	// The command time of the change.
+	TimeNs        int64 `protobuf:"varint,2,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5318,20 +5680,25 @@ func (x *StateTime) GetTimeNs() int64 {
 	return 0
 }
 
-// Secret is a named value with versions. A config is one, too, in a table of its own: all that holds of secrets holds of configs, but everybody
-// may read their values.
+// Secret is a named value with versions. Configs use the same message but have a table of their
+// own. A config behaves like a secret, except that its value is not confidential and can be read
+// back.
 type Secret struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta           *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Name           string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Labels         map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Zones          []string               `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"` // names; empty: any zone
-	CurrentVersion uint64                 `protobuf:"varint,6,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
-	Config         bool                   `protobuf:"varint,7,opt,name=config,proto3" json:"config,omitempty"` // it is a config
-	Login          *RegistryLogin         `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`   // it is the password for a registry: nodes get images with it, and no task ever has it. None before apply version 4
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta   *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Name   string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Labels map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The names of the zones whose nodes may receive the value. Empty allows any zone.
+	Zones          []string `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"`
+	CurrentVersion uint64   `protobuf:"varint,6,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
+	// True if the record is a config.
+	Config bool `protobuf:"varint,7,opt,name=config,proto3" json:"config,omitempty"`
+	// Set if the secret is a registry password. Nodes use it to pull images, and tasks never receive
+	// it. Requires apply version 4.
+	Login         *RegistryLogin `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Secret) Reset() {
@@ -5420,11 +5787,13 @@ func (x *Secret) GetLogin() *RegistryLogin {
 	return nil
 }
 
-// RegistryLogin says what a secret logs in to. Its value is "USER:PASSWORD".
+// RegistryLogin names the registry and the user that a secret logs in with. The secret's value is
+// "USER:PASSWORD".
 type RegistryLogin struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Registry      string                 `protobuf:"bytes,1,opt,name=registry,proto3" json:"registry,omitempty"` // host, or host:port, as taskspec.Registry returns it
-	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// host or host:port, in the form that taskspec.Registry returns.
+	Registry      string `protobuf:"bytes,1,opt,name=registry,proto3" json:"registry,omitempty"`
+	User          string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5473,21 +5842,27 @@ func (x *RegistryLogin) GetUser() string {
 	return ""
 }
 
-// SecretVersion holds one value: sealed of a secret, as it is of a config. Its ID is "<secret id>@<version>".
+// SecretVersion holds one version of a secret, encrypted, or one version of a config, in plain
+// text. Its ID is "<secret id>@<version>".
 type SecretVersion struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Id               string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta             *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	SecretId         string                 `protobuf:"bytes,3,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
-	Version          uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
-	Ciphertext       []byte                 `protobuf:"bytes,5,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`                   // value under its own data key
-	WrappedKey       []byte                 `protobuf:"bytes,6,opt,name=wrapped_key,json=wrappedKey,proto3" json:"wrapped_key,omitempty"` // data key under the cluster keyset, bound to (cluster, secret, version)
-	SizeBytes        uint64                 `protobuf:"varint,7,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	KeysetGeneration uint64                 `protobuf:"varint,8,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
-	Config           bool                   `protobuf:"varint,9,opt,name=config,proto3" json:"config,omitempty"` // it is of a config, which has no ciphertext, wrapped key and generation
-	Data             []byte                 `protobuf:"bytes,10,opt,name=data,proto3" json:"data,omitempty"`     // of a config
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta     *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	SecretId string                 `protobuf:"bytes,3,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	Version  uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	// The value, sealed with a data key that is used only for this version.
+	Ciphertext []byte `protobuf:"bytes,5,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`
+	// The data key, wrapped with the cluster's keyset and bound to (cluster, secret, version).
+	WrappedKey       []byte `protobuf:"bytes,6,opt,name=wrapped_key,json=wrappedKey,proto3" json:"wrapped_key,omitempty"`
+	SizeBytes        uint64 `protobuf:"varint,7,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	KeysetGeneration uint64 `protobuf:"varint,8,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
+	// True if this is a version of a config. A config has no ciphertext, wrapped_key or
+	// keyset_generation.
+	Config bool `protobuf:"varint,9,opt,name=config,proto3" json:"config,omitempty"`
+	// The value of a config.
+	Data          []byte `protobuf:"bytes,10,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SecretVersion) Reset() {
@@ -5590,21 +5965,25 @@ func (x *SecretVersion) GetData() []byte {
 	return nil
 }
 
-// Exposure records that a node was assigned a secret version. Only the apply creates exposures.
-// Its ID is "<node id>/<secret id>@<version>".
+// Exposure records that a version of a secret was assigned to a node. Only the store creates
+// exposures. The ID is "<node id>/<secret id>@<version>".
 type Exposure struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	NodeId        string                 `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	SecretId      string                 `protobuf:"bytes,4,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
-	SecretName    string                 `protobuf:"bytes,5,opt,name=secret_name,json=secretName,proto3" json:"secret_name,omitempty"`
-	Version       uint64                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
-	FirstNs       int64                  `protobuf:"varint,7,opt,name=first_ns,json=firstNs,proto3" json:"first_ns,omitempty"`
-	LastNs        int64                  `protobuf:"varint,8,opt,name=last_ns,json=lastNs,proto3" json:"last_ns,omitempty"`
-	FirstTaskId   string                 `protobuf:"bytes,9,opt,name=first_task_id,json=firstTaskId,proto3" json:"first_task_id,omitempty"`
-	Older         uint64                 `protobuf:"varint,10,opt,name=older,proto3" json:"older,omitempty"`      // how many other versions it had, which are gone: their records became part of this one, first_ns and first_task_id, too
-	Registry      string                 `protobuf:"bytes,11,opt,name=registry,proto3" json:"registry,omitempty"` // the secret is the login for it
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta        *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	NodeId      string                 `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	SecretId    string                 `protobuf:"bytes,4,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	SecretName  string                 `protobuf:"bytes,5,opt,name=secret_name,json=secretName,proto3" json:"secret_name,omitempty"`
+	Version     uint64                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
+	FirstNs     int64                  `protobuf:"varint,7,opt,name=first_ns,json=firstNs,proto3" json:"first_ns,omitempty"`
+	LastNs      int64                  `protobuf:"varint,8,opt,name=last_ns,json=lastNs,proto3" json:"last_ns,omitempty"`
+	FirstTaskId string                 `protobuf:"bytes,9,opt,name=first_task_id,json=firstTaskId,proto3" json:"first_task_id,omitempty"`
+	// The number of other versions of the secret that the node received and that have since been
+	// deleted. Their exposures were merged into this record, so first_ns and first_task_id may refer
+	// to one of those versions.
+	Older uint64 `protobuf:"varint,10,opt,name=older,proto3" json:"older,omitempty"`
+	// If the secret is a registry login, the name of the registry.
+	Registry      string `protobuf:"bytes,11,opt,name=registry,proto3" json:"registry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5716,19 +6095,29 @@ func (x *Exposure) GetRegistry() string {
 	return ""
 }
 
-// Volume is a folder of one node that tasks have by name. It stays when they end. The apply records it when the first task that needs it is
-// placed on the node, or an operator has made it before. What nodes say of their volumes counts for nothing.
+// Volume is a directory on one node that tasks mount by name and that outlives them. The store
+// records a volume when an operator creates it, or when the first task that needs it is placed on
+// the node. The cluster never relies on what nodes report about their volumes.
 type Volume struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // "<node id>/<name>"
-	Meta          *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"` // other nodes may have volumes of the same name, each with data of its own
-	NodeId        string                 `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	ServiceName   string                 `protobuf:"bytes,6,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"` // of its owner, whose next task comes back to it: a slot of a service that had it first, or after another owner. Set by the apply
-	Slot          uint64                 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
-	Zone          string                 `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`          // of its node when it was made: no task of another zone gets the data. Set by the apply
-	Removing      bool                   `protobuf:"varint,8,opt,name=removing,proto3" json:"removing,omitempty"` // an operator has it removed: no task gets it any more, and its node deletes the data
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID has the form "<node id>/<name>".
+	Id   string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta *Meta  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	// Other nodes may have volumes of the same name, each with its own data.
+	Name   string            `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	NodeId string            `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Labels map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// service_name and slot identify the volume's owner, whose next task returns to this volume. The
+	// owner is the slot that used the volume first. Once the owner's service is gone, the next slot
+	// that uses the volume takes over. Set by the store.
+	ServiceName string `protobuf:"bytes,6,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
+	Slot        uint64 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
+	// The zone that the node was in when the volume was created. Tasks of other zones never get the
+	// data. Set by the store.
+	Zone string `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`
+	// True once an operator has asked to remove the volume. No new task gets the volume, and the node
+	// deletes the data.
+	Removing      bool `protobuf:"varint,8,opt,name=removing,proto3" json:"removing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

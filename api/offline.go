@@ -6,16 +6,19 @@ import (
 	"warden"
 )
 
-// CheckOfflineLimit refuses a limit that a zone cannot have, in nanoseconds. 0 is none. Errors: CodeInvalid.
+// CheckOfflineLimit returns a CodeInvalid error if ns, in nanoseconds, is too short for a zone's
+// offline limit. 0 is valid and means no limit.
 func CheckOfflineLimit(ns int64) error {
 	if ns != 0 && ns < int64(warden.OfflineLimitMin) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the offline limit is %s, but the shortest is %s: with less, tasks would end when a manager restarts", time.Duration(ns), warden.OfflineLimitMin),
-			"choose a longer one, or 0 for none")
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the offline limit is %s, but the minimum is %s: with a shorter limit, tasks would stop when a manager restarts", time.Duration(ns), warden.OfflineLimitMin),
+			"choose a longer limit, or 0 for no limit")
 	}
 	return nil
 }
 
-// CutOff reports whether the task's node stopped it at the offline limit of its zone. A node gives an error with no other shutdown.
+// CutOff reports whether the task's node stopped the task because the node reached its zone's
+// offline limit. This is the only case in which a node reports TASK_SHUTDOWN together with an
+// error.
 func (t *Task) CutOff() bool {
 	return t.GetStatus().GetState() == TaskState_TASK_SHUTDOWN && t.GetStatus().GetError() != ""
 }

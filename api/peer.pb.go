@@ -110,10 +110,11 @@ func (x *RelayCheckRequest) GetRequest() *CheckNetworkRequest {
 }
 
 type RelayDeleteRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"` // of the state that says that the volume is being removed
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The raft index of a state in which the volume is marked as being removed.
+	Index         uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -222,11 +223,12 @@ func (x *RelayImagesRequest) GetRequest() *ImagesRequest {
 }
 
 type ForwardRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Method        string                 `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"` // full gRPC method of Control
-	Request       []byte                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
-	Caller        *Actor                 `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
-	RequestId     string                 `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The full gRPC name of a method of Control.
+	Method        string `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
+	Request       []byte `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	Caller        *Actor `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
+	RequestId     string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -335,15 +337,21 @@ func (x *ForwardReply) GetReply() []byte {
 
 // SessionClaim says that a node has its session with the reporting manager.
 type SessionClaim struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	SessionId     string                 `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	Description   *NodeDescription       `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"` // absent: as before
-	Ip            string                 `protobuf:"bytes,4,opt,name=ip,proto3" json:"ip,omitempty"`
-	SeenNs        int64                  `protobuf:"varint,5,opt,name=seen_ns,json=seenNs,proto3" json:"seen_ns,omitempty"`            // when the manager last had an answer, its own clock; 0: the node has left the cluster
-	SkewNs        int64                  `protobuf:"varint,6,opt,name=skew_ns,json=skewNs,proto3" json:"skew_ns,omitempty"`            // the node's clock less the manager's
-	Leaving       bool                   `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`                        // the node is about to leave the cluster, and takes no new tasks
-	RenewError    string                 `protobuf:"bytes,8,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"` // why the last renewal of this session failed
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	NodeId    string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	SessionId string                 `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// Absent if the description is unchanged.
+	Description *NodeDescription `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	Ip          string           `protobuf:"bytes,4,opt,name=ip,proto3" json:"ip,omitempty"`
+	// The time of the node's last answer, on the reporting manager's clock. 0 means that the node has
+	// left the cluster.
+	SeenNs int64 `protobuf:"varint,5,opt,name=seen_ns,json=seenNs,proto3" json:"seen_ns,omitempty"`
+	// The time on the node's clock minus the time on the manager's clock.
+	SkewNs int64 `protobuf:"varint,6,opt,name=skew_ns,json=skewNs,proto3" json:"skew_ns,omitempty"`
+	// True if the node is about to leave the cluster and accepts no new tasks.
+	Leaving bool `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// The reason why the last certificate renewal in this session failed.
+	RenewError    string `protobuf:"bytes,8,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -487,20 +495,29 @@ func (x *NodeTaskReport) GetReport() *TaskReport {
 }
 
 type ReportRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	AppliedIndex  uint64                 `protobuf:"varint,1,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	Claims        []*SessionClaim        `protobuf:"bytes,2,rep,name=claims,proto3" json:"claims,omitempty"`
-	Tasks         []*NodeTaskReport      `protobuf:"bytes,3,rep,name=tasks,proto3" json:"tasks,omitempty"`
-	LockState     string                 `protobuf:"bytes,4,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"` // "unlocked", "resealing" or "old-key"
-	TimeNs        int64                  `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
-	Alarms        []*Alarm               `protobuf:"bytes,6,rep,name=alarms,proto3" json:"alarms,omitempty"`                                                                              // absent from a report of tasks only
-	UnlockKeyId   string                 `protobuf:"bytes,7,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`                                               // what its key file is sealed under; empty: in clear
-	DekGeneration uint64                 `protobuf:"varint,8,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`                                          // of its DEK
-	ApplyVersion  uint32                 `protobuf:"varint,9,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                                             // newest apply version that it supports; 0 means 1
-	Origins       map[string]string      `protobuf:"bytes,10,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP addresses that connections of other managers come from, by node ID
-	Waiting       map[string]string      `protobuf:"bytes,11,rep,name=waiting,proto3" json:"waiting,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP addresses that nodes connect from whose renewal waits for approval, by node ID
-	WriteFailure  string                 `protobuf:"bytes,20,opt,name=write_failure,json=writeFailure,proto3" json:"write_failure,omitempty"`                                             // why this manager cannot write its log; empty while it can
-	Outlived      []string               `protobuf:"bytes,12,rep,name=outlived,proto3" json:"outlived,omitempty"`                                                                         // IDs of sessions whose node still answered after the leader had closed them
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	AppliedIndex uint64                 `protobuf:"varint,1,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	Claims       []*SessionClaim        `protobuf:"bytes,2,rep,name=claims,proto3" json:"claims,omitempty"`
+	Tasks        []*NodeTaskReport      `protobuf:"bytes,3,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// One of "unlocked", "resealing" and "old-key".
+	LockState string `protobuf:"bytes,4,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`
+	TimeNs    int64  `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	// Omitted from a report that carries only task states.
+	Alarms []*Alarm `protobuf:"bytes,6,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// The ID of the unlock key that seals the manager's key file. Empty if the file is not sealed.
+	UnlockKeyId string `protobuf:"bytes,7,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	// The generation of the manager's data encryption key (DEK).
+	DekGeneration uint64 `protobuf:"varint,8,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	// The newest apply version that the manager supports. 0 means 1.
+	ApplyVersion uint32 `protobuf:"varint,9,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`
+	// The source IP addresses of the other managers' connections, by node ID.
+	Origins map[string]string `protobuf:"bytes,10,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The source IP addresses of the nodes whose renewal waits for approval, by node ID.
+	Waiting map[string]string `protobuf:"bytes,11,rep,name=waiting,proto3" json:"waiting,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The reason why this manager cannot write its log. Empty while writes succeed.
+	WriteFailure string `protobuf:"bytes,20,opt,name=write_failure,json=writeFailure,proto3" json:"write_failure,omitempty"`
+	// The IDs of the sessions whose node still answered after the leader had closed the session.
+	Outlived      []string `protobuf:"bytes,12,rep,name=outlived,proto3" json:"outlived,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -626,12 +643,13 @@ func (x *ReportRequest) GetOutlived() []string {
 	return nil
 }
 
-// Alarm says that something about a node needs a person.
+// Alarm reports a problem with a node that needs an operator's attention.
 type Alarm struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	What          string                 `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
-	TimeNs        int64                  `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // when it was last raised, the reporting manager's clock
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	What   string                 `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
+	// The time when the alarm was last raised, on the reporting manager's clock.
+	TimeNs        int64 `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -688,11 +706,12 @@ func (x *Alarm) GetTimeNs() int64 {
 }
 
 type ReportReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	CommitIndex   uint64                 `protobuf:"varint,1,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	CloseSessions []string               `protobuf:"bytes,2,rep,name=close_sessions,json=closeSessions,proto3" json:"close_sessions,omitempty"` // session IDs that lost their claim
-	TimeNs        int64                  `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
-	LeaderId      string                 `protobuf:"bytes,4,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	CommitIndex uint64                 `protobuf:"varint,1,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
+	// The IDs of the sessions that the manager must close, because their claim is not valid any more.
+	CloseSessions []string `protobuf:"bytes,2,rep,name=close_sessions,json=closeSessions,proto3" json:"close_sessions,omitempty"`
+	TimeNs        int64    `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	LeaderId      string   `protobuf:"bytes,4,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

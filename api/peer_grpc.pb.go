@@ -35,21 +35,29 @@ const (
 //
 // Peer is served by managers, for other managers.
 type PeerClient interface {
-	// Forward runs a call of the Control service here, on the leader, for a caller that another manager authenticated.
+	// Forward runs a call of the Control service on the leader, on behalf of a client that the
+	// forwarding manager has authenticated.
 	Forward(ctx context.Context, in *ForwardRequest, opts ...grpc.CallOption) (*ForwardReply, error)
-	// Report tells the leader what a manager sees. The answer has the commit index, which renews the manager's lease.
+	// Report tells the leader about a manager's sessions and state. The reply contains the commit
+	// index and renews the manager's lease.
 	Report(ctx context.Context, in *ReportRequest, opts ...grpc.CallOption) (*ReportReply, error)
-	// Relay streams logs of a task whose node has its session with the answering manager.
+	// Relay streams the logs of a task. The task's node must have its session with the called
+	// manager.
 	Relay(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
-	// RelayCheck returns the problems that a node finds in its network. The node has its session with the answering manager.
+	// RelayCheck returns the problems that a node finds in its network. The node must have its
+	// session with the called manager.
 	RelayCheck(ctx context.Context, in *RelayCheckRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
-	// RelayDelete has a node delete a volume. The node has its session with the answering manager.
+	// RelayDelete makes a node delete a volume. The node must have its session with the called
+	// manager.
 	RelayDelete(ctx context.Context, in *RelayDeleteRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error)
-	// RelayImages has a node list or remove its images. The node has its session with the answering manager.
+	// RelayImages makes a node list or prune its images. The node must have its session with the
+	// called manager.
 	RelayImages(ctx context.Context, in *RelayImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
-	// Propose commits one command on the leader for another manager (a join, a renewal).
+	// Propose commits one command on the leader on behalf of another manager, for example for a join
+	// or a renewal.
 	Propose(ctx context.Context, in *Command, opts ...grpc.CallOption) (*Result, error)
-	// Recipient tells a manager that is about to start to which unlock key it must seal its key file (I9).
+	// Recipient returns the unlock key to which a starting manager must seal its key file (invariant
+	// I9 in the security documentation).
 	Recipient(ctx context.Context, in *RecipientRequest, opts ...grpc.CallOption) (*LockState, error)
 }
 
@@ -156,21 +164,29 @@ func (c *peerClient) Recipient(ctx context.Context, in *RecipientRequest, opts .
 //
 // Peer is served by managers, for other managers.
 type PeerServer interface {
-	// Forward runs a call of the Control service here, on the leader, for a caller that another manager authenticated.
+	// Forward runs a call of the Control service on the leader, on behalf of a client that the
+	// forwarding manager has authenticated.
 	Forward(context.Context, *ForwardRequest) (*ForwardReply, error)
-	// Report tells the leader what a manager sees. The answer has the commit index, which renews the manager's lease.
+	// Report tells the leader about a manager's sessions and state. The reply contains the commit
+	// index and renews the manager's lease.
 	Report(context.Context, *ReportRequest) (*ReportReply, error)
-	// Relay streams logs of a task whose node has its session with the answering manager.
+	// Relay streams the logs of a task. The task's node must have its session with the called
+	// manager.
 	Relay(*LogsRequest, grpc.ServerStreamingServer[LogChunk]) error
-	// RelayCheck returns the problems that a node finds in its network. The node has its session with the answering manager.
+	// RelayCheck returns the problems that a node finds in its network. The node must have its
+	// session with the called manager.
 	RelayCheck(context.Context, *RelayCheckRequest) (*CheckNetworkReply, error)
-	// RelayDelete has a node delete a volume. The node has its session with the answering manager.
+	// RelayDelete makes a node delete a volume. The node must have its session with the called
+	// manager.
 	RelayDelete(context.Context, *RelayDeleteRequest) (*DeleteVolumeReply, error)
-	// RelayImages has a node list or remove its images. The node has its session with the answering manager.
+	// RelayImages makes a node list or prune its images. The node must have its session with the
+	// called manager.
 	RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error)
-	// Propose commits one command on the leader for another manager (a join, a renewal).
+	// Propose commits one command on the leader on behalf of another manager, for example for a join
+	// or a renewal.
 	Propose(context.Context, *Command) (*Result, error)
-	// Recipient tells a manager that is about to start to which unlock key it must seal its key file (I9).
+	// Recipient returns the unlock key to which a starting manager must seal its key file (invariant
+	// I9 in the security documentation).
 	Recipient(context.Context, *RecipientRequest) (*LockState, error)
 	mustEmbedUnimplementedPeerServer()
 }

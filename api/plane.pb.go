@@ -22,8 +22,9 @@ const (
 )
 
 type PlaneHello struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"` // of the daemon
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The daemon's version.
+	Version       string `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -66,12 +67,15 @@ func (x *PlaneHello) GetVersion() string {
 }
 
 type PlaneStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	Have          map[string]uint64      `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // index by scope; only in the whole status
-	Report        *NetworkReport         `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
-	Tasks         []*TaskReady           `protobuf:"bytes,4,rep,name=tasks,proto3" json:"tasks,omitempty"` // all, or those that changed
-	Beat          bool                   `protobuf:"varint,5,opt,name=beat,proto3" json:"beat,omitempty"`  // nothing changed
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Version string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	// The raft index of each table, by the ID of its NetworkScope. Set only in a full status.
+	Have   map[string]uint64 `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Report *NetworkReport    `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
+	// All tasks in a full status, and otherwise the tasks that changed.
+	Tasks []*TaskReady `protobuf:"bytes,4,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// True if this message is only a heartbeat and nothing changed.
+	Beat          bool `protobuf:"varint,5,opt,name=beat,proto3" json:"beat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -142,11 +146,15 @@ func (x *PlaneStatus) GetBeat() bool {
 }
 
 type TaskReady struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Ready         bool                   `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
-	Silent        []*HostPort            `protobuf:"bytes,3,rep,name=silent,proto3" json:"silent,omitempty"`    // the published ports on which nothing listens, of a task that is ready or has run for some seconds
-	Awaited       bool                   `protobuf:"varint,4,opt,name=awaited,proto3" json:"awaited,omitempty"` // the task is not ready because the other tasks of its service listen on one of these ports
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Ready  bool                   `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
+	// The target ports of the published ports on which the task does not listen. Set once the task is
+	// ready or has run for a few seconds.
+	Silent []*HostPort `protobuf:"bytes,3,rep,name=silent,proto3" json:"silent,omitempty"`
+	// True if the task is not ready because it does not yet listen on a port on which the other tasks
+	// of its service listen.
+	Awaited       bool `protobuf:"varint,4,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -210,9 +218,11 @@ func (x *TaskReady) GetAwaited() bool {
 }
 
 type AttachRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Task          *Task                  `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`   // with its address
-	Netns         string                 `protobuf:"bytes,2,opt,name=netns,proto3" json:"netns,omitempty"` // a path that opens its network namespace
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The task, including its address.
+	Task *Task `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
+	// A path that opens the task's network namespace.
+	Netns         string `protobuf:"bytes,2,opt,name=netns,proto3" json:"netns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

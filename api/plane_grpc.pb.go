@@ -35,29 +35,36 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Plane is served by the network process of a node, on a socket that only root can open. The daemon is its client. The process keeps running
-// when the daemon stops.
+// Plane is served by a node's network process, on a socket that only root can open. The daemon is
+// the client. The network process keeps running when the daemon stops.
 type PlaneClient interface {
-	// Hello returns the status of the process, and which network state it has.
+	// Hello returns the status of the process, including the index of each table of network state
+	// that the process has.
 	Hello(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (*PlaneStatus, error)
-	// Update passes on what managers send. The order of the acknowledgements is that of the sets.
+	// Update forwards the network state from the managers to the process. The process acknowledges
+	// the sets in the order in which they were sent.
 	Update(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[NetworkSet, NetworkAck], error)
-	// Attach connects a task. When it returns, the task can make and take connections, and its network state is at least as new as the
-	// record of the task. Attaching a task again changes nothing.
+	// Attach connects a task to the network. When Attach returns, the task can open and accept
+	// connections, and the network state is at least as new as the task's record. Attaching a task
+	// again is a no-op.
 	Attach(ctx context.Context, in *AttachRequest, opts ...grpc.CallOption) (*AttachReply, error)
-	// Detach disconnects a task. It is no error if the task is not attached.
+	// Detach disconnects a task. Detaching a task that is not attached is not an error.
 	Detach(ctx context.Context, in *DetachRequest, opts ...grpc.CallOption) (*DetachReply, error)
-	// Drain returns when a stopping task gets no more new connections: nodes learn at different times that it stops. The caller limits the wait.
+	// Drain waits until a stopping task receives no more new connections. The wait is needed because
+	// nodes learn at different times that the task is stopping. The caller must set a timeout.
 	Drain(ctx context.Context, in *DetachRequest, opts ...grpc.CallOption) (*DetachReply, error)
-	// Watch streams the process's status and the readiness of tasks: first all, then each change. If nothing changes, it reports
-	// every few seconds that the process works.
+	// Watch streams the status of the process and the readiness of tasks: first the full status, then
+	// each change. While nothing changes, the process sends a heartbeat every few seconds.
 	Watch(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PlaneStatus], error)
 	Check(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
-	// State returns the network state of the process, which the daemon gives to the next one.
+	// State returns the network state of the process, so that the daemon can hand the state to the
+	// next network process.
 	State(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (grpc.ServerStreamingClient[NetworkSet], error)
-	// End ends the process. What it has set up on this host stays, and the next process takes it over.
+	// End stops the process. The network configuration on this host stays in place, and the next
+	// process takes it over.
 	End(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (*DetachReply, error)
-	// Remove removes all that the process has set up on this host, and ends the process.
+	// Remove undoes all network configuration that the process made on this host, and stops the
+	// process.
 	Remove(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (*DetachReply, error)
 }
 
@@ -194,29 +201,36 @@ func (c *planeClient) Remove(ctx context.Context, in *PlaneHello, opts ...grpc.C
 // All implementations must embed UnimplementedPlaneServer
 // for forward compatibility.
 //
-// Plane is served by the network process of a node, on a socket that only root can open. The daemon is its client. The process keeps running
-// when the daemon stops.
+// Plane is served by a node's network process, on a socket that only root can open. The daemon is
+// the client. The network process keeps running when the daemon stops.
 type PlaneServer interface {
-	// Hello returns the status of the process, and which network state it has.
+	// Hello returns the status of the process, including the index of each table of network state
+	// that the process has.
 	Hello(context.Context, *PlaneHello) (*PlaneStatus, error)
-	// Update passes on what managers send. The order of the acknowledgements is that of the sets.
+	// Update forwards the network state from the managers to the process. The process acknowledges
+	// the sets in the order in which they were sent.
 	Update(grpc.BidiStreamingServer[NetworkSet, NetworkAck]) error
-	// Attach connects a task. When it returns, the task can make and take connections, and its network state is at least as new as the
-	// record of the task. Attaching a task again changes nothing.
+	// Attach connects a task to the network. When Attach returns, the task can open and accept
+	// connections, and the network state is at least as new as the task's record. Attaching a task
+	// again is a no-op.
 	Attach(context.Context, *AttachRequest) (*AttachReply, error)
-	// Detach disconnects a task. It is no error if the task is not attached.
+	// Detach disconnects a task. Detaching a task that is not attached is not an error.
 	Detach(context.Context, *DetachRequest) (*DetachReply, error)
-	// Drain returns when a stopping task gets no more new connections: nodes learn at different times that it stops. The caller limits the wait.
+	// Drain waits until a stopping task receives no more new connections. The wait is needed because
+	// nodes learn at different times that the task is stopping. The caller must set a timeout.
 	Drain(context.Context, *DetachRequest) (*DetachReply, error)
-	// Watch streams the process's status and the readiness of tasks: first all, then each change. If nothing changes, it reports
-	// every few seconds that the process works.
+	// Watch streams the status of the process and the readiness of tasks: first the full status, then
+	// each change. While nothing changes, the process sends a heartbeat every few seconds.
 	Watch(*PlaneHello, grpc.ServerStreamingServer[PlaneStatus]) error
 	Check(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error)
-	// State returns the network state of the process, which the daemon gives to the next one.
+	// State returns the network state of the process, so that the daemon can hand the state to the
+	// next network process.
 	State(*PlaneHello, grpc.ServerStreamingServer[NetworkSet]) error
-	// End ends the process. What it has set up on this host stays, and the next process takes it over.
+	// End stops the process. The network configuration on this host stays in place, and the next
+	// process takes it over.
 	End(context.Context, *PlaneHello) (*DetachReply, error)
-	// Remove removes all that the process has set up on this host, and ends the process.
+	// Remove undoes all network configuration that the process made on this host, and stops the
+	// process.
 	Remove(context.Context, *PlaneHello) (*DetachReply, error)
 	mustEmbedUnimplementedPlaneServer()
 }

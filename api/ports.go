@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Word returns the mode as users write it.
+// Word returns the name of the mode that users type.
 func (m EndpointMode) Word() string {
 	if m == EndpointMode_ENDPOINT_MODE_DNSRR {
 		return "dnsrr"
@@ -14,18 +14,19 @@ func (m EndpointMode) Word() string {
 	return "vip"
 }
 
-// Word returns the mode as users read it: "host", "none" or "own"; "" where none is set.
+// Word returns the name of the mode that users see: "host", "none" or "own". It returns "" if the
+// mode is unspecified.
 func (m NetworkMode) Word() string { return networkWords[m] }
 
-// Text returns the port as users write it: "53/udp".
+// Text formats the port as users type it, such as "53/udp".
 func (p *HostPort) Text() string { return fmt.Sprintf("%d/%s", p.GetPort(), p.GetProtocol().Word()) }
 
-// In reports whether the port is one of ports.
+// In reports whether ports contains p.
 func (p *HostPort) In(ports []*HostPort) bool {
 	return slices.ContainsFunc(ports, func(o *HostPort) bool { return o.GetProtocol() == p.GetProtocol() && o.GetPort() == p.GetPort() })
 }
 
-// SilenceText says that nothing listens on these ports of a task.
+// SilenceText returns the message which tells users that a task does not listen on the given ports.
 func SilenceText(ports []*HostPort) string {
 	var all []string
 	for _, p := range ports {

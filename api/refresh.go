@@ -6,16 +6,21 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A running task gets new versions of some secrets and configs in place, as their references say. Its record then names the version that it
-// has, as if it had started with that: whoever asks which versions are in use, or which a node has seen, looks at tasks alone.
+// A running task can get a new version of a secret or config in place, if the reference's on_change
+// field allows it. The task's record is then updated to name the new version, as if the task had
+// started with that version. Task records alone therefore show which versions are in use and which
+// versions a node has seen.
 
 // InPlace reports whether a running task gets a new version without being replaced.
 func (r *SecretReference) InPlace() bool {
 	return r.GetOnChange() == OnChange_ON_CHANGE_SIGNAL || r.GetOnChange() == OnChange_ON_CHANGE_NONE
 }
 
-// Refreshed returns the spec of a task once it has, without being replaced, the secrets and configs that want names, and does with their next versions
-// what want says; has itself where that is the same. Both are resolved, and has is not Changed from want. Pure.
+// Refreshed returns the spec of a running task after an in-place refresh. The result is a copy of
+// the task's spec (has) in which each secret and config reference takes its version, on_change and
+// signal from the wanted spec (want). If nothing differs, Refreshed returns the task's spec itself.
+//
+// Both specs must come from Resolve, and Changed(want, has) must be false.
 func Refreshed(want, has *TaskSpec) *TaskSpec {
 	if want == has || !slices.ContainsFunc(want.Files(), func(w *SecretReference) bool { return !sameVersion(w, counterpart(w, has)) }) {
 		return has
@@ -29,8 +34,9 @@ func Refreshed(want, has *TaskSpec) *TaskSpec {
 	return next
 }
 
-// MayRefresh reports whether a running task's spec can become next: only secrets and configs that are replaced in place have other versions, newer
-// ones. Pure.
+// MayRefresh reports whether a running task's spec (has) may be changed to next without a restart.
+// The specs may differ only in their secret and config references, as Refreshed changes them. A
+// version may only increase, and only if the reference is updated in place.
 func MayRefresh(has, next *TaskSpec) bool {
 	if len(has.Files()) != len(next.Files()) || slices.ContainsFunc(next.Files(), func(n *SecretReference) bool {
 		old := counterpart(n, has)
@@ -41,15 +47,18 @@ func MayRefresh(has, next *TaskSpec) bool {
 	return proto.Equal(Refreshed(next, has), next)
 }
 
-// Behind reports whether the task has another version of a secret or config than want names. Pure.
+// Behind reports whether any secret or config has a different version in the task's spec (has) than
+// in the wanted spec (want).
 func Behind(want, has *TaskSpec) bool {
 	return want != has && slices.ContainsFunc(want.Files(), func(w *SecretReference) bool { return counterpart(w, has).GetVersion() != w.GetVersion() })
 }
 
-// Refreshing reports whether the task's node has yet to give it the versions that its spec names.
+// Refreshing reports whether the node still has to give the task the versions of secrets and
+// configs that the task's spec names.
 func (t *Task) Refreshing() bool { return t.GetStatus().GetRefreshes() < t.GetRefreshes() }
 
-// counterpart returns the reference of the spec to what is in the place of r; nil where nothing is. Targets of secrets and of configs are never the same.
+// counterpart returns the reference in the given spec that has the same target as r, or nil if
+// there is none. A secret and a config never have the same target.
 func counterpart(r *SecretReference, in *TaskSpec) *SecretReference {
 	for _, refs := range [][]*SecretReference{in.GetSecrets(), in.GetConfigs()} {
 		if i := slices.IndexFunc(refs, func(o *SecretReference) bool { return o.GetTarget() == r.GetTarget() }); i >= 0 {

@@ -9,7 +9,8 @@ import (
 	"warden/api"
 )
 
-// What is replaced in place makes no new task, and reaches a running one.
+// TestRefreshed checks that a new version of a secret that is updated in place reaches a running
+// task and does not cause the task to be replaced.
 func TestRefreshed(t *testing.T) {
 	inPlace := func(signal string, versions ...uint64) *api.TaskSpec {
 		s := base()
@@ -52,7 +53,7 @@ func TestRefreshed(t *testing.T) {
 	other := inPlace("SIGHUP", 2, 1, 1)
 	other.Image = "web"
 	if api.MayRefresh(old, other) {
-		t.Error("with a new version comes another image")
+		t.Error("MayRefresh() = true for a spec with another image")
 	}
 
 	web := &api.Service{Spec: &api.ServiceSpec{Replicas: 1, Task: inPlace("SIGHUP", 1, 1, 1)}}
@@ -60,7 +61,7 @@ func TestRefreshed(t *testing.T) {
 	current := func(string) uint64 { return 2 }
 	task := &api.Task{DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING}, Spec: old}
 	if api.RolloutOf(web, slices.Values([]*api.Task{task}), current, nil).Complete() {
-		t.Error("a service is complete whose task is behind")
+		t.Error("Complete() = true for a service whose task has an old version of a secret")
 	}
 	task.Spec, task.Refreshes = inPlace("SIGHUP", 2, 1, 1), 1
 	if api.RolloutOf(web, slices.Values([]*api.Task{task}), current, nil).Complete() {

@@ -11,8 +11,8 @@ import (
 	"warden/taskspec"
 )
 
-// EffectiveRole returns the role that the record gives now: manager only where both the desired and the followed role say
-// so, so that a demotion counts from its commit on.
+// EffectiveRole returns the role that the node may act in. The result is manager only if both Role
+// and DesiredRole are manager, so that a demotion takes effect as soon as it is committed.
 func (n *Node) EffectiveRole() Role {
 	if n.GetRole() == Role_ROLE_MANAGER && n.GetDesiredRole() == Role_ROLE_MANAGER {
 		return Role_ROLE_MANAGER
@@ -20,26 +20,27 @@ func (n *Node) EffectiveRole() Role {
 	return Role_ROLE_WORKER
 }
 
-// Shows reports whether the record has what its node last said of itself, and the address that it said it from. Pure.
+// Shows reports whether the node's record already contains the description d and the IP address ip.
 func (n *Node) Shows(d *NodeDescription, ip string) bool {
 	return n.GetIp() == ip && (d.GetHostname() == "" || d.GetHostname() == n.GetHostname()) && proto.Equal(n.GetDescription(), d)
 }
 
-// Clone returns a deep copy, which may be changed.
+// Clone returns a deep copy of m, which the caller may change.
 func Clone[M proto.Message](m M) M { return proto.Clone(m).(M) }
 
-// Shallow returns a copy that shares what its fields point to with the original. Those must not be changed, but may be replaced.
+// Shallow returns a shallow copy of m. The copy shares nested messages, slices and maps with m, so
+// the caller may replace these fields but must not modify their contents.
 func Shallow[M proto.Message](m M) M {
 	out := m.ProtoReflect().New()
 	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		out.Set(f, v)
 		return true
 	})
-	out.SetUnknown(m.ProtoReflect().GetUnknown()) // what a newer version has put there stays
+	out.SetUnknown(m.ProtoReflect().GetUnknown()) // keep the fields that a newer version wrote
 	return out.Interface().(M)
 }
 
-// Word returns the role as users write it.
+// Word returns the name of the role that users type.
 func (r Role) Word() string {
 	switch r {
 	case Role_ROLE_MANAGER:
@@ -50,7 +51,7 @@ func (r Role) Word() string {
 	return "unspecified"
 }
 
-// Word returns the availability as users write it.
+// Word returns the name of the availability that users type.
 func (a Availability) Word() string {
 	switch a {
 	case Availability_AVAILABILITY_ACTIVE:
@@ -68,12 +69,14 @@ func (s UpdateState) Ongoing() bool {
 	return s == UpdateState_UPDATE_UPDATING || s == UpdateState_UPDATE_ROLLING_BACK
 }
 
-// Paused reports whether no more tasks are replaced because new ones failed.
+// Paused reports whether the update or rollback has stopped replacing tasks because new tasks
+// failed.
 func (s UpdateState) Paused() bool {
 	return s == UpdateState_UPDATE_PAUSED || s == UpdateState_UPDATE_ROLLBACK_PAUSED
 }
 
-// Ends reports whether an update that is in the ongoing state can end in this one.
+// Ends reports whether s is a valid final state for an update that is in the given state. For
+// example, only a rollback can end in UPDATE_ROLLED_BACK.
 func (s UpdateState) Ends(ongoing UpdateState) bool {
 	switch s {
 	case UpdateState_UPDATE_PAUSED, UpdateState_UPDATE_COMPLETED:
@@ -84,7 +87,7 @@ func (s UpdateState) Ends(ongoing UpdateState) bool {
 	return false
 }
 
-// Word returns the state as Docker writes it.
+// Word returns Docker's name for the state.
 func (s UpdateState) Word() string {
 	switch s {
 	case UpdateState_UPDATE_UPDATING:
@@ -103,7 +106,7 @@ func (s UpdateState) Word() string {
 	return "unspecified"
 }
 
-// Word returns the action as users write it; "" for one that does not exist.
+// Word returns the name of the action that users type, or "" for an unknown action.
 func (a FailureAction) Word() string {
 	switch a {
 	case FailureAction_FAILURE_ACTION_UNSPECIFIED, FailureAction_FAILURE_ACTION_PAUSE:
@@ -116,7 +119,7 @@ func (a FailureAction) Word() string {
 	return ""
 }
 
-// Word returns the order as users write it; "" for one that does not exist.
+// Word returns the name of the order that users type, or "" for an unknown order.
 func (o UpdateOrder) Word() string {
 	switch o {
 	case UpdateOrder_UPDATE_ORDER_UNSPECIFIED, UpdateOrder_UPDATE_ORDER_STOP_FIRST:
@@ -127,7 +130,7 @@ func (o UpdateOrder) Word() string {
 	return ""
 }
 
-// Word returns the state as users write it.
+// Word returns the name of the state that users see.
 func (s TaskState) Word() string {
 	switch s {
 	case TaskState_TASK_NEW:
@@ -158,18 +161,20 @@ func (s TaskState) Word() string {
 	return "unspecified"
 }
 
-// Ended reports whether the state is one that a task never leaves.
+// Ended reports whether s is a final state, which a task never leaves.
 func (s TaskState) Ended() bool { return s >= TaskState_TASK_COMPLETE }
 
-// Holds reports whether the task occupies its node: placed there and not ended.
+// Holds reports whether the task occupies a node, which means that it has been placed and has not
+// ended.
 func (t *Task) Holds() bool { return t.GetNodeId() != "" && !t.GetStatus().GetState().Ended() }
 
-// Past reports whether the task was told to stop and has ended: its record is kept for people alone.
+// Past reports whether the task was told to stop and has ended. The record of such a task is kept
+// only as history for users.
 func (t *Task) Past() bool {
 	return t.GetDesiredState() >= TaskState_TASK_SHUTDOWN && t.GetStatus().GetState().Ended()
 }
 
-// Word returns the condition as users write it.
+// Word returns the name of the condition that users type.
 func (r RestartCondition) Word() string {
 	switch r {
 	case RestartCondition_RESTART_ANY:
@@ -182,7 +187,7 @@ func (r RestartCondition) Word() string {
 	return ""
 }
 
-// Word returns the liveness as users read it.
+// Word returns the name of the liveness that users see.
 func (l Liveness) Word() string {
 	switch l {
 	case Liveness_LIVENESS_READY:
@@ -193,12 +198,14 @@ func (l Liveness) Word() string {
 	return "unknown"
 }
 
-// Approved reports whether an operator has approved the next renewal of the node's recorded key, and the approval still counts. Pure.
+// Approved reports whether an operator has approved the node's next certificate renewal, and the
+// approval has not expired. The approval applies to the key in the node's record.
 func (n *Node) Approved(now time.Time) bool {
 	return n.GetApprovedNs() != 0 && now.Sub(time.Unix(0, n.GetApprovedNs())) < warden.ApprovalTTL
 }
 
-// HasKey reports whether the SHA-256 sum is of the key of the node's current or next leaf. A nil node has none.
+// HasKey reports whether sum is the SHA-256 sum of the key in the node's current or next leaf
+// certificate. It returns false for a nil node.
 func (n *Node) HasKey(sum [32]byte) bool {
 	return bytes.Equal(n.GetKeyHash(), sum[:]) || bytes.Equal(n.GetNextKeyHash(), sum[:])
 }

@@ -12,18 +12,20 @@ import (
 // HowToSignRootCRL names the command that signs the revocation list of an offline root.
 const HowToSignRootCRL = "run `wardenctl swarm ca crl --root-in FILE`"
 
-// rootCRLWarning is how long before the end of an offline root's list the operator is reminded.
+// rootCRLWarning is how long before an offline root's revocation list expires the operator gets a
+// warning.
 const rootCRLWarning = 30 * 24 * time.Hour
 
-// Amends reports whether the request keeps the root and the issuing CA of the cluster. Such a
-// request brings at most the root's revocation list or the CAs above the root.
+// Amends reports whether the request keeps the cluster's root and issuing CA. Such a request can
+// only update the root's revocation list or the CAs above the root.
 func (r *RotateCARequest) Amends(c *Cluster) bool {
 	listOnly := r.GetPlace() == RootPlace_ROOT_PLACE_FILE && len(r.GetIssuingCert()) == 0 && len(r.GetRootCrl()) > 0
 	return bytes.Equal(r.GetRootCert(), c.GetRootCert()) && (listOnly || bytes.Equal(r.GetIssuingCert(), c.GetIssuingCert()))
 }
 
-// RootCRLTrouble says why the stored revocation list of an offline root has to be signed again, and
-// how. It returns "" if the list is good for 30 more days, or if the cluster can store none.
+// RootCRLTrouble returns a message that says why the stored revocation list of an offline root must
+// be signed again, and how to sign it. It returns "" if the list is complete and valid for 30 more
+// days, or if the cluster cannot store a list.
 func (c *Cluster) RootCRLTrouble(now time.Time) string {
 	if c.GetRootPlace() != RootPlace_ROOT_PLACE_FILE || c.GetApplyVersion() < warden.OutsidersVersion {
 		return ""
@@ -46,7 +48,7 @@ func (c *Cluster) RootCRLTrouble(now time.Time) string {
 	return "the revocation list of the root CA " + trouble + ": " + HowToSignRootCRL
 }
 
-// RevokesAll reports whether the list names each of the certificates that has not expired.
+// RevokesAll reports whether the list revokes every unexpired certificate in certs.
 func RevokesAll(list *x509.RevocationList, certs []*IssuedCertificate, now time.Time) bool {
 	named := map[string]bool{}
 	for _, e := range list.RevokedCertificateEntries {

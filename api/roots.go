@@ -6,12 +6,15 @@ import (
 	"slices"
 )
 
-// HasRoot reports whether the certificate is the root of the list's cluster, or one before it.
+// HasRoot reports whether der is the current root certificate of the cluster or one of its previous
+// roots.
 func (l *ManagerList) HasRoot(der []byte) bool {
 	return bytes.Equal(l.GetRootCert(), der) || slices.ContainsFunc(l.GetOldRoots(), func(o *OldRoot) bool { return bytes.Equal(o.GetCert(), der) })
 }
 
-// Leads reports whether a node under the root from may take a chain under the root to: they are the same, or the cluster has gone from one to the other.
+// Leads reports whether a node that trusts the root certificate "from" may accept a chain under the
+// root certificate "to". This is the case if the two roots are the same, or if "to" became the
+// cluster's root after "from".
 func (l *ManagerList) Leads(from, to []byte) bool {
 	if bytes.Equal(from, to) {
 		return true
@@ -26,7 +29,8 @@ func (l *ManagerList) Leads(from, to []byte) bool {
 	return passed && bytes.Equal(l.GetRootCert(), to)
 }
 
-// OldRoot returns the replaced root whose DER has this SHA-256; nil if there is none.
+// OldRoot returns the replaced root whose certificate (DER) has the given SHA-256 sum, or nil if
+// there is none.
 func (c *Cluster) OldRoot(hash []byte) *OldRoot {
 	for _, o := range c.GetOldRoots() {
 		if sum := sha256.Sum256(o.GetCert()); bytes.Equal(sum[:], hash) {
@@ -36,20 +40,23 @@ func (c *Cluster) OldRoot(hash []byte) *OldRoot {
 	return nil
 }
 
-// UnderWay reports whether an old root is still trusted.
+// UnderWay reports whether the rotation is in progress, which means that an old root is still
+// trusted.
 func (r *RootRotation) UnderWay() bool { return r != nil && r.GetEndedNs() == 0 }
 
-// Reached reports whether the node has a leaf under the new root, and has proved its key.
+// Reached reports whether the node has a leaf certificate under the new root and has proved that it
+// holds the certificate's key.
 func (r *RootRotation) Reached(n *Node) bool {
 	return n.GetLeafGeneration() >= r.GetGeneration() && len(n.GetNextKeyHash()) == 0
 }
 
-// Word returns the value as users write it.
+// Word returns the name of the value that users type.
 func (o OnDeadline) Word() string {
 	return map[OnDeadline]string{OnDeadline_ON_DEADLINE_RE_ENROL: "re-enrol", OnDeadline_ON_DEADLINE_EXPEL: "expel", OnDeadline_ON_DEADLINE_WAIT: "wait"}[o]
 }
 
-// RootKeyPlace says where the root key is, to follow "the key is".
+// RootKeyPlace describes where the root key is kept. The text completes the sentence "the key is
+// ...".
 func (c *Cluster) RootKeyPlace() string {
 	switch c.GetRootPlace() {
 	case RootPlace_ROOT_PLACE_HSM:
@@ -62,7 +69,7 @@ func (c *Cluster) RootKeyPlace() string {
 	return "in the replicated state"
 }
 
-// HowToRotateIssuing names the commands that replace the issuing CA.
+// HowToRotateIssuing returns a hint with the commands that replace the issuing CA.
 func (c *Cluster) HowToRotateIssuing() string {
 	switch c.GetRootPlace() {
 	case RootPlace_ROOT_PLACE_FILE:
@@ -73,8 +80,10 @@ func (c *Cluster) HowToRotateIssuing() string {
 	return "run `wardenctl swarm ca --rotate-issuing`"
 }
 
-// RenewsAlone reports whether the node needs no approval, however long it was away. That holds for managers: nobody can approve anything without a majority
-// of them, and whoever has the keys of one has had those of the cluster, too.
+// RenewsAlone reports whether the node may renew its certificate without approval, however long it
+// was offline. This holds for managers, for two reasons. Nobody can approve anything unless a
+// majority of the managers is up. And anyone who has a manager's keys has already had access to the
+// cluster's keys.
 func (n *Node) RenewsAlone() bool {
 	return n.EffectiveRole() == Role_ROLE_MANAGER && n.GetLeafRole() == Role_ROLE_MANAGER && n.GetWasManager()
 }

@@ -2,13 +2,13 @@ package api
 
 import "warden/taskspec"
 
-// Values returns what package taskspec knows of the policy.
+// Values converts the policy to the type that package taskspec uses.
 func (p *TaskPolicy) Values() taskspec.Policy {
 	return taskspec.Policy{Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts()}
 }
 
-// Check refuses a task that the policy of its zone does not allow. had is the spec that its service has already, nil for a new one. Errors:
-// CodeWrongZone.
+// Check returns a CodeWrongZone error if the zone's policy does not allow spec. had is the
+// service's current task spec, or nil for a new service.
 func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
 	now := spec.program()
 	if had == nil || had.GetZone() != spec.GetZone() {
@@ -17,7 +17,7 @@ func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
 	return p.Values().Check(spec.GetZone(), now, new(had.program()))
 }
 
-// program has what a policy judges.
+// program returns the parts of the spec that a TaskPolicy checks.
 func (s *TaskSpec) program() taskspec.Program {
 	return taskspec.Program{Image: s.GetImage(), Container: s.GetContainer().values(), Mounts: s.mounts()}
 }

@@ -6,12 +6,13 @@ import (
 	"warden/taskspec"
 )
 
-// networkWords are taskspec's words for the modes.
+// networkWords maps each network mode to its name in package taskspec.
 var networkWords = map[NetworkMode]string{
 	NetworkMode_NETWORK_MODE_HOST: taskspec.NetworkHost, NetworkMode_NETWORK_MODE_NONE: taskspec.NetworkNone, NetworkMode_NETWORK_MODE_OWN: taskspec.NetworkOwn,
 }
 
-// networkWord returns taskspec's word for how a task is connected; one that it refuses for a mode that does not exist.
+// networkWord returns the name of n's mode in package taskspec, or "" if n is nil. For an unknown
+// mode, it returns a name that taskspec rejects.
 func networkWord(n *TaskNetwork) string {
 	if n == nil {
 		return ""
@@ -22,7 +23,8 @@ func networkWord(n *TaskNetwork) string {
 	return n.GetMode().String()
 }
 
-// Endpoint returns what package taskspec checks of how a service is reached.
+// Endpoint converts the service's network mode, endpoint mode and ports to the type that package
+// taskspec validates.
 func (s *ServiceSpec) Endpoint() taskspec.Endpoint {
 	mode := s.GetEndpointMode()
 	e := taskspec.Endpoint{Network: networkWord(s.GetTask().GetNetwork()), AddressesAll: mode == EndpointMode_ENDPOINT_MODE_DNSRR,
@@ -33,7 +35,8 @@ func (s *ServiceSpec) Endpoint() taskspec.Endpoint {
 	return e
 }
 
-// Word returns taskspec's word for a confinement; one that it refuses for a confinement that does not exist.
+// Word returns the name of the confinement in package taskspec. For an unknown confinement, it
+// returns a name that taskspec rejects.
 func (c Confinement) Word() string {
 	switch c {
 	case Confinement_CONFINEMENT_UNSPECIFIED, Confinement_CONFINEMENT_STRICT:
@@ -73,7 +76,8 @@ func filesOf(refs []*SecretReference) (files []taskspec.File) {
 	return files
 }
 
-// Word returns taskspec's word; one that it refuses for a value that does not exist.
+// Word returns the name of c in package taskspec. For an unknown value, it returns a name that
+// taskspec rejects.
 func (c OnChange) Word() string {
 	switch c {
 	case OnChange_ON_CHANGE_UNSPECIFIED, OnChange_ON_CHANGE_RESTART:
@@ -86,7 +90,8 @@ func (c OnChange) Word() string {
 	return c.String()
 }
 
-// Word returns taskspec's word for a type of mounts; one that it refuses for a type that does not exist.
+// Word returns the name of the mount type in package taskspec. For an unknown type, it returns a
+// name that taskspec rejects.
 func (t MountType) Word() string {
 	switch t {
 	case MountType_MOUNT_TYPE_VOLUME:
@@ -109,8 +114,9 @@ func (s *TaskSpec) mounts() (all []taskspec.Mount) {
 	return all
 }
 
-// Values returns what package taskspec checks of the spec, and what executors run. applyVersion is that of the rules in force; a node,
-// which does not place tasks, gives 0.
+// Values converts the spec to the type that package taskspec validates and that executors run.
+// applyVersion is the cluster's apply version. A node passes 0, which omits the placement settings,
+// because nodes do not place tasks.
 func (s *TaskSpec) Values(applyVersion uint32) taskspec.Spec {
 	r := s.GetResources()
 	v := taskspec.Spec{Program: taskspec.Program{

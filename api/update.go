@@ -13,7 +13,7 @@ import (
 	"warden/taskspec"
 )
 
-// Files returns the references of the spec to all that its tasks get as files: first secrets, then configs. Pure.
+// Files returns the spec's references to secrets, followed by its references to configs.
 func (s *TaskSpec) Files() []*SecretReference {
 	if len(s.GetConfigs()) == 0 {
 		return s.GetSecrets()
@@ -21,8 +21,9 @@ func (s *TaskSpec) Files() []*SecretReference {
 	return slices.Concat(s.GetSecrets(), s.GetConfigs())
 }
 
-// Resolve returns the spec as a task that is made now gets it: a reference that follows its secret or config names the version that
-// current returns for the ID of that. The spec itself where nothing follows, else a copy. Pure.
+// Resolve returns the spec that a newly created task gets. Each reference with version 0 is pinned
+// to the version that current returns for the secret or config. Resolve returns spec itself if
+// there is no such reference, and a copy otherwise.
 func Resolve(spec *TaskSpec, current func(secretID string) uint64) *TaskSpec {
 	follows := func(r *SecretReference) bool { return r.GetVersion() == 0 }
 	if !slices.ContainsFunc(spec.Files(), follows) {
@@ -37,13 +38,16 @@ func Resolve(spec *TaskSpec, current func(secretID string) uint64) *TaskSpec {
 	return spec
 }
 
-// stays has the fields of a task's spec that change without a new task. How a task is restarted and stopped is what the service says today,
-// for tasks that run, too. Constraints let a task stay while its node meets them, which the caller looks at. Platforms say more of the image, not another one.
+// stays lists the fields of a TaskSpec that can change without replacing the task:
+//   - The restart and stop settings are read from the service, even for running tasks.
+//   - A task stays as long as its node meets the new constraints. The caller checks this.
+//   - The platforms only describe the image, and do not select a different one.
 var stays = map[protoreflect.Name]bool{"constraints": true, "platforms": true, "restart": true, "restart_delay_ns": true, "restart_attempts_max": true, "restart_window_ns": true, "stop_grace_ns": true}
 
-// Changed reports whether a task that has one spec must be replaced to become what the service wants; both are resolved. Every field
-// counts but those in stays, the aliases in networks, and what Refreshed brings to a running task. The order of secrets, configs and
-// networks means nothing. Pure.
+// Changed reports whether a task must be replaced because its spec (has) differs from the wanted
+// spec (want). Both specs must come from Resolve. Changed compares every field except the fields in
+// stays, network aliases, and the differences that Refreshed can apply to a running task. The order
+// of secrets, configs and networks is ignored.
 func Changed(want, has *TaskSpec) bool {
 	if want == has {
 		return false
@@ -72,7 +76,8 @@ func Changed(want, has *TaskSpec) bool {
 	return false
 }
 
-// sameNetwork reports whether both connect a task alike. Aliases are what others call the service, not what its tasks have.
+// sameNetwork reports whether both specs connect a task in the same way. Aliases are ignored,
+// because they only affect how other tasks find the service.
 func sameNetwork(a, b *TaskSpec) bool {
 	if a.SharesHostNetwork() && b.SharesHostNetwork() {
 		return true
@@ -84,7 +89,8 @@ func sameNetwork(a, b *TaskSpec) bool {
 		})
 }
 
-// sameSecrets reports whether a task that has b need not be replaced to have a.
+// sameSecrets reports whether a task with the references b can satisfy the references a without
+// being replaced.
 func sameSecrets(a, b []*SecretReference) bool {
 	if len(a) != len(b) {
 		return false
@@ -92,20 +98,22 @@ func sameSecrets(a, b []*SecretReference) bool {
 	if slices.EqualFunc(a, b, sameSecret) {
 		return true
 	}
-	byTarget := func(a, b *SecretReference) int { return cmp.Compare(a.GetTarget(), b.GetTarget()) } // no two have the same
+	// targets are unique
+	byTarget := func(a, b *SecretReference) int { return cmp.Compare(a.GetTarget(), b.GetTarget()) }
 	return slices.EqualFunc(slices.SortedFunc(slices.Values(a), byTarget), slices.SortedFunc(slices.Values(b), byTarget), sameSecret)
 }
 
 func sameSecret(a, b *SecretReference) bool {
-	const modeDefault = 0o400
 	return a.GetSecretId() == b.GetSecretId() && (a.GetVersion() == b.GetVersion() || a.InPlace()) && a.GetTarget() == b.GetTarget() &&
-		a.GetUid() == b.GetUid() && a.GetGid() == b.GetGid() && cmp.Or(a.GetMode(), modeDefault) == cmp.Or(b.GetMode(), modeDefault)
+		a.GetUid() == b.GetUid() && a.GetGid() == b.GetGid() && cmp.Or(a.GetMode(), taskspec.SecretFileMode) == cmp.Or(b.GetMode(), taskspec.SecretFileMode)
 }
 
-// Complete reports whether each slot has the wanted task, and that takes connections or is done.
+// Complete reports whether every slot has an up-to-date task that accepts connections or has
+// finished its work.
 func (r *Rollout) Complete() bool { return r.GetDone() >= r.GetTotal() }
 
-// Orders returns what package taskspec checks of the service beside its tasks.
+// Orders converts the service's mode, replica counts and update policies to the type that package
+// taskspec validates.
 func (s *ServiceSpec) Orders() taskspec.Service {
 	return taskspec.Service{Mode: s.GetMode().Word(), Replicas: s.GetReplicas(), MaxConcurrent: s.GetMaxConcurrent(), RestartAny: s.GetTask().GetRestart() == RestartCondition_RESTART_ANY,
 		Update: s.GetUpdate().values(), Rollback: s.GetRollback().values()}
@@ -116,7 +124,8 @@ func (p *UpdatePolicy) values() taskspec.UpdatePolicy {
 		Action: p.GetFailureAction().Word(), Order: p.GetOrder().Word(), FailureRatio: p.GetMaxFailureRatio()}
 }
 
-// AtOnce returns how many slots may wait for their new task at the same time; 0: all.
+// AtOnce returns the number of slots that may be updated at the same time, or 0 for all. A nil
+// policy updates one slot at a time.
 func (p *UpdatePolicy) AtOnce() uint32 {
 	if p == nil {
 		return 1
@@ -124,12 +133,13 @@ func (p *UpdatePolicy) AtOnce() uint32 {
 	return p.GetParallelism()
 }
 
-// Monitor returns for how long a new task must run to count as up.
+// Monitor returns how long a new task must run before it counts as successfully started.
 func (p *UpdatePolicy) Monitor() time.Duration {
 	return cmp.Or(time.Duration(p.GetMonitorNs()), warden.UpdateMonitor)
 }
 
-// Policy returns how the service's tasks are replaced at present.
+// Policy returns the policy by which the service's tasks are currently replaced: the rollback
+// policy during a rollback, and the update policy otherwise.
 func (s *Service) Policy() *UpdatePolicy {
 	switch s.GetUpdateStatus().GetState() {
 	case UpdateState_UPDATE_ROLLING_BACK, UpdateState_UPDATE_ROLLBACK_PAUSED:
@@ -138,13 +148,17 @@ func (s *Service) Policy() *UpdatePolicy {
 	return s.GetSpec().GetUpdate()
 }
 
-// BeforeUpdate returns the spec of the service that worked before its last update, for as many tasks as it has today. A secret or config that tasks are
-// replaced for is pinned to the version that they had, where it has another one by now. has reports whether a secret or config has the version, current
-// returns its current one. Errors: CodeNotFound where there is no such spec, or where what it needs is gone. Pure.
+// BeforeUpdate returns the spec that worked before the service's last update, with the current
+// number of replicas. If a secret or config has been rotated since then, its reference is pinned to
+// the old version, unless the reference is updated in place.
+//
+// has reports whether a version of a secret or config exists, and current returns the current
+// version. The error is CodeNotFound if no earlier spec is known, or if that spec needs a secret or
+// config that was removed.
 func (s *Service) BeforeUpdate(has func(secretID string, version uint64) bool, current func(secretID string) uint64) (*ServiceSpec, error) {
 	p := s.GetPrevious()
 	if p == nil {
-		return nil, warden.Errorf(warden.CodeNotFound, "", "no earlier version of it is known that worked")
+		return nil, warden.Errorf(warden.CodeNotFound, "", "the service has no earlier version that is known to have worked")
 	}
 	spec := proto.CloneOf(p.GetSpec())
 	spec.Replicas = s.GetSpec().GetReplicas()
@@ -166,31 +180,33 @@ func (s *Service) BeforeUpdate(has func(secretID string, version uint64) bool, c
 	return spec, nil
 }
 
-// MayRebalance refuses to move tasks of the service to other nodes where that makes no sense, or not now. Errors: CodeNotFound, CodeInvalid, CodeInUse. Pure.
+// MayRebalance returns an error if the service cannot be rebalanced. The code is CodeNotFound for a
+// nil service, CodeInvalid if the service's tasks can never move, and CodeInUse while an update is
+// in progress or paused.
 func (s *Service) MayRebalance() error {
 	status := s.GetUpdateStatus()
 	switch mode := s.GetSpec().GetMode(); {
 	case s == nil:
 		return warden.Errorf(warden.CodeNotFound, "", "it does not exist")
 	case mode.Job():
-		return warden.Errorf(warden.CodeInvalid, "", "it is a job: its tasks end where they began")
+		return warden.Errorf(warden.CodeInvalid, "", "it is a job, and the tasks of a job never move")
 	case mode.Global():
-		return warden.Errorf(warden.CodeInvalid, "", "it has a task on each node that fits already")
+		return warden.Errorf(warden.CodeInvalid, "", "it is a global service, which already has a task on every eligible node")
 	case s.GetSpec().GetTask().KeepsVolumes():
-		return warden.Errorf(warden.CodeInvalid, "", "its tasks have volumes, and would come back to the nodes that have these")
+		return warden.Errorf(warden.CodeInvalid, "", "its tasks use volumes and would return to the nodes that hold those volumes")
 	case status.GetRebalances():
 		return nil
 	case status.GetState().Ongoing():
-		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "its tasks are being replaced already"), "wait until the update has ended")
+		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "its tasks are already being replaced"), "wait until the update has ended")
 	case status.GetState().Paused():
 		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "its update is paused"),
-			"let the update go on with `wardenctl service update "+s.GetSpec().GetName()+"`, or undo it with `wardenctl service rollback "+s.GetSpec().GetName()+"`")
+			"resume the update with `wardenctl service update "+s.GetSpec().GetName()+"`, or undo it with `wardenctl service rollback "+s.GetSpec().GetName()+"`")
 	}
 	return nil
 }
 
-// Wanted returns how many tasks the service is to have. Whoever makes, counts or waits for tasks asks this function, so that a service which
-// does not have replicas, but a task on each node, changes it alone.
+// Wanted returns the number of tasks that the service should have. All code that creates, counts or
+// waits for tasks calls Wanted, so that global services need a special case only here.
 func (s *Service) Wanted() uint64 {
 	if s.GetSpec().GetMode().Global() {
 		return s.GetNodes()
@@ -198,17 +214,17 @@ func (s *Service) Wanted() uint64 {
 	return s.GetSpec().GetReplicas()
 }
 
-// Global reports whether the service has a task on each node that fits.
+// Global reports whether a service of this mode runs one task on each eligible node.
 func (m ServiceMode) Global() bool {
 	return m == ServiceMode_SERVICE_MODE_GLOBAL || m == ServiceMode_SERVICE_MODE_GLOBAL_JOB
 }
 
-// Job reports whether each of the service's tasks is to end with success, once.
+// Job reports whether the tasks of this mode run until they have completed successfully once.
 func (m ServiceMode) Job() bool {
 	return m == ServiceMode_SERVICE_MODE_REPLICATED_JOB || m == ServiceMode_SERVICE_MODE_GLOBAL_JOB
 }
 
-// Word returns the mode as users write it; "" for one that does not exist.
+// Word returns the name of the mode that users type, or "" for an unknown mode.
 func (m ServiceMode) Word() string {
 	switch m {
 	case ServiceMode_SERVICE_MODE_UNSPECIFIED, ServiceMode_SERVICE_MODE_REPLICATED:
@@ -223,9 +239,12 @@ func (m ServiceMode) Word() string {
 	return ""
 }
 
-// RolloutOf counts the service's tasks, which tasks yields; those told to stop are left out. current returns the current version
-// of a secret or config, by ID. fits reports whether a placed task's node meets the service's constraints; nil where they do not matter:
-// then a task whose constraints alone are older counts as updated. Pure.
+// RolloutOf counts how many of the service's tasks are up to date, running and done. Tasks that
+// were told to stop are ignored.
+//
+// current returns the current version of the secret or config with the given ID. fits reports
+// whether a placed task's node meets the service's constraints. If fits is nil, constraints are
+// ignored, so a task that differs only in its constraints counts as updated.
 func RolloutOf(s *Service, tasks iter.Seq[*Task], current func(secretID string) uint64, fits func(*Task) bool) *Rollout {
 	r := &Rollout{Total: s.Wanted()}
 	old := Outdated(Resolve(s.GetSpec().GetTask(), current))
@@ -249,12 +268,14 @@ func RolloutOf(s *Service, tasks iter.Seq[*Task], current func(secretID string) 
 	return r
 }
 
-// Changes returns Changed for one want and many tasks, most of which share their spec with the one before.
+// Changes returns a function that computes Changed(want, has). The function caches its last result,
+// which pays off because consecutive tasks usually share one spec.
 func Changes(want *TaskSpec) func(has *TaskSpec) bool {
 	return last(want, func(has *TaskSpec) bool { return Changed(want, has) })
 }
 
-// last returns f, which is false for want itself, with a memory of the spec that was asked about last.
+// last wraps f with a cache of the most recent argument and result. f(want) must be false, because
+// the cache starts with that entry.
 func last(want *TaskSpec, f func(has *TaskSpec) bool) func(has *TaskSpec) bool {
 	asked, answer := want, false
 	return func(has *TaskSpec) bool {
@@ -265,14 +286,16 @@ func last(want *TaskSpec, f func(has *TaskSpec) bool) func(has *TaskSpec) bool {
 	}
 }
 
-// Outdated returns a function that reports whether a task has yet to become what the service wants: it is to be replaced, or its node has yet to
-// give it a new version of a secret or config.
+// Outdated returns a function that reports whether a task does not yet match the spec want. Such a
+// task either must be replaced, or is waiting for its node to give it a new version of a secret or
+// config.
 func Outdated(want *TaskSpec) func(*Task) bool {
 	old := last(want, func(has *TaskSpec) bool { return Changed(want, has) || Behind(want, has) })
 	return func(t *Task) bool { return old(t.GetSpec()) || t.Refreshing() }
 }
 
-// Finished reports whether the task did its work, and the service's restart condition wants no other in its place. Pure.
+// Finished reports whether the task completed successfully and the restart condition in want does
+// not ask for a replacement.
 func Finished(want *TaskSpec, t *Task) bool {
 	return t.GetStatus().GetState() == TaskState_TASK_COMPLETE && t.GetStatus().GetExitCode() == 0 && want.GetRestart() != RestartCondition_RESTART_ANY
 }

@@ -24,7 +24,8 @@ func attached(networks ...string) *api.TaskNetwork {
 	return n
 }
 
-// Each field of a task's spec either counts as a change or does not, and has rows here.
+// TestChanged checks for each field of TaskSpec whether changing it replaces the task. The test
+// fails if a field has no row in the table.
 func TestChanged(t *testing.T) {
 	rows := []struct {
 		field, name string
@@ -82,7 +83,7 @@ func TestChanged(t *testing.T) {
 		s := base()
 		s.Network = row.in
 		if len(row.in.Networks) > 0 {
-			row.in.Networks[0].Aliases = []string{"x"} // which others use
+			row.in.Networks[0].Aliases = []string{"x"} // aliases must not count as a change
 		}
 		if api.Changed(s, own) != row.want || api.Changed(own, s) != row.want {
 			t.Errorf("networks, %s: Changed() = %v, want %v", name, api.Changed(s, own), row.want)
@@ -90,7 +91,7 @@ func TestChanged(t *testing.T) {
 	}
 	old, written := &api.TaskSpec{Image: "host"}, &api.TaskSpec{Image: "host", Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_HOST}}
 	if api.Changed(written, old) {
-		t.Error("to write out that a program of the host shares its network counts as a change")
+		t.Error("setting the host network explicitly for the image host counts as a change")
 	}
 	seen := map[string]bool{}
 	for _, row := range rows {
@@ -115,7 +116,7 @@ func TestChanged(t *testing.T) {
 	none := base()
 	none.Resources, none.Labels, none.Env = nil, nil, nil
 	if api.Changed(empty, none) {
-		t.Error("what is empty and what is absent are the same")
+		t.Error("an empty field and an absent field count as different")
 	}
 }
 
@@ -123,7 +124,7 @@ func TestResolve(t *testing.T) {
 	current := func(id string) uint64 { return map[string]uint64{"s1": 7, "s2": 9}[id] }
 	s := base()
 	if api.Resolve(s, current) != s {
-		t.Error("a spec without followers is copied")
+		t.Error("Resolve copied a spec whose references are all pinned")
 	}
 	s.Secrets[1].Version = 0
 	s.Configs = []*api.SecretReference{{SecretId: "s1"}}
@@ -161,6 +162,6 @@ func TestRolloutOf(t *testing.T) {
 	}
 	s.Spec.Replicas = 1
 	if !api.RolloutOf(s, slices.Values(tasks[:1]), current, nil).Complete() {
-		t.Error("a service whose only task is the wanted one is not complete")
+		t.Error("Complete() = false for a service whose only task is up to date")
 	}
 }

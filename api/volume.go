@@ -7,8 +7,9 @@ import (
 	"warden/taskspec"
 )
 
-// Volumes yields the names of the volumes that the task has or is to have, each once, in the order of its mounts, and the labels of one that it
-// makes. Volumes that end with the task have no name, and are left out. Pure.
+// Volumes yields each named volume that the task mounts, once, in the order of the mounts. With
+// each name come the labels that the volume gets if this task creates it. Anonymous volumes, which
+// are deleted with the task, are skipped.
 func (t *Task) Volumes() iter.Seq2[string, map[string]string] {
 	return func(yield func(string, map[string]string) bool) {
 		var seen []string
@@ -28,7 +29,8 @@ func (t *Task) Volumes() iter.Seq2[string, map[string]string] {
 	}
 }
 
-// HasVolume reports whether Volumes yields the name; "": any. Pure.
+// HasVolume reports whether the task mounts the named volume. An empty name matches any named
+// volume.
 func (t *Task) HasVolume(name string) bool {
 	for have := range t.Volumes() {
 		if have == name || name == "" {
@@ -38,7 +40,7 @@ func (t *Task) HasVolume(name string) bool {
 	return false
 }
 
-// KeepsVolumes reports whether tasks of the spec have volumes that stay when they end. Pure.
+// KeepsVolumes reports whether the spec mounts a named volume, which outlives its task.
 func (s *TaskSpec) KeepsVolumes() bool {
 	return slices.ContainsFunc(s.GetMounts(), func(m *Mount) bool { return m.GetType() == MountType_MOUNT_TYPE_VOLUME && m.GetSource() != "" })
 }

@@ -40,7 +40,8 @@ func open(file []byte, unlock autolock.UnlockKey) (autolock.Identity, error) {
 	return f.Identity()
 }
 
-// Every flipped bit of a file is refused or leaves its meaning; of a sealed one also where the digest was made to fit.
+// Every flipped bit of a file is refused or leaves its meaning; of a sealed one also where the
+// digest was made to fit.
 func TestEveryBitFlipIsRefused(t *testing.T) {
 	unlock := newUnlockKey(t)
 	to := unlock.Recipient()
@@ -118,7 +119,8 @@ func TestI8MixedFilesAreRefused(t *testing.T) {
 			_, file := write(t, mine, recipient)
 			_, other := write(t, theirs, recipient)
 			for i, b := range blocks(t, file) {
-				if b.Type == "WARDEN DIGEST" || i == 2 { // i 2: another root; package ca verifies chains
+				// i 2: another root; package ca verifies chains
+				if b.Type == "WARDEN DIGEST" || i == 2 {
 					continue
 				}
 				mixed := blocks(t, file)
@@ -241,7 +243,8 @@ func TestStrictBlocks(t *testing.T) {
 	}
 }
 
-// What decides before the unlock key is there: a file that no key could make good is refused when it is read.
+// What decides before the unlock key is there: a file that no key could make good is refused when
+// it is read.
 func TestUnopenableSealedFilesAreRefusedWhenRead(t *testing.T) {
 	to := newUnlockKey(t).Recipient()
 	_, sealed := write(t, newNode(t, testCluster, "manager"), &to)
@@ -258,8 +261,8 @@ func TestUnopenableSealedFilesAreRefusedWhenRead(t *testing.T) {
 	}
 }
 
-// Anybody can make an anonymous box: one that opens is still refused unless it says exactly what the clear part says, and
-// holds the leaf's key.
+// Anybody can make an anonymous box: one that opens is still refused unless it says exactly what
+// the clear part says, and holds the leaf's key.
 func TestForgedBoxesAreRefused(t *testing.T) {
 	unlock := newUnlockKey(t)
 	to := unlock.Recipient()

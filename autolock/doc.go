@@ -1,24 +1,34 @@
-// Package autolock keeps a node's keys on its disk: the key file (identity/node.key), the manager's DEK, and the unlock key
-// under which both are sealed when the cluster is autolocked.
+// Package autolock stores a node's keys on disk. It implements the key file (identity/node.key),
+// the manager's data encryption key (DEK), and the unlock key that seals both when the cluster is
+// autolocked.
 //
-// The unlock key is asymmetric (X25519): a manager seals its own keys to the public half (anonymous nacl/box), so that it can
-// join, renew or be sealed again without anyone holding the private half, which is kept nowhere. An anonymous box proves
-// neither who made it nor what for; the boxed plaintext therefore carries purpose, cluster, node, role, key ID, recipient and the
-// hashes of the certificates, and Unlock checks all of them against the clear part.
+// The unlock key is an X25519 key pair. A manager seals its own keys to the public half, the
+// recipient, with an anonymous nacl/box. It can therefore join, renew its certificate and reseal
+// its keys without the private half, which the cluster does not store. An anonymous box does not
+// prove who made it or for which purpose. So the plaintext includes the purpose, cluster, node,
+// role, key ID, recipient and the hashes of the certificates, and Unlock compares all of them with
+// the unencrypted part of the file.
 //
-// The package does not verify certificate chains (package ca does), does not choose the recipient (it comes from sealed
-// state only, never from a file in clear), does not open logs, and cannot see a disk that was rolled back as a whole. Who can
-// write to a manager's state directory while it is down can replace the whole file by one of their own making: its leaf is
-// then not the recorded one, and its DEK opens none of the log.
+// The package does not verify certificate chains (package ca does) and does not open logs. It does
+// not choose the recipient, which must come from sealed state and never from an unencrypted file.
+// It cannot detect that a whole disk was rolled back. An attacker who can write to the state
+// directory of a stopped manager can replace the whole key file. But then the leaf is not the one
+// in the node's record, and the DEK cannot open the log.
 //
-// Key, certificates and DEK are one file because they change together: a crash between two writes would leave a key that fits no
-// certificate, or a log that no key opens.
+// The key, the certificates and the DEK share one file because they change together. A crash
+// between two writes could leave a key without a matching certificate, or a log without its key.
 //
-// Invariants: a key file is one file of mode 0600, replaced in one step; in a sealed one nothing secret is readable (I8, I9);
-// blocks of two nodes never mix; what WriteKeyFile would not write is refused with the file's name and a remedy; no key
-// prints (I10).
+// Invariants:
+//   - A key file has mode 0600 and is replaced atomically.
+//   - A sealed key file reveals no secret (I8, I9).
+//   - A file that mixes the blocks of two nodes is refused.
+//   - Content that WriteKeyFile would not write is refused, with the file's name and a remedy.
+//   - Printing a key never reveals it (I10).
 //
-// It trusts the file system for the mode and for fsync, crypto/rand, Tink and golang.org/x/crypto/nacl/box. References: RFC
-// 7748 (X25519), libsodium's sealed boxes (https://doc.libsodium.org/public-key_cryptography/sealed_boxes), RFC 7468 (PEM),
-// RFC 5958 (PKCS #8).
+// The package trusts the file system to enforce the mode and to honour fsync. It also trusts
+// crypto/rand, Tink and golang.org/x/crypto/nacl/box.
+//
+// References: RFC 7748 (X25519), libsodium's sealed boxes
+// (https://doc.libsodium.org/public-key_cryptography/sealed_boxes), RFC 7468 (PEM), RFC 5958 (PKCS
+// #8).
 package autolock

@@ -11,14 +11,16 @@ import (
 	"warden"
 )
 
-// A key file is a sequence of PEM blocks in this order, and nothing else:
+// A key file consists of these PEM blocks, in this order:
 //
-//	WARDEN KEY FILE          header: Version, Cluster, Node, Role; if sealed: Recipient, Key-Id; where not 0: Lock-Generation, Dek-Generation
-//	CERTIFICATE …            leaf, issuing, root
-//	PRIVATE KEY              not sealed: PKCS #8
-//	WARDEN DEK               not sealed, managers: Tink keyset; headers Cluster, Node
-//	WARDEN SEALED IDENTITY   sealed: anonymous box of both
-//	WARDEN DIGEST            SHA-256 of all that is before it: finds damage, stops no attacker
+//	WARDEN KEY FILE          headers Version, Cluster, Node and Role;
+//	                         Recipient and Key-Id if the file is sealed;
+//	                         Lock-Generation and Dek-Generation unless they are 0
+//	CERTIFICATE …            leaf, issuing CA, root
+//	PRIVATE KEY              if not sealed: the node key as PKCS #8
+//	WARDEN DEK               if not sealed, on managers: a Tink keyset; headers Cluster and Node
+//	WARDEN SEALED IDENTITY   if sealed: an anonymous box with the node key and the DEK
+//	WARDEN DIGEST            SHA-256 of all preceding bytes; detects damage, but not tampering
 const (
 	blockHeader = "WARDEN KEY FILE"
 	blockCert   = "CERTIFICATE"
@@ -35,7 +37,8 @@ const (
 
 const opParse = "parsing"
 
-// formatKeyFile returns the file's bytes. The caller wipes them. Errors: CodeInvalid, CodeForeign.
+// formatKeyFile returns the content of the key file, which the caller must wipe. Errors:
+// CodeInvalid, CodeForeign.
 func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 	if to != nil && id.Role != roleManager {
 		return nil, warden.Errorf(warden.CodeInvalid, "formatting", "the file of a %s is never sealed", id.Role)
@@ -46,7 +49,8 @@ func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 	}
 	var file []byte
 	err := keysOf(id, func(nodeKey, dek []byte) error {
-		checked, err := withKeys(id, nodeKey, dek) // never write what would stop the next start
+		// Run the reader's checks, so that a bad file never prevents the next start.
+		checked, err := withKeys(id, nodeKey, dek)
 		checked.Key.Wipe()
 		if err != nil {
 			return err
@@ -67,7 +71,8 @@ func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 		return nil
 	})
 	if warden.CodeOf(err) == warden.CodeCorrupt {
-		err = warden.Recode(warden.CodeInvalid, "", err) // it is the caller's, not a file's
+		// The fault lies in the caller's arguments, not in a file.
+		err = warden.Recode(warden.CodeInvalid, "", err)
 	}
 	if err != nil {
 		return nil, err
@@ -79,9 +84,10 @@ func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 	return file, nil
 }
 
-// ParseKeyFile reads the bytes of a key file; ReadKeyFile does so from disk. It does not keep data. Only what WriteKeyFile
-// would write is accepted: no other spelling of a block, no block twice, none unknown, nothing between or behind them.
-// Errors: CodeCorrupt, CodeForeign, CodeUnsupported.
+// ParseKeyFile parses the content of a key file; ReadKeyFile reads one from disk. It does not
+// retain data. It accepts only the exact output of WriteKeyFile, so it refuses other encodings of a
+// block, duplicate or unknown blocks, and text between or after the blocks. Errors: CodeCorrupt,
+// CodeForeign, CodeUnsupported.
 func ParseKeyFile(data []byte) (*KeyFile, error) {
 	blocks, err := decode(data)
 	if err != nil {
@@ -96,7 +102,8 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 	}()
 	head, blocks := blocks[0], blocks[1:]
 	id := Identity{ClusterID: head.Headers["Cluster"], NodeID: head.Headers["Node"], Role: head.Headers["Role"]}
-	id.LockGeneration, _ = strconv.ParseUint(head.Headers[headerLock], 10, 64) // another spelling, or none, is found below
+	// A missing header means 0. The comparison of headers below catches a malformed number.
+	id.LockGeneration, _ = strconv.ParseUint(head.Headers[headerLock], 10, 64)
 	id.DEKGeneration, _ = strconv.ParseUint(head.Headers[headerDEK], 10, 64)
 	var to *Recipient
 	if text, sealed := head.Headers["Recipient"]; sealed {
@@ -155,15 +162,15 @@ func dekHeaders(id Identity) map[string]string {
 	return map[string]string{"Cluster": id.ClusterID, "Node": id.NodeID}
 }
 
-// are reports whether blocks have exactly these types, and no headers but the DEK's.
+// are reports whether the blocks have exactly these types, and only the DEK block has headers.
 func are(blocks []*pem.Block, types ...string) bool {
 	return slices.EqualFunc(blocks, types, func(b *pem.Block, t string) bool {
 		return b.Type == t && (len(b.Headers) == 0 || t == blockDEK)
 	})
 }
 
-// decode returns the blocks of a file without the last, the digest, which it checks: at least one. Errors: CodeCorrupt,
-// CodeUnsupported.
+// decode checks the digest block of a file and returns the blocks before it, of which there is at
+// least one. Errors: CodeCorrupt, CodeUnsupported.
 func decode(data []byte) ([]*pem.Block, error) {
 	if len(data) > warden.KeyFileMax {
 		return nil, warden.Errorf(warden.CodeCorrupt, opParse, "%d bytes; the limit is %d", len(data), warden.KeyFileMax)
@@ -200,16 +207,18 @@ func decode(data []byte) ([]*pem.Block, error) {
 	return body, nil
 }
 
-// encode is the inverse of pem.Decode, in the one spelling that a key file has.
+// encode returns the blocks in the canonical PEM form of a key file.
 func encode(blocks []*pem.Block) []byte {
 	var out bytes.Buffer
 	for _, b := range blocks {
-		_ = pem.Encode(&out, b) // fails for a header with a colon only, and then decode does not find its input again
+		// Encode fails only if a header's name contains a colon. In that case decode refuses the
+		// file, because the output differs from its input.
+		_ = pem.Encode(&out, b)
 	}
 	return out.Bytes()
 }
 
-// digest returns the last block of a file that has before in front of it.
+// digest returns the final block of a key file. before is all the preceding content.
 func digest(before []byte) []byte {
 	sum := sha256.Sum256(before)
 	return pem.EncodeToMemory(&pem.Block{Type: blockDigest, Bytes: sum[:]})

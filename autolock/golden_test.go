@@ -11,7 +11,8 @@ import (
 
 var update = flag.Bool("update", false, "write testdata anew: only together with a new format version")
 
-// Files of format version 1 stay readable: testdata holds one of each kind, made for this test, with its unlock key.
+// Files of format version 1 stay readable: testdata holds one of each kind, made for this test,
+// with its unlock key.
 func TestFilesOfVersion1StayReadable(t *testing.T) {
 	at := func(name string) string { return filepath.Join("testdata", name) }
 	if *update {

@@ -17,7 +17,7 @@ import (
 	"warden/internal/sensitive"
 )
 
-// Roles that a key file can have; the certificate's OU names the same.
+// The roles that a key file can have. The OU of the certificate names the same role.
 const (
 	roleWorker  = "worker"
 	roleManager = "manager"
@@ -25,38 +25,40 @@ const (
 
 const unlockHint = "run wardenctl swarm unlock"
 
-// Identity is all that a node's key file holds: who it is and the keys that prove it.
+// Identity is the content of a node's key file: who the node is, and the keys that prove it.
 type Identity struct {
 	ClusterID, NodeID string
 	Role              string          // "worker" or "manager", as in the leaf
-	Key               sensitive.Bytes // PKCS #8 DER of the node key, as x509.MarshalPKCS8PrivateKey writes it
+	Key               sensitive.Bytes // the node key, as x509.MarshalPKCS8PrivateKey encodes it
 	Chain             [][]byte        // leaf, issuing, root; DER
 	Keyring           *Keyring        // the DEK; managers only
 
-	// LockGeneration and DEKGeneration are the cluster's generations that the file has followed: of its lock and of its DEKs. 0
-	// for workers. With a recipient they are authenticated.
+	// LockGeneration and DEKGeneration are the generations of the cluster's lock and DEKs that this
+	// file is up to date with. They are 0 for workers. In a sealed file they are authenticated.
 	LockGeneration, DEKGeneration uint64
 }
 
-// KeyFile is a key file that was read. What it shows of a locked one is not authenticated until Unlock.
+// KeyFile is a parsed key file. If the file is locked, its fields are not authenticated until
+// Unlock succeeds.
 type KeyFile struct {
 	ClusterID, NodeID, Role string
 	Chain                   [][]byte
 	Locked                  bool
-	KeyID                   string // of the unlock key that opens it; "" if not Locked
+	KeyID                   string // ID of the unlock key that opens the file; "" unless Locked
 
 	path      string    // for messages; "" if it was not read from a file
-	identity  Identity  // if Locked, without its keys
-	recipient Recipient // if Locked
-	box       []byte    // if Locked
+	identity  Identity  // lacks its keys if Locked
+	recipient Recipient // set only if Locked
+	box       []byte    // the sealed keys; set only if Locked
 }
 
-// WriteKeyFile puts id at path as one file of mode 0600, in one step: after a crash there is the old file or the new. With a
-// recipient the keys are sealed to it and nothing secret is readable in the file. A worker has no keyring, and its file is
-// never sealed. ReadKeyFile is its inverse.
+// WriteKeyFile atomically writes id to path with mode 0600. After a crash, either the old file or
+// the new one exists. If to is not nil, the keys are sealed to that recipient and the file reveals
+// no secret. A worker has no keyring, and its file is never sealed. ReadKeyFile is the inverse.
 //
-// Errors: CodeInvalid and CodeForeign if the parts of id do not belong together (they are checked as ReadKeyFile does);
-// those of durable.WriteFile, after which the file may have been written or not.
+// Errors: CodeInvalid and CodeForeign if the parts of id do not belong together, by the same checks
+// as in ReadKeyFile; the errors of durable.WriteFile, after which the file may or may not have been
+// written.
 func WriteKeyFile(path string, id Identity, to *Recipient) error {
 	data, err := formatKeyFile(id, to)
 	if err != nil {
@@ -66,9 +68,11 @@ func WriteKeyFile(path string, id Identity, to *Recipient) error {
 	return durable.WriteFile(path, data, 0o600)
 }
 
-// ReadKeyFile reads the file at path. Errors: CodePermissions if others may open it; CodeNotFound, for which errors.Is(err,
-// fs.ErrNotExist) holds; CodeCorrupt and CodeForeign if it is damaged or its parts do not belong together; CodeUnsupported if
-// a newer version wrote it. All name the file and what can be done.
+// ReadKeyFile reads the key file at path. Every error names the file and a remedy.
+//
+// Errors: CodePermissions if other users can open the file; CodeNotFound, which matches
+// fs.ErrNotExist; CodeCorrupt and CodeForeign if the file is damaged or its parts do not belong
+// together; CodeUnsupported if a newer version wrote it.
 func ReadKeyFile(path string) (*KeyFile, error) {
 	data, err := durable.ReadPrivate(path, warden.KeyFileMax)
 	if warden.CodeOf(err) == warden.CodeTooLarge {
@@ -86,7 +90,7 @@ func ReadKeyFile(path string) (*KeyFile, error) {
 	return file, nil
 }
 
-// explain names the file, and what can be done about one that is damaged.
+// explain adds the file's name to err, and a hint for recovery if the file is damaged.
 func explain(path string, err error) error {
 	switch warden.CodeOf(err) {
 	case warden.CodeCorrupt, warden.CodeForeign:
@@ -102,7 +106,8 @@ func restoreHint(path string) string {
 	return "restore " + path + " from a backup of this node; or remove the state directory and join the cluster again as a new node"
 }
 
-// Recipient returns what a locked file is sealed to, nil of one in clear. Before Unlock it is only what the file says.
+// Recipient returns the public key that a locked file is sealed to, or nil if the file is not
+// locked. The value is not authenticated until Unlock succeeds.
 func (f *KeyFile) Recipient() *Recipient {
 	if !f.Locked {
 		return nil
@@ -111,7 +116,8 @@ func (f *KeyFile) Recipient() *Recipient {
 	return &to
 }
 
-// Identity returns what the file holds. All calls return the same keys: wiping one wipes all. Errors: CodeLocked.
+// Identity returns the content of a file that is not locked. The results of all calls share their
+// keys, so wiping one result wipes all. Errors: CodeLocked.
 func (f *KeyFile) Identity() (Identity, error) {
 	if f.Locked {
 		return Identity{}, warden.Hint(warden.Errorf(warden.CodeLocked, "reading the keys of node "+f.NodeID, "they are locked with unlock key %s", f.KeyID), unlockHint)
@@ -119,9 +125,11 @@ func (f *KeyFile) Identity() (Identity, error) {
 	return f.identity, nil
 }
 
-// Unlock opens a locked file with the unlock key, which the caller wipes afterwards. Errors: CodeWrongUnlock, whose hint has
-// the ID of the key that is needed; CodeForeign if the sealed part was made for another node, place or key than the clear
-// part says; CodeCorrupt; CodeInvalid if the file is not locked.
+// Unlock opens a locked file. The caller wipes the unlock key afterwards.
+//
+// Errors: CodeWrongUnlock, with the ID of the right key in the hint; CodeForeign if the sealed part
+// was made for another node, certificate or unlock key than the unencrypted part names;
+// CodeCorrupt; CodeInvalid if the file is not locked.
 func (f *KeyFile) Unlock(key UnlockKey) (Identity, error) {
 	op := "unlocking node " + f.NodeID
 	if !f.Locked {
@@ -139,8 +147,8 @@ func (f *KeyFile) Unlock(key UnlockKey) (Identity, error) {
 	return id, warden.Wrap(op, err)
 }
 
-// open opens the box and checks that it and the clear part belong together: an anonymous box proves neither its author nor
-// its place.
+// open opens the box and checks that its content matches the unencrypted part of the file. The
+// check is needed because an anonymous box proves neither who made it nor for which file.
 func (f *KeyFile) open(key UnlockKey) (Identity, error) {
 	const op = "opening the sealed identity"
 	var plaintext []byte
@@ -187,8 +195,9 @@ func seal(id Identity, nodeKey, dek []byte, to Recipient) ([]byte, error) {
 	return sealed, warden.Recode(warden.CodeInternal, op, err)
 }
 
-// binding is what the boxed plaintext begins with: purpose and format, cluster, node, role, key ID, recipient, the generations
-// where there are any, and the SHA-256 of each certificate, each with its length.
+// binding returns the prefix of the plaintext that ties the box to its file. The prefix consists of
+// length-prefixed fields: purpose and format, cluster, node, role, key ID, recipient, the two
+// generations unless both are 0, and the SHA-256 of each certificate.
 func binding(id Identity, to Recipient) []byte {
 	fields := [][]byte{[]byte("warden key file 1: node key and DEK"), []byte(id.ClusterID), []byte(id.NodeID), []byte(id.Role), []byte(to.KeyID()), to[:]}
 	if id.LockGeneration != 0 || id.DEKGeneration != 0 {
@@ -203,10 +212,11 @@ func binding(id Identity, to Recipient) []byte {
 	for _, field := range fields {
 		b.AddUint16LengthPrefixed(func(b *cryptobyte.Builder) { b.AddBytes(field) })
 	}
-	return b.BytesOrPanic() // IDs are 25 characters, hashes 32 bytes
+	return b.BytesOrPanic() // cannot overflow: IDs have 25 characters, hashes 32 bytes
 }
 
-// withKeys returns id with its keys, which it copies, if they belong to it; dek is for managers. Errors: CodeCorrupt, CodeForeign.
+// withKeys checks that the keys belong to id, and returns id with copies of them. dek is used only
+// for managers. Errors: CodeCorrupt, CodeForeign.
 func withKeys(id Identity, nodeKey, dek []byte) (Identity, error) {
 	leaf, err := checkClear(id)
 	if err != nil {
@@ -226,8 +236,9 @@ func withKeys(id Identity, nodeKey, dek []byte) (Identity, error) {
 	return id, nil
 }
 
-// checkClear checks that what is in clear belongs together: role, chain and the subject of the leaf, which it returns. It does
-// not verify signatures: package ca does, when the chain is used. Errors: CodeCorrupt, CodeForeign.
+// checkClear checks that the unencrypted parts of id agree: the role, the chain and the subject of
+// the leaf. It returns the leaf. It does not verify signatures; package ca does that when the chain
+// is used. Errors: CodeCorrupt, CodeForeign.
 func checkClear(id Identity) (*x509.Certificate, error) {
 	const op = "checking the certificates"
 	if !warden.ValidID(id.ClusterID) || !warden.ValidID(id.NodeID) {
@@ -260,10 +271,12 @@ func checkClear(id Identity) (*x509.Certificate, error) {
 	return leaf, nil
 }
 
-// checkNodeKey checks that der is the one spelling of the leaf's private key. Errors: CodeCorrupt, CodeForeign.
+// checkNodeKey checks that der is the canonical encoding of the leaf's private key. Errors:
+// CodeCorrupt, CodeForeign.
 func checkNodeKey(der []byte, leaf *x509.Certificate) error {
 	const op = "checking the node key"
-	key, err := x509.ParsePKCS8PrivateKey(der) // its errors are dropped: they may quote the key
+	// The parser's error is not passed on, because it may quote the key.
+	key, err := x509.ParsePKCS8PrivateKey(der)
 	if err != nil {
 		return warden.Errorf(warden.CodeCorrupt, op, "it does not parse")
 	}
@@ -283,7 +296,8 @@ func checkNodeKey(der []byte, leaf *x509.Certificate) error {
 	return nil
 }
 
-// keysOf lends the node key and the DEK in clear to f. Errors: CodeInvalid if id has not what its role needs; those of f.
+// keysOf calls f with the unencrypted node key and DEK, which f must not retain. Errors:
+// CodeInvalid if a manager has no keyring or a worker has one; the errors of f.
 func keysOf(id Identity, f func(nodeKey, dek []byte) error) error {
 	const op = "taking the keys of an identity"
 	if (id.Keyring != nil) != (id.Role == roleManager) {

@@ -104,7 +104,8 @@ func write(t testing.TB, n node, to *autolock.Recipient) (string, []byte) {
 	return path, data
 }
 
-// same reports whether got means what n was made with: IDs, chain, key, and a DEK that opens what n's sealed.
+// same reports whether got means what n was made with: IDs, chain, key, and a DEK that opens what
+// n's sealed.
 func same(got autolock.Identity, n node) bool {
 	if got.ClusterID != n.id.ClusterID || got.NodeID != n.id.NodeID || got.Role != n.id.Role || !slices.EqualFunc(got.Chain, n.id.Chain, bytes.Equal) {
 		return false
@@ -238,7 +239,8 @@ func TestI9SealedFileHoldsNothingSecret(t *testing.T) {
 	}
 }
 
-// piecesIn returns how many 8-byte pieces of canary the file holds: as bytes, hex or base64, in it or in its PEM blocks.
+// piecesIn returns how many 8-byte pieces of canary the file holds: as bytes, hex or base64, in it
+// or in its PEM blocks.
 func piecesIn(file, canary []byte, n node) (found int) {
 	haystack := bytes.ReplaceAll(file, []byte("\n"), nil)
 	for rest := file; len(rest) > 0; {

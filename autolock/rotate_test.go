@@ -38,7 +38,8 @@ func TestGenerationsAreKept(t *testing.T) {
 	}
 }
 
-// A rotation in the middle has two keys, and the file keeps both; one that is finished opens nothing of before.
+// A rotation in the middle has two keys, and the file keeps both; one that is finished opens
+// nothing of before.
 func TestKeyringRotates(t *testing.T) {
 	n := newNode(t, testCluster, "manager")
 	old := n.id.Keyring
@@ -82,7 +83,8 @@ func TestRecipientsOfLowOrderAreRefused(t *testing.T) {
 	if got, err := autolock.ParseRecipient(good[:]); err != nil || got != good {
 		t.Errorf("ParseRecipient = %v, %v", got, err)
 	}
-	// The points of order 1, 2, 4 and 8 of the curve, RFC 7748 §6.1 and https://cr.yp.to/ecdh.html#validate.
+	// The points of order 1, 2, 4 and 8 of the curve, RFC 7748 §6.1 and
+	// https://cr.yp.to/ecdh.html#validate.
 	for _, bad := range [][]byte{
 		nil, good[:31], append(good[:], 0), make([]byte, 32), append([]byte{1}, make([]byte, 31)...),
 		{0xe0, 0xeb, 0x7a, 0x7c, 0x3b, 0x41, 0xb8, 0xae, 0x16, 0x56, 0xe3, 0xfa, 0xf1, 0x9f, 0xc4, 0x6a, 0xda, 0x09, 0x8d, 0xeb, 0x9c, 0x32, 0xb1, 0xfd, 0x86, 0x62, 0x05, 0x16, 0x5f, 0x49, 0xb8, 0x00},

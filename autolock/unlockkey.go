@@ -14,19 +14,21 @@ import (
 	"warden/internal/sensitive"
 )
 
-// An unlock key's text is "WDNKEY-1-" keyWidth characters "-" checksumWidth characters, the latter two base36.
+// The text of an unlock key is "WDNKEY-1-KEY-CHECKSUM". KEY and CHECKSUM are in base36, and have
+// keyWidth and checksumWidth characters.
 const (
 	textPrefix    = "WDNKEY-1-"
 	keySize       = 32 // bytes of an X25519 private key
-	keyWidth      = 50 // the least that holds 256 bits
+	keyWidth      = 50 // the fewest base36 digits that hold 256 bits
 	checksumSize  = 4
 	checksumWidth = 7
 	keyIDSize     = 6
 	keyIDWidth    = 10
 )
 
-// UnlockKey is the private half of the cluster's unlock key pair (X25519). The cluster keeps it nowhere: whoever holds one
-// wipes it as soon as it is used. It prints as its key ID. The zero value opens nothing.
+// UnlockKey is the private half of the cluster's unlock key pair (X25519). The cluster does not
+// store it, and code that holds one must wipe it right after use. Printing it shows only its key
+// ID. The zero value opens nothing.
 type UnlockKey struct {
 	private   sensitive.Bytes
 	recipient Recipient
@@ -43,7 +45,8 @@ func NewUnlockKey() (UnlockKey, error) {
 	return newUnlockKey(private)
 }
 
-// clamp sets the bits that X25519 ignores (RFC 7748 §5), so that one key has one text.
+// clamp normalises the bits that X25519 ignores (RFC 7748 §5), so that each key has exactly one
+// text form.
 func clamp(private []byte) {
 	private[0] &= 0b1111_1000
 	private[31] = private[31]&0b0111_1111 | 0b0100_0000
@@ -58,8 +61,9 @@ func newUnlockKey(private []byte) (UnlockKey, error) {
 	return UnlockKey{private: sensitive.New(private), recipient: Recipient(key.PublicKey().Bytes())}, nil
 }
 
-// ParseUnlockKey is the inverse of Text: one spelling, but for spaces and line ends around it. The checksum decides typos
-// offline. It does not keep text, which the caller wipes. Errors: CodeInvalid, which never quote the text.
+// ParseUnlockKey is the inverse of Text. It accepts only the canonical form, but ignores
+// surrounding white space. The checksum detects typos without asking a manager. It does not retain
+// text, which the caller wipes. Errors: CodeInvalid. No error quotes the text.
 func ParseUnlockKey(text []byte) (UnlockKey, error) {
 	const op = "parsing the unlock key"
 	refuse := func(why, hint string) (UnlockKey, error) {
@@ -99,23 +103,26 @@ func ParseUnlockKey(text []byte) (UnlockKey, error) {
 	return newUnlockKey(private)
 }
 
-// checksum returns the characters after the last "-": a check against typos, no secret's protection.
+// checksum returns the part of a key's text after the last "-". It only detects typos and provides
+// no security.
 func checksum(private []byte) string {
 	sum := sha256.Sum256(append([]byte("warden unlock key checksum 1\x00"), private...))
 	return warden.Base36(sum[:checksumSize], checksumWidth)
 }
 
-// Text returns the key's text, to be shown once. ParseUnlockKey is its inverse. Of a wiped key it can't be used.
+// Text returns the key's text form, which is shown to the operator once. ParseUnlockKey is the
+// inverse. If the key was wiped, Use fails on the result.
 func (k UnlockKey) Text() sensitive.Bytes {
 	var text sensitive.Bytes
-	_ = k.private.Use(func(private []byte) error { // a wiped key leaves text unset, and its Use refuses
+	// If the key was wiped, text remains unset, and the caller gets the error from text.Use.
+	_ = k.private.Use(func(private []byte) error {
 		text = sensitive.New([]byte(textPrefix + warden.Base36(private, keyWidth) + "-" + checksum(private)))
 		return nil
 	})
 	return text
 }
 
-// Recipient returns the public half. It stays after Wipe.
+// Recipient returns the public half. It still works after Wipe.
 func (k UnlockKey) Recipient() Recipient { return k.recipient }
 
 // Wipe overwrites the private half. The key and its copies open nothing afterwards.
@@ -130,11 +137,12 @@ func (k UnlockKey) String() string { return "unlock key " + k.recipient.KeyID() 
 // LogValue returns the key ID.
 func (k UnlockKey) LogValue() slog.Value { return slog.StringValue(k.String()) }
 
-// MarshalText returns the key ID: the private half leaves only by Text.
+// MarshalText returns the key ID. Only Text reveals the private half.
 func (k UnlockKey) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
 
-// ParseRecipient takes a recipient that came from elsewhere. Errors: CodeInvalid if it is no X25519 public key, or one of low order:
-// what is sealed to such a one can be opened by anybody.
+// ParseRecipient validates a recipient from an outside source. Errors: CodeInvalid if it is not an
+// X25519 public key, or is a point of low order. Anybody could open data that is sealed to such a
+// point.
 func ParseRecipient(public []byte) (Recipient, error) {
 	var r Recipient
 	if len(public) != len(r) {
@@ -147,8 +155,8 @@ func ParseRecipient(public []byte) (Recipient, error) {
 	return r, nil
 }
 
-// KeyID returns a short public name of the key pair: 48 bits of the SHA-256 of the public half, in base36. It is for people;
-// decisions compare the whole Recipient.
+// KeyID returns a short public name for the key pair: 48 bits of the SHA-256 of the public half, in
+// base36. It is only for display; security checks compare the whole Recipient.
 func (r Recipient) KeyID() string {
 	sum := sha256.Sum256(r[:])
 	return warden.Base36(sum[:keyIDSize], keyIDWidth)
@@ -157,7 +165,8 @@ func (r Recipient) KeyID() string {
 // String returns the key ID.
 func (r Recipient) String() string { return r.KeyID() }
 
-// check refuses points of low order: what is sealed to one can be opened by anybody (RFC 7748 §6.1). Errors: CodeInvalid.
+// check refuses points of low order, because anybody could open data that is sealed to such a point
+// (RFC 7748 §6.1). Errors: CodeInvalid.
 func (r Recipient) check() error {
 	const op = "using the unlock recipient"
 	public, err := ecdh.X25519().NewPublicKey(r[:])

@@ -11,7 +11,8 @@ import (
 	"warden"
 )
 
-// aboveBytesMax bounds the DER of all CAs above a root, which the record of the cluster keeps.
+// aboveBytesMax limits the total DER size of the CAs above a root, because the cluster's record
+// stores them.
 const aboveBytesMax = 4 * warden.CertBytesMax
 
 // SelfSigned reports whether the certificate is the top of its chain.
@@ -20,8 +21,8 @@ func SelfSigned(c *x509.Certificate) bool {
 }
 
 // Above returns the issuer of c, then the issuer of that CA, and so on as far as certs has them. It
-// ignores the other certificates. If a CA has several certificates, Above takes the self-signed one,
-// or else the one that expires last.
+// ignores the other certificates. If a CA has several certificates, Above takes the self-signed
+// one, or else the one that expires last.
 func Above(c *x509.Certificate, certs []*x509.Certificate) (above []*x509.Certificate) {
 	rest := slices.DeleteFunc(slices.Clone(certs), c.Equal)
 	slices.SortStableFunc(rest, func(a, b *x509.Certificate) int { return b.NotAfter.Compare(a.NotAfter) })
@@ -52,10 +53,10 @@ func ParseAbove(ders [][]byte) ([]*x509.Certificate, error) {
 	return above, nil
 }
 
-// CheckAbove returns nil if a program outside the cluster accepts the leaves of the authority,
-// whichever of these CAs it trusts: the root, or one of those above it, lowest first. It tries a
-// leaf of each role. Errors: CodeInvalid, which names the lowest CA that forbids the leaves;
-// CodeExpired and CodeClock.
+// CheckAbove returns nil if a program outside the cluster would accept the authority's leaves,
+// whether it trusts the root or any CA in above. above lists the CAs above the root, lowest first.
+// The check verifies a trial leaf of each role. Errors: CodeInvalid, which names the lowest CA that
+// forbids the leaves; CodeExpired and CodeClock.
 func (a *Authority) CheckAbove(above []*x509.Certificate, now time.Time) error {
 	const op = "checking the chain of the issuing CA"
 	path := slices.Concat([]*x509.Certificate{a.issuing, a.root}, above)
@@ -80,7 +81,7 @@ func (a *Authority) CheckAbove(above []*x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// howToAllow returns the hint for a CA that refuses a leaf with the error.
+// howToAllow returns a hint for the operator after a trial leaf has failed verification with err.
 func (a *Authority) howToAllow(err error) string {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.TooManyIntermediates {
 		return "the issuing CA of the cluster adds one CA to the path: use a CA higher up in the chain, or one with a longer path length above it"
@@ -88,7 +89,7 @@ func (a *Authority) howToAllow(err error) string {
 	return "use a CA whose chain allows client authentication, the URI domain " + a.clusterID + " and the directory name O=" + a.clusterID
 }
 
-// trialLeaves returns a leaf of each role, for a key that is thrown away.
+// trialLeaves issues a leaf of each role for a throwaway key.
 func (a *Authority) trialLeaves(dnsName bool, now time.Time) (leaves []*x509.Certificate, err error) {
 	var key crypto.Signer
 	if key, err = NewKey(); err != nil {

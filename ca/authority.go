@@ -18,7 +18,7 @@ import (
 	"warden"
 )
 
-// newSerial returns 128 random bits, not zero.
+// newSerial returns a random, non-zero serial number of 128 bits.
 func newSerial() *big.Int {
 	var b [SerialBytes]byte
 	for {
@@ -36,8 +36,9 @@ type Authority struct {
 	key           crypto.Signer
 }
 
-// signer signs with the issuing CA's key. It says that its public half is the one in the issuing CA's certificate, whatever a
-// token says: crypto/x509 checks each signature that it makes by that.
+// signer signs with the issuing CA's key. Public returns the key from the CA's certificate,
+// whatever a hardware token reports. crypto/x509 verifies each signature that it makes against
+// Public, so a token with the wrong key is detected.
 type signer struct {
 	crypto.Signer
 	public crypto.PublicKey
@@ -45,9 +46,9 @@ type signer struct {
 
 func (s signer) Public() crypto.PublicKey { return s.public }
 
-// New returns the authority of the cluster. The key may live in a token: only Sign and Public are called. Errors:
-// CodeWrongCluster where a certificate is another cluster's; CodeCorrupt where root, issuing CA and key do not belong
-// together.
+// New returns the authority of the cluster. The key may be in a hardware token, because only Sign
+// and Public are called. Errors: CodeWrongCluster if a certificate belongs to another cluster;
+// CodeCorrupt if the root, the issuing CA and the key do not belong together.
 func New(clusterID string, rootDER, issuingDER []byte, issuingKey crypto.Signer) (*Authority, error) {
 	const op = "opening the certificate authority"
 	root, err := parseCert(rootDER)
@@ -70,17 +71,23 @@ func New(clusterID string, rootDER, issuingDER []byte, issuingKey crypto.Signer)
 	return &Authority{clusterID: clusterID, root: root, issuing: issuing, key: signer{issuingKey, issuing.PublicKey}}, nil
 }
 
-// Request asks for one leaf. All but the CSR comes from the store's record or the token, never from the node (I1).
+// Request asks for one leaf. Only the CSR comes from the node. All other fields come from the
+// node's record or from its join token (I1).
 type Request struct {
 	CSR                []byte
-	Parsed             *CSR // what ParseCSR made of CSR, where it was called already: else Vet does
+	Parsed             *CSR // result of ParseCSR, if the caller has it; otherwise Vet parses CSR
 	NodeID, Role, Zone string
 	TTL                time.Duration
-	ClientOnly         bool // a worker's leaf is of the profile of the first release, which refuses the other one
-	DNSName            bool // the leaf also has the DNS name NODE.CLUSTER.invalid, which nodes older than warden.OutsidersVersion refuse
+	// ClientOnly restricts a worker's leaf to client authentication. The first release refuses any
+	// other leaf for a worker.
+	ClientOnly bool
+	// DNSName adds the DNS name NODE.CLUSTER.invalid to the leaf. Nodes older than
+	// warden.OutsidersVersion refuse such a leaf.
+	DNSName bool
 }
 
-// Vetted proves that one request met the profile of its role at one authority. Only Vet makes one; Issue spends it.
+// Vetted proves that an authority has checked a request against the profile of its role. Only Vet
+// creates a Vetted, and Issue accepts it only once.
 type Vetted struct {
 	by       *Authority
 	template *x509.Certificate
@@ -95,13 +102,15 @@ func (v *Vetted) KeyHash() [32]byte { return v.csr.KeyHash }
 // Serial returns the serial number that the leaf will have.
 func (v *Vetted) Serial() []byte { return v.template.SerialNumber.FillBytes(make([]byte, SerialBytes)) }
 
-// Validity returns the two ends of the life that the leaf will have.
+// Validity returns the validity period that the leaf will have.
 func (v *Vetted) Validity() (notBefore, notAfter time.Time) { return v.want.NotBefore, v.want.NotAfter }
 
-// Vet judges the request and fixes everything that the leaf will say. Validity: from LeafBackdate before now to TTL after
-// it, whole seconds, never outside that of the issuing CA or the root. A TTL out of LeafTTLMin to LeafTTLMax is refused, not replaced.
-// Cost: one signature check where the CSR is not parsed yet. Errors: those of ParseCSR; CodeInvalid; CodeExpired or CodeClock where now is outside the
-// issuing CA's validity.
+// Vet checks the request and determines the whole content of the leaf. The leaf is valid from
+// LeafBackdate before now until TTL after now, in whole seconds, but never outside the validity of
+// the issuing CA or the root. A TTL below LeafTTLMin or above LeafTTLMax is refused, not adjusted.
+//
+// Cost: one signature check, unless r.Parsed is set. Errors: those of ParseCSR; CodeInvalid;
+// CodeExpired or CodeClock if the issuing CA or the root is not valid at now.
 func (a *Authority) Vet(r Request, now time.Time) (*Vetted, error) {
 	op := "checking the CSR of node " + warden.Clip(r.NodeID)
 	if !warden.ValidID(r.NodeID) {
@@ -163,10 +172,12 @@ func (a *Authority) Vet(r Request, now time.Time) (*Vetted, error) {
 	}}, nil
 }
 
-// Issue signs the leaf that v stands for and returns its DER, after having compared what it says with what was vetted. That
-// its signature holds under the issuing CA's certificate crypto/x509 has checked in making it, and that the issuing CA is the
-// root's New has: a second check of each would find the same. A Vetted of another authority, or one that was spent, gives
-// CodeInternal. Cost: one signature, one check.
+// Issue signs the leaf that v describes, checks that the result matches v, and returns its DER. It
+// need not verify the chain again: crypto/x509 verifies the leaf's signature while signing, and New
+// has verified the issuing CA against the root.
+//
+// Errors: CodeInternal if v comes from another authority or was already used. Cost: one signature
+// and one signature check.
 func (a *Authority) Issue(v *Vetted) (leafDER []byte, err error) {
 	const op = "issuing leaf"
 	if v == nil || v.by != a {
@@ -197,7 +208,8 @@ func (a *Authority) Issue(v *Vetted) (leafDER []byte, err error) {
 	return der, nil
 }
 
-// IssueFor vets and issues a leaf for a key of this process. r has no CSR.
+// IssueFor vets and issues a leaf for a key that this process holds. It creates the CSR itself, so
+// the caller leaves r.CSR empty.
 func (a *Authority) IssueFor(key crypto.Signer, r Request, now time.Time) (leafDER []byte, err error) {
 	if r.CSR, err = NewCSR(key); err != nil {
 		return nil, err
@@ -209,13 +221,13 @@ func (a *Authority) IssueFor(key crypto.Signer, r Request, now time.Time) (leafD
 	return a.Issue(vetted)
 }
 
-// Chain returns leaf, issuing CA and root, as managers and nodes present it: the root is part of it, so that a joiner finds
-// its pin in the handshake (I2).
+// Chain returns the leaf, the issuing CA and the root, as nodes present them. The root is included
+// so that a joining node can compare it with the hash in its token during the handshake (I2).
 func (a *Authority) Chain(leafDER []byte) [][]byte {
 	return [][]byte{bytes.Clone(leafDER), bytes.Clone(a.issuing.Raw), bytes.Clone(a.root.Raw)}
 }
 
-// RootHash returns the SHA-256 of the root's DER: what join tokens pin.
+// RootHash returns the SHA-256 of the root's DER. Join tokens pin this hash.
 func (a *Authority) RootHash() [32]byte { return sha256.Sum256(a.root.Raw) }
 
 // usages returns the extended key usages in the profile of the role.

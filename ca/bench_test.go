@@ -55,7 +55,8 @@ func BenchmarkIssue(b *testing.B) {
 	}
 }
 
-// Must pay: one P-256 verification, of the leaf; that the issuing CA is the root's is known after the first.
+// Must pay: one P-256 verification, of the leaf; that the issuing CA is the root's is known after
+// the first.
 func BenchmarkVerifyChain(b *testing.B) {
 	c := newCluster(b, now)
 	chain := c.issue(b, ca.RoleWorker, "default", warden.LeafTTLDefault, now)

@@ -1,34 +1,41 @@
-// Package ca is Warden's certificate authority: it makes the root, issuing CAs and node leaves, vets certificate signing
-// requests, and verifies chains.
+// Package ca is Warden's certificate authority. It creates the root, issuing CAs and the leaves of
+// nodes, vets certificate signing requests (CSRs), and verifies chains.
 //
-// It does not decide who becomes a node (package tokens), who may do what (package policy), or whether a certificate's
-// node is still a member: that is the store's record, which every door asks after the chain has verified (I4). It keeps no
-// state but which issuing CAs a root was seen to have signed, does no I/O but drawing random bytes, and takes the time as an
-// argument.
+// It does not decide who becomes a node (package tokens) or who may do what (package policy). Nor
+// does it know whether a certificate's node is still a member; every door checks the node's record
+// for that after it has verified the chain (I4). The package's only state is a cache of the issuing
+// CAs that each root has signed. It does no I/O except to read random bytes, and takes the time as
+// an argument.
 //
-// Invariants: of a CSR only the public key is used (I1); a leaf is issued only from a Vetted, which only Vet makes and only
-// once; an issued leaf is known to verify under the root before it leaves Issue; whatever Verify accepts has exactly the shape of the
-// one profile that Issue makes.
+// Invariants:
+//   - Only the public key of a CSR is used (I1).
+//   - Every leaf is issued from a Vetted, which only Vet creates and which can be used once.
+//   - Issue returns only leaves that verify under the root.
+//   - Verify accepts only leaves with exactly the profile that Issue produces.
 //
-// It trusts crypto/x509 for parsing, signatures and path building, and the caller for the time and for the root.
+// The package trusts crypto/x509 for parsing, signatures and path building. It trusts the caller
+// for the time and the root.
 //
-// A chain is always leaf, issuing CA, root. The root is the trust anchor, and may itself be below other CAs of an organisation. Trust picks the root for a
-// chain while roots change.
+// A chain always consists of a leaf, an issuing CA and a root. The root is the trust anchor, and
+// may itself be signed by other CAs of an organisation. During a root rotation, Trust picks the
+// root for each chain.
 //
 // # Names
 //
-// A leaf has the subject CN = node ID, OU = role, O = cluster ID, one URI SAN spiffe://<cluster>/node/<id>, and its zone in
-// a non-critical extension:
+// A leaf has the subject CN = node ID, OU = role, O = cluster ID, and one URI SAN,
+// spiffe://<cluster>/node/<id>. Its zone is in a non-critical extension:
 //
 //	id-warden-zone OBJECT IDENTIFIER ::= { joint-iso-itu-t(2) uuid(25) 1463898692 zone(1) }
 //	Zone           ::= UTF8String (SIZE (1..63))
 //
-// The arc under 2.25 is a UUID's (ITU-T X.667) and needs no registration. Leaves are for client and server authentication, as the
-// SPIFFE X.509-SVID specification wants. Those of workers are for clients alone where a manager or the worker itself knows no other profile.
-// Under CAs that constrain DNS names, a leaf also has the DNS name <id>.<cluster>.invalid; dnsname.go
-// says why.
+// Arcs under 2.25 are UUIDs (ITU-T X.667) and need no registration. Leaves allow client and server
+// authentication, as the SPIFFE X.509-SVID specification requires. A worker's leaf allows only
+// client authentication if the worker or a manager is too old to accept both. Under CAs that
+// constrain DNS names, a leaf also has the DNS name <id>.<cluster>.invalid; dnsname.go explains
+// why.
 //
-// References: RFC 5280, RFC 2986 (CSR), RFC 7093 method 1 (key identifiers), the SPIFFE X.509-SVID specification.
+// References: RFC 5280, RFC 2986 (CSR), RFC 7093 method 1 (key identifiers), the SPIFFE X.509-SVID
+// specification.
 package ca
 
 import (
@@ -41,7 +48,7 @@ import (
 	"warden"
 )
 
-// Roles, as they stand in a leaf's OU. No operator leaf can be issued or verified yet.
+// The roles, as they appear in a leaf's OU. Leaves for operators cannot be issued or verified yet.
 const (
 	RoleManager  = "manager"
 	RoleWorker   = "worker"
@@ -54,7 +61,8 @@ const SerialBytes = 16
 // ZoneOID is id-warden-zone. Treat it as a constant.
 var ZoneOID = asn1.ObjectIdentifier{2, 25, 1463898692, 1}
 
-// Identity is what a verified leaf says of its holder. It proves the holder's key, not that the node is still a member.
+// Identity describes the holder of a verified leaf. It proves which key the node has, but not that
+// the node is still a member.
 type Identity struct {
 	ClusterID, NodeID, Role, Zone string
 	KeyHash                       [32]byte // SHA-256 of the leaf's SubjectPublicKeyInfo, DER
@@ -62,13 +70,14 @@ type Identity struct {
 	NotBefore, NotAfter           time.Time
 }
 
-// SPIFFEID returns the URI that stands in the node's leaf.
+// SPIFFEID returns the URI SAN of the node's leaf.
 func SPIFFEID(clusterID, nodeID string) string {
 	return (&url.URL{Scheme: "spiffe", Host: clusterID, Path: "/node/" + nodeID}).String()
 }
 
-// ParseChain parses DER certificates in the order given: at least one, at most ChainMax, each at most CertBytesMax and
-// without trailing bytes. It verifies nothing. Errors: CodeInvalid, CodeTooLarge.
+// ParseChain parses DER certificates in the given order, without verifying them. There must be 1 to
+// ChainMax certificates, each with at most CertBytesMax bytes and no trailing data. Errors:
+// CodeInvalid, CodeTooLarge.
 func ParseChain(ders [][]byte) ([]*x509.Certificate, error) {
 	const op = "parsing certificate chain"
 	if len(ders) == 0 {

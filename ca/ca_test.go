@@ -165,8 +165,10 @@ func TestI1CSRNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The random IDs may contain a short word by chance.
+	withoutIDs := strings.NewReplacer(c.id, "", req.NodeID, "").Replace(string(der))
 	for _, planted := range []string{"evil", "pci", ca.RoleManager, "10.9.8.7"} {
-		if bytes.Contains(der, []byte(planted)) {
+		if strings.Contains(withoutIDs, planted) {
 			t.Errorf("the leaf contains %q from the CSR", planted)
 		}
 	}

@@ -45,16 +45,17 @@ func HasOtherConstraints(c *x509.Certificate) bool {
 }
 
 // verifyUnder returns nil if a path leads from the leaf through some of the intermediates to the
-// anchor. With strict, directory-name constraints also count where they are not critical, as they
-// do in OpenSSL. Nodes do not verify strictly, because earlier versions ignored such constraints,
+// anchor. If strict is set, it also enforces non-critical constraints on directory names, as
+// OpenSSL does. Nodes do not verify strictly, because earlier versions ignored such constraints,
 // and a running cluster may violate them.
 func verifyUnder(leaf *x509.Certificate, intermediates []*x509.Certificate, anchor *x509.Certificate, at time.Time, strict bool) error {
 	strict = strict || HasOtherConstraints(anchor) || slices.ContainsFunc(intermediates, HasOtherConstraints)
 	paths, err := leaf.Verify(x509.VerifyOptions{
 		Roots:         poolOf(anchor),
 		Intermediates: poolOf(intermediates...),
-		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, // in every role's profile; profile checks the rest
-		CurrentTime:   at,
+		// Every role has this usage. The function profile checks the other usages.
+		KeyUsages:   []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		CurrentTime: at,
 	})
 	if err != nil || !strict {
 		return err
@@ -67,7 +68,8 @@ func verifyUnder(leaf *x509.Certificate, intermediates []*x509.Certificate, anch
 	return err
 }
 
-// poolOf returns a pool in which no name constraint counts as unhandled.
+// poolOf returns a pool of the certificates with their name constraints marked as handled, so that
+// crypto/x509 does not refuse them. checkOtherConstraints enforces those constraints instead.
 func poolOf(certs ...*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, c := range certs {
@@ -90,7 +92,8 @@ func checkOtherConstraints(path []*x509.Certificate) error {
 			return err
 		}
 		for j, c := range path[:i] {
-			if j > 0 && bytes.Equal(c.RawSubject, c.RawIssuer) { // RFC 5280 §6.1.3 exempts a self-issued CA
+			// RFC 5280 §6.1.3 exempts a self-issued CA
+			if j > 0 && bytes.Equal(c.RawSubject, c.RawIssuer) {
 				continue
 			}
 			var names []asn1.RawValue
@@ -154,7 +157,8 @@ func (n nameConstraints) check(name asn1.RawValue) error {
 	return nil
 }
 
-// parseDirectoryName returns a name whose values are all strings, with their white space folded.
+// parseDirectoryName parses a distinguished name and collapses the white space in its values. It
+// fails if a value is not a string.
 func parseDirectoryName(der []byte) (dn pkix.RDNSequence, ok bool) {
 	if rest, err := asn1.Unmarshal(der, &dn); err != nil || len(rest) > 0 {
 		return nil, false

@@ -16,19 +16,20 @@ type Revoked struct {
 	At     time.Time
 }
 
-// NewCRL returns the revocation list of a CA in DER, good for CRLTTL. Each list has a higher number than those that the CA signed earlier, by the clock. Errors:
-// CodeInvalid; CodeUnsupported for a CA that may sign none.
+// NewCRL signs a CA's revocation list and returns its DER. The list is valid for CRLTTL. Its number
+// is derived from the time, so later lists have higher numbers. Errors: CodeInvalid;
+// CodeUnsupported if the CA may not sign revocation lists.
 func NewCRL(issuerDER []byte, key crypto.Signer, revoked []Revoked, now time.Time) ([]byte, error) {
 	return signCRL(issuerDER, key, revoked, now, now, warden.CRLTTL)
 }
 
-// storedCRLTTL is the lifetime of a list whose signing key is seldom at hand. It is long, because
-// programs that check the list refuse all nodes once the list has expired. No revocation waits for
-// that long: each new issuing CA comes with a new list.
+// storedCRLTTL is the lifetime of a list whose signing key is rarely available. It is long, because
+// programs that check the list refuse all nodes once the list has expired. This does not delay
+// revocations, because each new issuing CA comes with a new list.
 const storedCRLTTL = 365 * 24 * time.Hour
 
-// NewStoredCRL is NewCRL for a list that the cluster stores because it cannot sign another one. The
-// list is good for a year, and is backdated as leaves are.
+// NewStoredCRL is like NewCRL, but for a list that the cluster stores because it cannot sign
+// another one. The list is valid for a year, and is backdated like a leaf.
 func NewStoredCRL(rootDER []byte, key crypto.Signer, revoked []Revoked, now time.Time) ([]byte, error) {
 	return signCRL(rootDER, key, revoked, now, now.Add(-warden.LeafBackdate), storedCRLTTL)
 }
@@ -53,7 +54,7 @@ func signCRL(issuerDER []byte, key crypto.Signer, revoked []Revoked, now, from t
 	return der, signingFailed(op, err)
 }
 
-// CRL is NewCRL of the issuing CA.
+// CRL signs the revocation list of the authority's issuing CA. See NewCRL.
 func (a *Authority) CRL(revoked []Revoked, now time.Time) ([]byte, error) {
 	return NewCRL(a.issuing.Raw, a.key, revoked, now)
 }

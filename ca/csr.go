@@ -8,15 +8,16 @@ import (
 	"warden"
 )
 
-// CSR is a certificate signing request whose signature holds. Only ParseCSR makes one. It has no names: of a request only
-// the public key is used (I1).
+// CSR is a certificate signing request with a verified signature. Only ParseCSR creates one. It
+// holds no names, because only the public key of a request is used (I1).
 type CSR struct {
 	Public  crypto.PublicKey
 	KeyHash [32]byte // SHA-256 of the SubjectPublicKeyInfo, DER
-	proven  bool     // ParseCSR made it: Vet takes no other
+	proven  bool     // set by ParseCSR; Vet refuses a CSR without it
 }
 
-// NewCSR returns a certificate signing request for the key with an empty subject, DER. ParseCSR is its inverse.
+// NewCSR returns the DER of a certificate signing request for the key, with an empty subject.
+// ParseCSR is its inverse.
 func NewCSR(key crypto.Signer) ([]byte, error) {
 	const op = "creating a CSR"
 	if err := checkPublic(key.Public()); err != nil {
@@ -29,10 +30,12 @@ func NewCSR(key crypto.Signer) ([]byte, error) {
 	return der, nil
 }
 
-// ParseCSR accepts a DER request of at most CSRBytesMax bytes with nothing after it, with a P-256, P-384 or Ed25519 key in
-// its canonical form and a signature by that key. Subject, SANs, extensions and attributes are ignored. Cost: one signature
-// check, made only after the size and the kind of key have been judged. Errors: CodeTooLarge, CodeInvalid, CodeUnauthentic
-// for a signature that does not hold.
+// ParseCSR parses and verifies a DER request of at most CSRBytesMax bytes without trailing data.
+// The request must have a canonically encoded P-256, P-384 or Ed25519 key, and be signed by that
+// key. Its subject, SANs, extensions and attributes are ignored.
+//
+// Cost: one signature check, after the size and the key type have been checked. Errors:
+// CodeTooLarge; CodeInvalid; CodeUnauthentic for an invalid signature.
 func ParseCSR(der []byte) (*CSR, error) {
 	const op = "parsing CSR"
 	if len(der) > warden.CSRBytesMax {

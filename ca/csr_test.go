@@ -50,8 +50,8 @@ func request(t *testing.T, key crypto.Signer, template *x509.CertificateRequest)
 	return der
 }
 
-// TestCSRAttacks pins what ParseCSR refuses, and with which code. The classes are those of the CSR advisories of other CAs
-// (OpenBao GHSA-g892, SPIRE 1.14.6) and RFC 2986.
+// TestCSRAttacks pins what ParseCSR refuses, and with which code. The classes are those of the CSR
+// advisories of other CAs (OpenBao GHSA-g892, SPIRE 1.14.6) and RFC 2986.
 func TestCSRAttacks(t *testing.T) {
 	p256, _ := ca.NewKey()
 	p224, _ := ecdsa.GenerateKey(elliptic.P224(), rand.Reader)
@@ -128,8 +128,8 @@ func withSHA1(t *testing.T, der []byte) []byte {
 	return out
 }
 
-// withLongKey makes a CSR whose signature holds and whose SubjectPublicKeyInfo has an element too many, which encoding/asn1
-// skips: a second spelling of the same key, with another hash.
+// withLongKey makes a CSR whose signature holds and whose SubjectPublicKeyInfo has an element too
+// many, which encoding/asn1 skips: a second spelling of the same key, with another hash.
 func withLongKey(t *testing.T, key crypto.Signer) []byte {
 	t.Helper()
 	marshal := func(v any) []byte {
@@ -163,7 +163,8 @@ func withLongKey(t *testing.T, key crypto.Signer) []byte {
 	}{asn1.RawValue{FullBytes: tbs}, pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 2}}, asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}})
 }
 
-// TestRSAOfAnySize: the kind of key is judged before its signature, which would be costly for a huge one.
+// TestRSAOfAnySize: the kind of key is judged before its signature, which would be costly for a
+// huge one.
 func TestRSAOfAnySize(t *testing.T) {
 	for _, bits := range []uint{512, 16_384} {
 		var csr struct {

@@ -10,12 +10,12 @@ import (
 	"warden"
 )
 
-// Under a root that Warden did not make, the issuing CA permits only DNS names below "invalid".
-// GnuTLS takes the common name of a server certificate for a DNS name unless the certificate has a
-// real one, and so it refuses a leaf whose common name is a node ID. No constraint admits all node
-// IDs and keeps the hosts of the organisation out. So the leaf gets a DNS name that is permitted.
+// Under a root that Warden did not create, the issuing CA permits only DNS names below "invalid".
+// If a server certificate has no DNS name, GnuTLS treats its common name as one, and so it refuses
+// a leaf whose common name is a node ID. No constraint can permit all node IDs and still exclude
+// the organisation's hosts. The leaf therefore gets a DNS name that the constraint permits.
 
-// reservedDomain never exists (RFC 6761 §6.4).
+// reservedDomain is a top-level domain that is guaranteed not to exist (RFC 6761 §6.4).
 const reservedDomain = "invalid"
 
 func dnsName(clusterID, nodeID string) string {

@@ -14,20 +14,27 @@ import (
 	"warden"
 )
 
-// A handover is a self-signed certificate by which a key names a successor. It lets a node that was away follow what changed meanwhile. It is a
-// certificate so that it travels in the TLS handshake, behind the chain. Its times mean nothing. It has one of two critical extensions:
+// A handover is a self-signed certificate in which a key names a successor. It lets a node that was
+// offline follow the changes of roots and keys that it missed. It has the form of a certificate so
+// that it can be sent in the TLS handshake, after the chain. Its validity period is ignored. It has
+// one of two critical extensions, each with an OCTET STRING:
 //
-//	id-warden-next-root { 2 25 1463898692 2 }  by an issuing CA: OCTET STRING, SHA-256 of the next root's DER. The issuing CA and its root follow it.
-//	id-warden-next-key  { 2 25 1463898692 3 }  by a manager's key: OCTET STRING, SHA-256 of the SubjectPublicKeyInfo of its next key
+//   - id-warden-next-root { 2 25 1463898692 2 } holds the SHA-256 of the next root's DER. An
+//     issuing CA signs this handover. That CA and its root follow it in the handshake.
+//   - id-warden-next-key { 2 25 1463898692 3 } holds the SHA-256 of the SubjectPublicKeyInfo of a
+//     manager's next key. The manager's previous key signs this handover.
 //
-// The issuing CA signs and not the root, because the cluster always has that key, and the root's may be lost or belong to others. A node that believes a
-// handover would have taken its signer for a manager anyway, with one exception: it also believes an issuing CA that has expired while the node was away.
+// The issuing CA signs instead of the root because the cluster always has the issuing key, while
+// the root key may be lost or belong to someone else. A handover gives its signer no new power,
+// because a node that accepts it would also have accepted the signer as a manager. The one
+// exception is that the node also accepts an issuing CA that expired while the node was offline.
 var (
 	nextRootOID = asn1.ObjectIdentifier{2, 25, 1463898692, 2}
 	nextKeyOID  = asn1.ObjectIdentifier{2, 25, 1463898692, 3}
 )
 
-// presentedMax bounds the certificates of a handshake: a chain, and the handovers of roots and of keys.
+// presentedMax limits the number of certificates in a handshake: a chain, three certificates for
+// each root handover, and one for each key handover.
 const presentedMax = warden.ChainMax + 3*warden.HandoversMax + warden.HandoversMax
 
 // HandOverRoot returns the handover from this authority's root to the next one.
@@ -51,7 +58,8 @@ func isHandover(c *x509.Certificate) bool {
 	return slices.ContainsFunc(c.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(nextRootOID) || e.Id.Equal(nextKeyOID) })
 }
 
-// successor returns what c names, if it is a handover of the kind and its own key has signed it.
+// successor returns the hash that the handover c names. ok is true only if c is a handover of the
+// given kind and is signed by its own key.
 func successor(c *x509.Certificate, kind asn1.ObjectIdentifier) (next [32]byte, ok bool) {
 	for _, e := range c.Extensions {
 		if sum, ok := bytes.CutPrefix(e.Value, []byte{asn1.TagOctetString, sha256.Size}); ok && len(sum) == sha256.Size && e.Id.Equal(kind) {
@@ -61,7 +69,8 @@ func successor(c *x509.Certificate, kind asn1.ObjectIdentifier) (next [32]byte, 
 	return next, false
 }
 
-// followRoots returns the last certificate of the chain if it is the newest root that is trusted, or handovers lead to it from there; else nil.
+// followRoots returns the last certificate of the chain if that is the newest trusted root, or if
+// valid handovers lead to it from the newest trusted root. Otherwise it returns nil.
 func (p Presented) followRoots() *x509.Certificate {
 	leaf, err := profile(p.Chain[0])
 	if err != nil {
@@ -70,7 +79,7 @@ func (p Presented) followRoots() *x509.Certificate {
 	at := sha256.Sum256(p.trust.Root.Raw)
 	for h := p.handovers; len(h) >= 3; h = h[3:] {
 		handover, issuing, root := h[0], h[1], h[2]
-		if sha256.Sum256(root.Raw) != at { // one that this node has followed before
+		if sha256.Sum256(root.Raw) != at { // this node has already followed this handover
 			continue
 		}
 		if !bytes.Equal(handover.RawSubjectPublicKeyInfo, issuing.RawSubjectPublicKeyInfo) || isDistrusted(issuing, p.trust.Distrusted) ||
@@ -89,7 +98,7 @@ func (p Presented) followRoots() *x509.Certificate {
 	return nil
 }
 
-// Succeeds reports whether the key is one of the pinned ones, or handovers lead to it from one.
+// Succeeds reports whether key is pinned, or the presented handovers lead to it from a pinned key.
 func (p Presented) Succeeds(pinned [][32]byte, key [32]byte) bool {
 	for _, h := range p.handovers {
 		if slices.Contains(pinned, key) || !slices.Contains(pinned, sha256.Sum256(h.RawSubjectPublicKeyInfo)) {

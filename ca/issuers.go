@@ -10,28 +10,35 @@ import (
 	"time"
 )
 
-// issuersMax bounds how many issuing CAs are remembered. A cluster has one in use, and one per rotation in the last leaf life.
+// issuersMax limits the number of cached issuing CAs. A cluster uses its current issuing CA, and
+// one more for each rotation within the lifetime of a leaf.
 const issuersMax = 64
 
-// knownIssuers is shared by all of the process: what it holds are facts about bytes.
+// knownIssuers is shared by the whole process. That is safe because its entries depend only on the
+// bytes of the certificates.
 var knownIssuers issuers
 
-// issuers remembers issuing CAs that were found to be signed by a root, both by the hash of their DER, so that the one
-// signature that is the same in every chain is checked once. It remembers nothing that depends on the time, on a list of
-// distrusted issuers, or on a leaf, and only pairs whose certificates have none of the extensions that narrow what may stand
-// below (usages, names, policies): for these, a path that ends at the issuing CA is judged as the path that ends at the root
-// is, but for the root's own validity. Nobody can fill it but who has a root's key. Safe for concurrent use.
+// issuers caches which issuing CAs a root has signed, so that this signature, which is the same in
+// every chain, is checked only once. The cache is keyed by the DER hashes of both certificates.
+// Nothing in it depends on the time, on the list of distrusted issuers, or on a leaf.
+//
+// A pair is cached only if neither certificate has an extension that constrains usages, names or
+// policies. For such a pair, verifying a leaf up to the issuing CA gives the same result as
+// verifying it up to the root, apart from the root's validity period.
+//
+// Only the holder of a root's key can fill the cache. Safe for concurrent use.
 type issuers struct {
-	mu    sync.RWMutex // guards known; held across no signature check
+	mu    sync.RWMutex // guards known; never held during a signature check
 	known map[issuerKey]*issuer
 }
 
 type issuerKey struct{ root, issuing [sha256.Size]byte }
 
-type issuer struct{ pool *x509.CertPool } // of it alone
+type issuer struct{ pool *x509.CertPool } // pool contains only the issuing CA
 
-// verify reports whether leaf is valid at a time under an issuing CA among others that is known under root and not
-// distrusted. false says nothing: verifyPath has to judge.
+// verify reports whether leaf is valid at the given time under one of the CAs in others. That CA
+// must be cached for root and must not be distrusted. A result of false is inconclusive, and the
+// caller must fall back to verifyPath.
 func (k *issuers) verify(leaf *x509.Certificate, others []*x509.Certificate, root *x509.Certificate, at time.Time, distrusted [][32]byte) bool {
 	if at.Before(root.NotBefore) || at.After(root.NotAfter) {
 		return false
@@ -60,7 +67,7 @@ func (k *issuers) find(issuing, root *x509.Certificate) *issuer {
 	return k.known[key]
 }
 
-// learn remembers those of the certificates that are plain issuing CAs under root.
+// learn caches each certificate that is an unconstrained issuing CA signed by root.
 func (k *issuers) learn(certs []*x509.Certificate, root *x509.Certificate) {
 	for _, c := range certs {
 		if !bytes.Equal(c.RawIssuer, root.RawSubject) || bytes.Equal(c.Raw, root.Raw) || !plainCA(c, 0) || !plainCA(root, 1) || c.CheckSignatureFrom(root) != nil {
@@ -77,7 +84,8 @@ func (k *issuers) learn(certs []*x509.Certificate, root *x509.Certificate) {
 	}
 }
 
-// What a CA certificate of ours has, and nothing else does where it matters here.
+// plainExtensions are the extensions of the CA certificates that Warden creates under its own root.
+// A CA with any other extension is not cached.
 var plainExtensions = []asn1.ObjectIdentifier{
 	{2, 5, 29, 14}, // subject key identifier
 	{2, 5, 29, 15}, // key usage
@@ -85,7 +93,8 @@ var plainExtensions = []asn1.ObjectIdentifier{
 	{2, 5, 29, 35}, // authority key identifier
 }
 
-// plainCA reports whether c may sign certificates with so many CAs below it, and says nothing else of what is below.
+// plainCA reports whether c may sign certificates, allows the given number of CAs below it, and has
+// no other constraints.
 func plainCA(c *x509.Certificate, below int) bool {
 	for _, e := range c.Extensions {
 		if !slices.ContainsFunc(plainExtensions, e.Id.Equal) {

@@ -36,7 +36,8 @@ func caUnder(t *testing.T, template, parent *x509.Certificate, parentKey crypto.
 	return cert, key
 }
 
-// TestVerdictsAreNotRemembered: that an issuing CA is known changes no verdict, whatever is wrong with the rest.
+// TestVerdictsAreNotRemembered: that an issuing CA is known changes no verdict, whatever is wrong
+// with the rest.
 func TestVerdictsAreNotRemembered(t *testing.T) {
 	id, other := warden.NewID(), newCluster(t, now)
 	root := func(change func(*x509.Certificate)) *x509.Certificate {
@@ -103,7 +104,8 @@ func TestVerdictsAreNotRemembered(t *testing.T) {
 		_, err = ca.Verify(chain, r, o)
 		wantCode(t, tt.name+", at first", err, tt.want)
 
-		_, err = ca.Verify(chain, r, ca.VerifyOptions{Now: now.Add(20 * time.Minute)}) // what can be learnt is, by a chain that holds
+		// what can be learnt is, by a chain that holds
+		_, err = ca.Verify(chain, r, ca.VerifyOptions{Now: now.Add(20 * time.Minute)})
 		if known := ca.KnownIssuers() == 1; known != (err == nil) || tt.known && !known {
 			t.Errorf("%s: known = %v after %v", tt.name, known, err)
 		}
@@ -171,7 +173,8 @@ func (l liar) Sign(r io.Reader, digest []byte, o crypto.SignerOpts) ([]byte, err
 	return sig, err
 }
 
-// TestIssueChecksItsSignature: a token that signs badly, or by another key than it said at first, issues nothing.
+// TestIssueChecksItsSignature: a token that signs badly, or by another key than it said at first,
+// issues nothing.
 func TestIssueChecksItsSignature(t *testing.T) {
 	c := newCluster(t, now)
 	another, _ := ca.NewKey()
@@ -204,7 +207,8 @@ func (s swapped) Sign(r io.Reader, digest []byte, o crypto.SignerOpts) ([]byte, 
 	return s.signs.Sign(r, digest, o)
 }
 
-// TestVetTakesParsedCSRs: one that ParseCSR made is as good as its bytes; one that somebody else made is not.
+// TestVetTakesParsedCSRs: one that ParseCSR made is as good as its bytes; one that somebody else
+// made is not.
 func TestVetTakesParsedCSRs(t *testing.T) {
 	c := newCluster(t, now)
 	der, key := newCSR(t)

@@ -13,9 +13,10 @@ import (
 	"warden"
 )
 
-// NewIssuing makes an issuing CA under the root and its key: valid for IssuingTTL but never longer than the root, path
-// length 0. Each generation has a subject and a key identifier of its own, so that path building never has to choose by
-// trying. Errors: CodeInvalid; CodeWrongCluster where the root is another cluster's; CodeExpired past the root's end.
+// NewIssuing creates an issuing CA under the root, and its key. The CA has path length 0 and is
+// valid for IssuingTTL, but never longer than the root. Each generation has its own subject and key
+// identifier, so that path building never has to try several candidates. Errors: CodeInvalid;
+// CodeWrongCluster if the root belongs to another cluster; CodeExpired if the root has expired.
 func NewIssuing(rootDER []byte, rootKey crypto.Signer, clusterID string, generation uint64, now time.Time) (certDER []byte, key crypto.Signer, err error) {
 	if key, err = NewKey(); err != nil {
 		return nil, nil, err
@@ -24,7 +25,7 @@ func NewIssuing(rootDER []byte, rootKey crypto.Signer, clusterID string, generat
 	return certDER, key, err
 }
 
-// SignIssuing is NewIssuing for a key that exists.
+// SignIssuing is like NewIssuing, but uses an existing key.
 func SignIssuing(rootDER []byte, rootKey crypto.Signer, clusterID string, generation uint64, pub crypto.PublicKey, now time.Time) ([]byte, error) {
 	op := fmt.Sprintf("creating issuing CA of generation %d", generation)
 	t, err := issuingTemplate(clusterID, generation, pub, now)
@@ -34,7 +35,8 @@ func SignIssuing(rootDER []byte, rootKey crypto.Signer, clusterID string, genera
 	return signIssuing(op, rootDER, rootKey, clusterID, t, now)
 }
 
-// CrossSign returns a second certificate of an issuing CA, under another root: with it, the same leaves verify under that root. Errors: those of NewIssuing.
+// CrossSign returns a second certificate for an issuing CA, signed by another root. With that
+// certificate, the CA's leaves also verify under the other root. Errors: those of NewIssuing.
 func CrossSign(rootDER []byte, rootKey crypto.Signer, clusterID string, issuingDER []byte, now time.Time) ([]byte, error) {
 	const op = "cross-signing the issuing CA"
 	issuing, err := parseCert(issuingDER)
@@ -49,7 +51,8 @@ func CrossSign(rootDER []byte, rootKey crypto.Signer, clusterID string, issuingD
 	return signIssuing(op, rootDER, rootKey, clusterID, t, now)
 }
 
-// signIssuing signs the template. Under a root that Warden did not make, the certificate is constrained to the names of the cluster.
+// signIssuing signs the template. Under a root that Warden did not make, the certificate is
+// constrained to the names of the cluster.
 func signIssuing(op string, rootDER []byte, rootKey crypto.Signer, clusterID string, t *x509.Certificate, now time.Time) ([]byte, error) {
 	root, err := parseCert(rootDER)
 	if err != nil {
@@ -83,14 +86,17 @@ func issuingTemplate(clusterID string, generation uint64, pub crypto.PublicKey, 
 	return t, nil
 }
 
-// constrain permits only the SPIFFE IDs of the cluster. A form of name without a constraint would be free (RFC 5280 §4.2.1.10).
+// constrain adds name constraints that permit only the SPIFFE IDs of the cluster. It must constrain
+// DNS names, mail addresses and IP addresses too, because a form of name without a constraint is
+// unrestricted (RFC 5280 §4.2.1.10).
 func constrain(t *x509.Certificate, clusterID string) {
 	t.PermittedDNSDomainsCritical = true
 	t.PermittedURIDomains, t.PermittedDNSDomains, t.PermittedEmailAddresses = []string{clusterID}, []string{reservedDomain}, []string{reservedDomain}
 	t.ExcludedIPRanges = []*net.IPNet{{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, {IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}}
 }
 
-// IssuingCSR returns the request for the certificate of an issuing CA, DER. It asks for the extensions that SignIssuing gives it under a foreign root.
+// IssuingCSR returns the DER of a CSR for an issuing CA. The CSR asks for the extensions that
+// SignIssuing would set under a root that Warden did not create.
 func IssuingCSR(clusterID string, generation uint64, key crypto.Signer, now time.Time) ([]byte, error) {
 	const op = "creating the CSR of the issuing CA"
 	t, err := issuingTemplate(clusterID, generation, key.Public(), now)
@@ -98,7 +104,9 @@ func IssuingCSR(clusterID string, generation uint64, key crypto.Signer, now time
 		return nil, warden.Wrap(op, err)
 	}
 	constrain(t, clusterID)
-	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key) // crypto/x509 encodes these extensions for certificates only
+	// crypto/x509 encodes these extensions only for certificates, so copy them from a throwaway
+	// certificate.
+	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
@@ -110,8 +118,9 @@ func IssuingCSR(clusterID string, generation uint64, key crypto.Signer, now time
 	return der, warden.Recode(warden.CodeInternal, op, err)
 }
 
-// issuesFor reports whether a certificate that the root has signed may issue for the cluster. A root that Warden did not make also signs for others, and
-// maybe for other clusters: under it, only a CA counts that is constrained to this cluster.
+// issuesFor reports whether a certificate that the root has signed may issue leaves for the
+// cluster. A root that Warden did not create also signs other CAs, possibly those of other
+// clusters. Under such a root, the CA must have a name constraint for this cluster.
 func issuesFor(issuing, root *x509.Certificate, clusterID string) bool {
 	if cluster, err := ClusterOf(root); err == nil {
 		return issuing.IsCA && cluster == clusterID
@@ -119,7 +128,8 @@ func issuesFor(issuing, root *x509.Certificate, clusterID string) bool {
 	return issuing.IsCA && slices.Equal(issuing.PermittedURIDomains, []string{clusterID}) && !bytes.Equal(issuing.RawSubject, root.RawSubject)
 }
 
-// CheckIssuing returns nil if the cluster can work with this root, issuing CA and key from now on. It tries them on a leaf. Errors: those of ParseRoot.
+// CheckIssuing returns nil if the cluster can use this root, issuing CA and key at the time now. It
+// issues and verifies trial leaves to be sure. Errors: those of ParseRoot.
 func CheckIssuing(clusterID string, rootDER, issuingDER []byte, key crypto.Signer, now time.Time) error {
 	const op = "checking the certificate of the issuing CA"
 	root, err := ParseRoot(rootDER, now)
@@ -154,7 +164,8 @@ func CheckIssuing(clusterID string, rootDER, issuingDER []byte, key crypto.Signe
 	return warden.Recode(warden.CodeInvalid, "trying the issuing CA on a certificate", tryIssuing(clusterID, root, issuing, key, now))
 }
 
-// tryIssuing finds whatever else the two certificates forbid: usages, names, unknown extensions.
+// tryIssuing issues and verifies trial leaves. This detects any other obstacle in the two CA
+// certificates, such as restricted usages, name constraints or unknown extensions.
 func tryIssuing(clusterID string, root, issuing *x509.Certificate, key crypto.Signer, now time.Time) error {
 	a, err := New(clusterID, root.Raw, issuing.Raw, key)
 	if err != nil {
@@ -172,8 +183,10 @@ func tryIssuing(clusterID string, root, issuing *x509.Certificate, key crypto.Si
 	return nil
 }
 
-// SortChain sorts certificates that came in any order. It returns the one that has signed no other, followed by its issuer, that one's issuer and so on, as
-// far as they are there. Errors: CodeInvalid unless they make one chain; CodeTooLarge; CodeExpired and CodeClock of any of them.
+// SortChain sorts certificates into a chain. The result begins with the certificate that has signed
+// no other, and continues with each issuer for as far as certs contains them. Errors: CodeInvalid
+// unless the certificates form one chain; CodeTooLarge; CodeExpired or CodeClock if any of them is
+// not valid at now.
 func SortChain(certs []*x509.Certificate, now time.Time) ([]*x509.Certificate, error) {
 	const op, most = "sorting the certificates", 16
 	if len(certs) > most {

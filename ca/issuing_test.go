@@ -87,7 +87,8 @@ func TestCheckIssuing(t *testing.T) {
 	}
 }
 
-// TestOthersUnderTheRoot: neither an organisation's CA nor its other CAs make a node by signing a certificate that looks like one.
+// TestOthersUnderTheRoot: neither an organisation's CA nor its other CAs make a node by signing a
+// certificate that looks like one.
 func TestOthersUnderTheRoot(t *testing.T) {
 	id, rootKey := warden.NewID(), got(ca.NewKey())
 	e := eraUnder(id, orgRoot(rootKey, nil), rootKey)

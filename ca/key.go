@@ -13,7 +13,7 @@ import (
 	"warden"
 )
 
-// NewKey returns a new P-256 key. It stays on the host it was made on (I3).
+// NewKey returns a new P-256 key. A node's key never leaves the host that created it (I3).
 func NewKey() (crypto.Signer, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -22,8 +22,8 @@ func NewKey() (crypto.Signer, error) {
 	return key, nil
 }
 
-// MarshalKey returns the key as PKCS #8 DER, in clear: the caller seals it. ParseKey is its inverse. Errors: CodeInvalid
-// for a key that is not in memory or not of an allowed kind.
+// MarshalKey returns the key as unencrypted PKCS #8 DER, which the caller must seal. ParseKey is
+// its inverse. Errors: CodeInvalid if the key is not in memory or its type is not allowed.
 func MarshalKey(key crypto.Signer) ([]byte, error) {
 	const op = "marshalling key"
 	if err := checkPublic(key.Public()); err != nil {
@@ -31,13 +31,13 @@ func MarshalKey(key crypto.Signer) ([]byte, error) {
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		// The cause names a Go type at most.
+		// err is dropped, because it would add at most the name of a Go type.
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the key cannot be exported")
 	}
 	return der, nil
 }
 
-// ParseKey is the inverse of MarshalKey. Errors: CodeInvalid; the text holds nothing of the key.
+// ParseKey is the inverse of MarshalKey. Errors: CodeInvalid. No error quotes the key.
 func ParseKey(der []byte) (crypto.Signer, error) { return parseKey(der, checkPublic) }
 
 func parseKey(der []byte, allowed func(crypto.PublicKey) error) (crypto.Signer, error) {
@@ -56,8 +56,8 @@ func parseKey(der []byte, allowed func(crypto.PublicKey) error) (crypto.Signer, 
 	return key, nil
 }
 
-// KeyHash returns the SHA-256 of pub's SubjectPublicKeyInfo, DER. Errors: CodeInvalid for a key of a kind that is not
-// allowed.
+// KeyHash returns the SHA-256 of the DER of pub's SubjectPublicKeyInfo. Errors: CodeInvalid if the
+// key type is not allowed.
 func KeyHash(pub crypto.PublicKey) ([32]byte, error) {
 	spki, err := marshalPublic(pub)
 	if err != nil {
@@ -94,8 +94,8 @@ func checkPublic(pub crypto.PublicKey) error {
 	return warden.Hint(warden.Errorf(warden.CodeInvalid, "checking public key", "keys of type %T are not allowed", pub), hint)
 }
 
-// canonicalKey refuses a SubjectPublicKeyInfo that is not the one spelling of its key, so that a hash of the key and a hash
-// of the bytes are the same. It returns the hash.
+// canonicalKey returns the SHA-256 of spki. It refuses any encoding of pub other than the canonical
+// one, so that the result always equals KeyHash(pub).
 func canonicalKey(pub crypto.PublicKey, spki []byte) ([32]byte, error) {
 	canonical, err := marshalPublic(pub)
 	if err != nil {

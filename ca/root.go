@@ -16,13 +16,13 @@ import (
 	"warden"
 )
 
-// Bits of an RSA key of a root. crypto/tls refuses a chain with a larger one.
+// The allowed sizes of a root's RSA key. crypto/tls refuses a chain with a larger key.
 const (
 	rsaBitsMin = 2048
 	rsaBitsMax = 8192
 )
 
-// NewRoot makes a self-signed root for the cluster, valid for CATTL, and its key.
+// NewRoot creates a self-signed root for the cluster, and its key. The root is valid for CATTL.
 func NewRoot(clusterID string, now time.Time) (certDER []byte, key crypto.Signer, err error) {
 	if key, err = NewKey(); err != nil {
 		return nil, nil, err
@@ -31,7 +31,7 @@ func NewRoot(clusterID string, now time.Time) (certDER []byte, key crypto.Signer
 	return certDER, key, err
 }
 
-// SignRoot is NewRoot for a key that exists. Errors: CodeInvalid; those of the key.
+// SignRoot is like NewRoot, but uses an existing key. Errors: CodeInvalid; the errors of key.Sign.
 func SignRoot(clusterID string, key crypto.Signer, now time.Time) ([]byte, error) {
 	const op = "creating the root CA"
 	if !warden.ValidID(clusterID) {
@@ -49,7 +49,8 @@ func SignRoot(clusterID string, key crypto.Signer, now time.Time) ([]byte, error
 	return der, signingFailed(op, err)
 }
 
-// signingFailed keeps the code of an error that the key gave.
+// signingFailed wraps an error from signing. It keeps the code that the signer gave the error, and
+// otherwise uses CodeInvalid.
 func signingFailed(op string, err error) error {
 	if _, ok := errors.AsType[*warden.Error](err); ok {
 		return warden.Wrap(op, err)
@@ -57,8 +58,8 @@ func signingFailed(op string, err error) error {
 	return warden.Recode(warden.CodeInvalid, op, err)
 }
 
-// ParseRoot returns the certificate if a cluster can have it for its root from now on. It need not be self-signed. Errors: CodeInvalid, CodeTooLarge,
-// CodeExpired, CodeClock.
+// ParseRoot parses a certificate and checks that it can serve as a cluster's root at the time now.
+// It need not be self-signed. Errors: CodeInvalid, CodeTooLarge, CodeExpired, CodeClock.
 func ParseRoot(der []byte, now time.Time) (*x509.Certificate, error) {
 	const op = "checking the root certificate"
 	root, err := parseCert(der)
@@ -77,7 +78,7 @@ func ParseRoot(der []byte, now time.Time) (*x509.Certificate, error) {
 	return root, checkCATime(op, root, now)
 }
 
-// checkCATime is checkTime for a certificate that an operator brings.
+// checkCATime is like checkTime, but its hint suits a certificate that an operator has supplied.
 func checkCATime(op string, c *x509.Certificate, now time.Time) error {
 	if err := checkTime(op, c, now, 0); err != nil {
 		return warden.Hint(err, "check the clock of this host; if it is right, use a certificate that is valid today")
@@ -103,7 +104,7 @@ func checkRootKey(pub crypto.PublicKey) error {
 	return nil
 }
 
-// ParseRootKey is ParseKey for the kinds of key that a root may have.
+// ParseRootKey is like ParseKey, but accepts all key types that a root may have.
 func ParseRootKey(der []byte) (crypto.Signer, error) { return parseKey(der, checkRootKey) }
 
 // ClusterOf returns the cluster ID in the subject of a CA that Warden made. Errors: CodeInvalid.
@@ -114,7 +115,7 @@ func ClusterOf(c *x509.Certificate) (string, error) {
 	return c.Subject.Organization[0], nil
 }
 
-// nameOf returns what messages call a certificate.
+// nameOf returns the certificate's name for use in messages.
 func nameOf(c *x509.Certificate) string {
 	if c.Subject.CommonName == "" {
 		return warden.Clip(c.Subject.String())
@@ -134,7 +135,7 @@ func caTemplate(name, clusterID string, pub crypto.PublicKey, now time.Time, ttl
 		Subject: pkix.Name{
 			CommonName:   name,
 			Organization: []string{clusterID},
-			SerialNumber: hex.EncodeToString(hash[:8]), // a subject of its own for each key
+			SerialNumber: hex.EncodeToString(hash[:8]), // gives each key a distinct subject
 		},
 		NotBefore:             now.Add(-warden.LeafBackdate),
 		NotAfter:              now.Add(ttl),

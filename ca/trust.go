@@ -12,22 +12,26 @@ import (
 	"warden"
 )
 
-// Trust is what a node judges the chains of other nodes by.
+// Trust holds the roots and distrusted issuers with which a node verifies the chains of other
+// nodes.
 type Trust struct {
-	ClusterID  string            // empty: any cluster under Root
+	ClusterID  string            // if empty, any cluster under Root is accepted
 	Root       *x509.Certificate // the newest root that the node knows of
-	Old        []OldRoot         // the roots before it, the oldest first
+	Old        []OldRoot         // the earlier roots, oldest first
 	Distrusted [][32]byte        // see VerifyOptions
 }
 
 // OldRoot is a root that the cluster has replaced. All certificates are DER.
 type OldRoot struct {
 	Cert, Issuing []byte // the root, and its last issuing CA
-	Handover      []byte // by which that issuing CA names the next root
-	Left          bool   // the rotation has ended: a leaf under this root counts only with a key that is pinned
+	Handover      []byte // the handover in which Issuing names the next root
+	// Left is set once the rotation away from this root has ended. From then on, a leaf under this
+	// root is accepted only if its key is pinned.
+	Left bool
 }
 
-// Presented is what the other side of a handshake has sent, with the root to judge it by. Only Trust.Read makes one.
+// Presented holds the certificates that a peer has sent in a handshake, and the root to verify them
+// under. Only Trust.Read creates one.
 type Presented struct {
 	Chain []*x509.Certificate // without handovers
 	Root  *x509.Certificate
@@ -37,8 +41,10 @@ type Presented struct {
 	handovers []*x509.Certificate
 }
 
-// Read finds the root that the certificates claim to be under: one that t knows, or a newer one that handovers lead to. It is t.Root if there is none.
-// Nothing is known of the leaf before Verify. Cost: two signature checks for each root that t has missed.
+// Read finds the root that the certificates claim to be under. That is a root that t knows, or a
+// newer root that handovers lead to. If neither fits, Read chooses t.Root. The leaf remains
+// unverified until Verify is called. Cost: two signature checks for each root rotation that t has
+// missed.
 func (t Trust) Read(certs []*x509.Certificate) Presented {
 	p := Presented{Chain: certs, Root: t.Root, trust: t}
 	if i := slices.IndexFunc(certs, isHandover); i >= 0 && len(certs) <= presentedMax {
@@ -51,7 +57,9 @@ func (t Trust) Read(certs []*x509.Certificate) Presented {
 		p.Root = root
 		return p
 	}
-	// A root that was renewed has the key and the name of the one before it. So the root counts that the chain ends in, or else the newest that can have signed it.
+	// A renewed root has the same key and name as its predecessor, so signatures cannot tell them
+	// apart. Prefer the root that the chain ends in. Otherwise take the newest root that can have
+	// signed the chain.
 	leaf, issuing, last := p.Chain[0], p.Chain[1], p.Chain[len(p.Chain)-1]
 	if i := slices.IndexFunc(t.Old, func(o OldRoot) bool { return bytes.Equal(o.Cert, last.Raw) }); i >= 0 {
 		p.Root, p.Left = last, t.Old[i].Left
@@ -76,13 +84,15 @@ func signedBy(c, parent *x509.Certificate) bool {
 	return bytes.Equal(c.RawIssuer, parent.RawSubject) && c.CheckSignatureFrom(parent) == nil
 }
 
-// Verify is the function Verify under p.Root, for the cluster of the Trust. It accepts a distrusted issuer and a root that has left: the caller either has
-// the leaf's key pinned, or calls Current too.
+// Verify calls the package's Verify with p.Root and the cluster of the Trust. It accepts a
+// distrusted issuer and a retired root (see OldRoot.Left). The caller must therefore either find
+// the leaf's key pinned, or also call Current.
 func (p Presented) Verify(now time.Time, allowExpiredFor time.Duration) (Identity, error) {
 	return Verify(p.Chain, p.Root, VerifyOptions{ClusterID: p.trust.ClusterID, Now: now, AllowExpiredFor: allowExpiredFor})
 }
 
-// Current returns nil if the chain vouches for its leaf without a pin. Errors: those of the function Verify; CodeWrongRoot under a root that has left.
+// Current returns nil if the chain is acceptable even without a pinned key. Errors: those of the
+// package's Verify; CodeWrongRoot if the root is retired (see OldRoot.Left).
 func (p Presented) Current(now time.Time) error {
 	_, err := Verify(p.Chain, p.Root, VerifyOptions{ClusterID: p.trust.ClusterID, Now: now, DistrustedIssuers: p.trust.Distrusted})
 	if err == nil && p.Left {
@@ -91,24 +101,26 @@ func (p Presented) Current(now time.Time) error {
 	return err
 }
 
-// ErrRootLeft refuses a leaf under a root that has left.
+// ErrRootLeft is the error for a leaf under a retired root (see OldRoot.Left).
 var ErrRootLeft = warden.Errorf(warden.CodeWrongRoot, "verifying certificate chain", "the root CA of the certificate was replaced")
 
-// HasLeft reports whether the root is one that has left.
+// HasLeft reports whether root is retired: it was replaced, and that rotation has ended.
 func (t Trust) HasLeft(root *x509.Certificate) bool {
 	return slices.ContainsFunc(t.Old, func(o OldRoot) bool { return o.Left && bytes.Equal(o.Cert, root.Raw) })
 }
 
 const rootNameSuffix = ".root.warden.invalid"
 
-// RootName returns the TLS server name by which a client says that the root with this SHA-256 is the newest that it knows, and that it reads handovers.
+// RootName returns the TLS server name that a client sends to name the newest root that it knows.
+// hash is the SHA-256 of that root. The name also signals that the client understands handovers.
 func RootName(hash [32]byte) string { return hex.EncodeToString(hash[:16]) + rootNameSuffix }
 
 // IsRootName reports whether RootName made the name.
 func IsRootName(name string) bool { return strings.HasSuffix(name, rootNameSuffix) }
 
-// Handovers returns the certificates that lead a node from the root that it has named to the root of own, which is this node's chain. behind: the named
-// root is newer than that one.
+// Handovers returns the certificates that lead a peer from the root that it has named (see
+// RootName) to the root of own, which is this node's chain. behind reports that the peer's root is
+// newer than the root of own.
 func (t Trust) Handovers(name string, own [][]byte) (certs [][]byte, behind bool) {
 	if len(t.Old) == 0 || len(own) == 0 {
 		return nil, false

@@ -64,7 +64,8 @@ func parseAll(ders ...[][]byte) (certs []*x509.Certificate) {
 	return certs
 }
 
-// twin returns the certificate with the other ECDSA signature of the same bytes, which takes no key to make.
+// twin returns the certificate with the other ECDSA signature of the same bytes, which takes no key
+// to make.
 func twin(c *x509.Certificate) []byte {
 	var cert struct {
 		TBS, Algorithm asn1.RawValue
@@ -157,7 +158,8 @@ func TestSucceeds(t *testing.T) {
 	}
 }
 
-// TestRenewedRoot: a root gets a new certificate for its key, and a node comes back after the old one has expired. Both sides accept each other.
+// TestRenewedRoot: a root gets a new certificate for its key, and a node comes back after the old
+// one has expired. Both sides accept each other.
 func TestRenewedRoot(t *testing.T) {
 	id, key, then := warden.NewID(), got(ca.NewKey()), time.Now().AddDate(-1, 0, 0)
 	old := eraAt(id, orgRoot(key, func(c *x509.Certificate) { c.NotBefore, c.NotAfter = then, then.AddDate(0, 1, 0) }), key, then)

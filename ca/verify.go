@@ -12,19 +12,30 @@ import (
 	"warden"
 )
 
-// VerifyOptions says what Verify judges by. The zero value of the other fields is the strict choice; Now must be set.
+// VerifyOptions configures Verify. Now must be set; the other fields are optional.
 type VerifyOptions struct {
-	ClusterID         string // of the leaf; empty: any that the root vouches for
-	Now               time.Time
-	AllowExpiredFor   time.Duration // how long past its end the leaf is still taken; for doors that only renew
-	DistrustedIssuers [][32]byte    // issuing CAs that count no more, by the SHA-256 of their DER or of their SubjectPublicKeyInfo
+	// the cluster that the leaf must belong to; if empty, any under the root
+	ClusterID string
+	Now       time.Time
+	// AllowExpiredFor is how long after its expiry the leaf is still accepted. It is for doors at
+	// which an expired leaf can only be renewed.
+	AllowExpiredFor time.Duration
+	// DistrustedIssuers lists the issuing CAs to refuse, each by the SHA-256 of its DER or of its
+	// SubjectPublicKeyInfo.
+	DistrustedIssuers [][32]byte
 }
 
-// Verify checks that chain[0] is a leaf of Warden's profile, signed under root by way of the other certificates in chain,
-// of root's cluster, by no distrusted issuer, and valid at o.Now (both bounds count, RFC 5280 §4.1.2.5). The time is judged
-// last, so that CodeExpired and CodeClock are said of authentic leaves only; both carry both times. A chain may be at most
-// ChainMax long. Errors: CodeTooLarge, CodeUnauthentic, CodeWrongCluster, CodeRevoked for a distrusted issuer, CodeExpired,
-// CodeClock for a leaf that is not yet valid. Cost: one signature check, and another the first time that an issuing CA is seen.
+// Verify verifies the leaf chain[0] and returns its identity. The leaf must have Warden's profile,
+// chain up to root through the other certificates, and belong to root's cluster. Its issuer must
+// not be distrusted. It must be valid at o.Now, with both bounds inclusive (RFC 5280 §4.1.2.5). A
+// chain has at most ChainMax certificates.
+//
+// The time is checked last, so only an authentic leaf gets CodeExpired or CodeClock. Both errors
+// state the certificate's time and the current time.
+//
+// Errors: CodeTooLarge; CodeUnauthentic; CodeWrongCluster; CodeRevoked for a distrusted issuer;
+// CodeExpired; CodeClock for a leaf that is not valid yet. Cost: one signature check, and another
+// the first time that an issuing CA is seen.
 func Verify(chain []*x509.Certificate, root *x509.Certificate, o VerifyOptions) (Identity, error) {
 	const op = "verifying certificate chain"
 	if len(chain) == 0 || root == nil {
@@ -35,7 +46,9 @@ func Verify(chain []*x509.Certificate, root *x509.Certificate, o VerifyOptions) 
 	}
 	leaf := chain[0]
 	cluster, err := ClusterOf(root)
-	if err != nil { // the root signs for others, too: the one path that counts goes through an issuing CA of the leaf's cluster
+	// A root that Warden did not create also signs other CAs. Accept only the path through an
+	// issuing CA that is constrained to the leaf's cluster.
+	if err != nil {
 		if len(chain) < 2 || len(leaf.Subject.Organization) != 1 || !bytes.Equal(leaf.RawIssuer, chain[1].RawSubject) || !issuesFor(chain[1], root, leaf.Subject.Organization[0]) {
 			return Identity{}, warden.Errorf(warden.CodeUnauthentic, op, "the certificate is not from an issuing CA that is constrained to its cluster")
 		}
@@ -64,7 +77,8 @@ func Verify(chain []*x509.Certificate, root *x509.Certificate, o VerifyOptions) 
 	return id, nil
 }
 
-// verifyPath builds and judges the whole path from leaf to root, by way of others that are not distrusted.
+// verifyPath builds and verifies the whole path from leaf to root. It uses the certificates in
+// others as intermediates, unless they are distrusted.
 func verifyPath(op string, leaf *x509.Certificate, others []*x509.Certificate, root *x509.Certificate, cluster string, at time.Time, o VerifyOptions) error {
 	var intermediates, distrusted []*x509.Certificate
 	for _, c := range others {
@@ -87,8 +101,8 @@ func verifyPath(op string, leaf *x509.Certificate, others []*x509.Certificate, r
 	return refusal(op, err, leaf, cluster, o.Now)
 }
 
-// FindPinned returns the CA certificate in chain whose DER has the SHA-256 rootHash. It alone proves nothing of the leaf:
-// give the result to Verify. Errors: CodeWrongRoot.
+// FindPinned returns the CA certificate in chain whose DER has the SHA-256 rootHash. Finding it
+// proves nothing about the leaf, so pass the result to Verify. Errors: CodeWrongRoot.
 func FindPinned(chain []*x509.Certificate, rootHash [32]byte) (*x509.Certificate, error) {
 	for _, c := range chain {
 		if sha256.Sum256(c.Raw) == rootHash && c.IsCA && c.BasicConstraintsValid {
@@ -99,8 +113,8 @@ func FindPinned(chain []*x509.Certificate, rootHash [32]byte) (*x509.Certificate
 		"check the address; if it is right, the root may have been replaced: ask a manager of the cluster for a new token (wardenctl swarm join-token)")
 }
 
-// Read returns what the leaf says, without verifying anything of it but its shape: for display, and for a leaf that the
-// caller has from a place that it trusts. Errors: CodeInvalid.
+// Read returns the identity in a leaf. It checks only the leaf's profile, not its signature or
+// validity. Use it for display, or for a leaf from a trusted source. Errors: CodeInvalid.
 func Read(leaf *x509.Certificate) (Identity, error) { return profile(leaf) }
 
 // refusal turns an error of path building into a warden error.
@@ -127,7 +141,8 @@ func isDistrusted(c *x509.Certificate, distrusted [][32]byte) bool {
 	return len(distrusted) > 0 && (slices.Contains(distrusted, sha256.Sum256(c.Raw)) || slices.Contains(distrusted, sha256.Sum256(c.RawSubjectPublicKeyInfo)))
 }
 
-// checkTime judges now by the certificate's validity. Both bounds count.
+// checkTime checks that the certificate is valid at now, or expired at most grace ago. Both bounds
+// are inclusive.
 func checkTime(op string, c *x509.Certificate, now time.Time, grace time.Duration) error {
 	if now.Before(c.NotBefore) {
 		return warden.Hint(warden.Errorf(warden.CodeClock, op, "the certificate %q is valid from %s, the clock here says %s: it is at least %s behind the clock of the issuer",
@@ -141,7 +156,7 @@ func checkTime(op string, c *x509.Certificate, now time.Time, grace time.Duratio
 	return nil
 }
 
-// profile reads a leaf and refuses whatever Issue would not have made.
+// profile returns the identity in a leaf. It refuses any leaf that Issue would not have produced.
 func profile(leaf *x509.Certificate) (Identity, error) {
 	const op = "reading leaf"
 	bad := func(format string, args ...any) (Identity, error) {
@@ -180,7 +195,8 @@ func profile(leaf *x509.Certificate) (Identity, error) {
 	return id, nil
 }
 
-// zoneOf wants exactly one zone extension, in the one encoding that zoneExtension makes.
+// zoneOf returns the zone of a leaf. There must be exactly one zone extension, encoded as
+// zoneExtension encodes it.
 func zoneOf(extensions []pkix.Extension) (string, error) {
 	const op = "reading zone"
 	var value []byte
@@ -196,7 +212,7 @@ func zoneOf(extensions []pkix.Extension) (string, error) {
 	if value == nil {
 		return "", warden.Errorf(warden.CodeInvalid, op, "there is no zone extension")
 	}
-	zone := string(value[2:]) // a UTF8String of at most 63 bytes has a header of two
+	zone := string(value[2:]) // a UTF8String of at most 63 bytes has a two-byte header
 	if err := warden.CheckName("zone", zone); err != nil {
 		return "", warden.Wrap(op, err)
 	}

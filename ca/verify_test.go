@@ -127,7 +127,8 @@ func TestVerifyTrustsNoNodeAsIssuer(t *testing.T) {
 	wantCode(t, "leaf signed by a leaf", err, warden.CodeUnauthentic)
 }
 
-// TestVerifyWantsTheProfile: a leaf that the issuing CA did sign, but that Issue would not have made, is refused.
+// TestVerifyWantsTheProfile: a leaf that the issuing CA did sign, but that Issue would not have
+// made, is refused.
 func TestVerifyWantsTheProfile(t *testing.T) {
 	c := newCluster(t, now)
 	model := c.issue(t, ca.RoleManager, "default", warden.LeafTTLDefault, now)[0]
@@ -198,7 +199,8 @@ func TestVerifyWantsTheProfile(t *testing.T) {
 	}
 }
 
-// TestI2FindPinned: the pin is found wherever it stands in the chain, and only a CA with exactly these bytes is it.
+// TestI2FindPinned: the pin is found wherever it stands in the chain, and only a CA with exactly
+// these bytes is it.
 func TestI2FindPinned(t *testing.T) {
 	c, other := newCluster(t, now), newCluster(t, now)
 	chain := c.issue(t, ca.RoleManager, "default", warden.LeafTTLDefault, now)

@@ -44,7 +44,7 @@ func keepChain(c *api.Cluster, given *api.RootChain, now time.Time) error {
 	return authority.CheckAbove(above, now)
 }
 
-// checkNodesKnow refuses a CA whose name constraints some nodes take for an unhandled extension:
+// checkNodesKnow refuses a CA with name constraints that some nodes are too old to handle, because
 // those nodes would be cut off. Errors: CodeUnsupported.
 func checkNodesKnow(v *store.View, c *api.Cluster, next *CA) error {
 	cas, err := ca.ParseChain([][]byte{next.issuing, next.root})

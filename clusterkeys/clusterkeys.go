@@ -1,13 +1,19 @@
-// Package clusterkeys keeps the keys of a cluster: its root and issuing CA, and the keyset that secrets and the CA's keys are sealed under.
+// Package clusterkeys manages the keys of a cluster: its root CA, its issuing CA, and the keyset
+// that seals secrets and the CAs' keys.
 //
-// All of them are in the cluster's record. This package makes them, opens them for those who sign leaves and send secrets, and replaces them: on
-// demand, with age, and after the eviction of a manager, which knew them all. The record also says how managers must seal their own key files
-// (LockStateOf); to do so is the business of each manager's daemon.
+// The cluster's record stores all of them. This package creates the keys, and opens them for the
+// code that signs leaves and sends secrets. It replaces keys on demand, when they are old, and
+// after the eviction of a manager, because that manager knew them all. The record also specifies
+// how managers must seal their own key files (LockStateOf). Each manager's daemon does that
+// sealing.
 //
-// It leaves to others who may ask for a rotation (control), who is a member of raft (manager), and the keys of nodes (manager, daemon).
+// Other packages decide who may ask for a rotation (control) and who is a member of raft (manager),
+// and handle the keys of nodes (manager, daemon).
 //
-// What must always hold: an evicted manager is sent no key that was made after its eviction. Whatever a key or a secret is sealed under, the
-// keyset has it, also where a rotation stops half-way: the next leader finishes it.
+// Invariants:
+//   - An evicted manager never receives a key that was created after its eviction.
+//   - The keyset contains every key that some data is still sealed under, even if a rotation is
+//     interrupted. The next leader finishes an interrupted rotation.
 package clusterkeys
 
 import (
@@ -24,29 +30,35 @@ import (
 	"warden/store"
 )
 
-// Config is what Keys needs of its manager. All fields are required.
+// Config holds the dependencies of Keys. All fields are required.
 type Config struct {
-	NodeID string // of this manager
+	NodeID string // this manager's ID
 	Store  *store.Store
-	Expel  func(context.Context) error // takes every evicted node out of raft: from then on the leader sends it no entry
+	// Expel removes every evicted node from raft, so that the leader sends it no more entries.
+	Expel  func(context.Context) error
 	Logger *slog.Logger
 }
 
 // Keys opens and replaces the keys of the cluster. Safe for concurrent use.
 type Keys struct {
-	cfg      Config
-	rotation sync.Mutex // held over a rotation: two at once would drop keys that are in use
+	cfg Config
+	// rotation is held during a rotation, because two concurrent rotations could drop keys that are
+	// in use.
+	rotation sync.Mutex
 
-	mu        sync.Mutex // guards the rest: what was opened of the latest version of the cluster record; held while keys are opened, never across I/O
+	// mu guards the fields below, which cache the opened keys of one version of the cluster's
+	// record. It is held while keys are opened, but never during I/O.
+	mu        sync.Mutex
 	version   uint64
 	keyset    *secrets.Keyset
 	authority *ca.Authority
 }
 
-// New returns the keys of the cluster whose record the store has, or will have.
+// New returns the keys of the cluster in cfg.Store. The cluster's record need not exist yet.
 func New(cfg Config) *Keys { return &Keys{cfg: cfg} }
 
-// Authority returns the issuing CA of a cluster record. Errors: CodeUnavailable where there is no record yet.
+// Authority returns the issuing CA of a cluster record. Errors: CodeUnavailable if there is no
+// record yet.
 func (k *Keys) Authority(c *api.Cluster) (*ca.Authority, error) {
 	_, authority, err := k.open(c)
 	return authority, err
@@ -78,7 +90,8 @@ func (k *Keys) open(c *api.Cluster) (*secrets.Keyset, *ca.Authority, error) {
 	return ks, au, nil
 }
 
-// OpenSecret opens one version of a secret or config: it is the dispatcher's Config.Open.
+// OpenSecret returns the value of one version of a secret or config. The dispatcher uses it as its
+// Config.Open.
 func (k *Keys) OpenSecret(secretID string, version uint64) (sensitive.Bytes, error) {
 	v := k.cfg.Store.View()
 	if cv := v.ConfigVersion(secretID, version); cv != nil {

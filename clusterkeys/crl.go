@@ -12,11 +12,16 @@ import (
 	"warden/ca"
 )
 
-// RevocationList signs the list of the certificates that programs outside the cluster must not accept any more, though they have not expired. The issuing CA's list has
-// those of removed nodes. The root's has the issuing CAs before the present one, and with each of them all that it signed.
-// The list of an offline root is the stored one, also if it has expired: without a list, some
-// programs accept every certificate. Errors: CodeUnavailable where there is no cluster record yet;
-// CodeUnsupported where the root key is not at hand and no list is stored.
+// RevocationList returns the signed list of unexpired certificates that programs outside the
+// cluster must refuse. The issuing CA's list has the leaves of removed nodes. If root is set, the
+// result is the root's list instead. That list has the replaced issuing CAs, and thereby revokes
+// all leaves that they signed.
+//
+// For an offline root it returns the stored list, even an expired one, because some programs accept
+// every certificate if they have no list.
+//
+// Errors: CodeUnavailable if there is no cluster record yet; CodeUnsupported if the root key is not
+// available and no list is stored.
 func (k *Keys) RevocationList(ctx context.Context, root bool) (der []byte, err error) {
 	v, now := k.cfg.Store.View(), time.Now()
 	c := v.Cluster()
@@ -52,7 +57,9 @@ func revokedIssuers(replaced []*api.IssuedCertificate, now time.Time) []ca.Revok
 	return appendRevoked(nil, replaced, 0, func(i *api.IssuedCertificate) bool { return i.NotAfterNs >= now.UnixNano() })
 }
 
-// IssuedAs returns what a record keeps of a certificate, which the issuing CA of the generation signed, or is itself. Errors: those of crypto/x509.
+// IssuedAs returns the data that a record stores about a certificate so that it can be revoked.
+// generation is that of the issuing CA which signed the certificate, or, for an issuing CA, its
+// own. Errors: those of crypto/x509.
 func IssuedAs(der []byte, generation uint64) (*api.IssuedCertificate, error) {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -61,12 +68,13 @@ func IssuedAs(der []byte, generation uint64) (*api.IssuedCertificate, error) {
 	return &api.IssuedCertificate{Serial: c.SerialNumber.FillBytes(make([]byte, max(ca.SerialBytes, len(c.SerialNumber.Bytes())))), NotAfterNs: warden.Nanos(c.NotAfter), Generation: generation}, nil
 }
 
-// Remember adds a certificate to those that can be revoked, without any that has expired.
+// Remember appends next to a list of revocable certificates, and drops the expired ones.
 func Remember(all []*api.IssuedCertificate, next *api.IssuedCertificate, now time.Time) []*api.IssuedCertificate {
 	return append(slices.DeleteFunc(all, func(c *api.IssuedCertificate) bool { return c.NotAfterNs < now.UnixNano() }), next)
 }
 
-// appendRevoked adds those of the certificates that count. at is when they were revoked, where they do not say so themselves.
+// appendRevoked appends an entry for each certificate for which counts returns true. at is the
+// revocation time, in Unix nanoseconds, for certificates that do not record one.
 func appendRevoked(to []ca.Revoked, all []*api.IssuedCertificate, at int64, counts func(*api.IssuedCertificate) bool) []ca.Revoked {
 	for _, i := range all {
 		if counts(i) {

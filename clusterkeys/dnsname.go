@@ -11,10 +11,10 @@ import (
 	"warden/ca"
 )
 
-// LeavesNeedDNSName reports whether new leaves get the DNS name of ca.Request: GnuTLS needs it under
-// the root or the cross-signed issuing CA, and the CAs allow it. Under an intermediate CA whose
-// chain the record lacks, leaves get none: a CA further up may forbid the name, and OpenSSL would
-// then refuse the leaves. Pure.
+// LeavesNeedDNSName reports whether new leaves get a DNS name (see ca.Request.DNSName). They do if
+// the CAs allow the name, and GnuTLS needs it under the root or under the cross-signed issuing CA.
+// If the root is an intermediate CA and the record lacks the chain above it, leaves get no DNS
+// name. A CA further up might forbid the name, and OpenSSL would then refuse the leaves. Pure.
 func LeavesNeedDNSName(c *api.Cluster) bool {
 	path, err := ca.ParseChain([][]byte{c.IssuingCert, c.RootCert})
 	if err != nil || c.RootChain == nil && !ca.SelfSigned(path[1]) {
@@ -43,11 +43,11 @@ func crossNeedsDNSName(c *api.Cluster) bool {
 	return needed && allowed
 }
 
-// ForAllVersions takes a function that returns this manager's certificate, and returns one that
-// returns the certificate for the manager's port. Workers older than warden.OutsidersVersion refuse
-// a leaf with a DNS name, and such a host may join at any time. So the port presents a second leaf
-// that lacks only that name. No record has the serial of the second leaf: it is revoked with its
-// issuing CA, which the removal of a manager replaces.
+// ForAllVersions wraps own, which returns this manager's certificate. The wrapper returns the
+// certificate to present at the manager's port. Workers older than warden.OutsidersVersion refuse a
+// leaf with a DNS name, and such a host may join at any time. So the port presents a second leaf
+// that lacks only that name. No record stores the serial of the second leaf. That leaf is revoked
+// together with its issuing CA, which is replaced whenever a manager is removed.
 //
 // If the issuing CA was replaced before the second leaf was made, the port presents the manager's
 // own leaf until that leaf is renewed.
@@ -80,7 +80,8 @@ func (k *Keys) ForAllVersions(own func() *tls.Certificate) func() *tls.Certifica
 	}
 }
 
-// withoutDNSName returns the leaf itself if it has no DNS name.
+// withoutDNSName returns a leaf like der but without a DNS name. It returns der itself if that has
+// none.
 func (k *Keys) withoutDNSName(der []byte) ([]byte, error) {
 	leaf, err := x509.ParseCertificate(der)
 	if err != nil || len(leaf.DNSNames) == 0 {

@@ -12,11 +12,12 @@ import (
 	"warden/secrets"
 )
 
-// issuersMax is how many issuing CAs may be distrusted before a plain rotation is refused: the store takes more, for evictions of managers and new roots.
+// issuersMax is the number of distrusted issuing CAs at which ordinary rotations are refused. The
+// store's own limit is higher, which leaves room for evictions of managers and for new roots.
 const issuersMax = 768
 
-// NextIssuing puts a new issuing CA into the record. Errors: CodeUnsupported where the root key is not at hand; CodeTooLarge
-// where so many issuing CAs are distrusted that only the eviction of a manager may add another.
+// NextIssuing puts a new issuing CA into the record. Errors: CodeUnsupported if the root key is not
+// available; CodeTooLarge if issuersMax issuing CAs are already distrusted.
 func (k *Keys) NextIssuing(ctx context.Context, c *api.Cluster) error {
 	const op = "rotating the issuing CA"
 	if err := roomForIssuer(c); err != nil {
@@ -37,7 +38,7 @@ func roomForIssuer(c *api.Cluster) error {
 	return nil
 }
 
-// nextIssuing makes a new generation of the issuing CA. After an error the record is as before.
+// nextIssuing creates the next generation of the issuing CA. On error the record is unchanged.
 func nextIssuing(ctx context.Context, c *api.Cluster, now time.Time) error {
 	ks, err := secrets.ParseKeyset(c.Keyset)
 	if err != nil {
@@ -62,7 +63,8 @@ func nextIssuing(ctx context.Context, c *api.Cluster, now time.Time) error {
 	return nil
 }
 
-// distrustIssuing ends the generation of the present issuing CA: its leaves pass only where a record vouches for their key.
+// distrustIssuing distrusts the current issuing CA and advances the generation. From then on, a
+// leaf from that CA is accepted only if the node's record holds its key.
 func distrustIssuing(c *api.Cluster, now time.Time) error {
 	if c.ApplyVersion >= warden.RootsVersion {
 		cert, err := x509.ParseCertificate(c.IssuingCert)
@@ -83,7 +85,9 @@ func distrustIssuing(c *api.Cluster, now time.Time) error {
 	return nil
 }
 
-// RequestIssuing puts the key of the next issuing CA into the record, with its CSR. A key that waits there already stays: its CSR may be on the way.
+// RequestIssuing puts a key for the next issuing CA into the record, together with its CSR. If the
+// record already has a pending key, it keeps that key, because an operator may be having its CSR
+// signed.
 func (k *Keys) RequestIssuing(c *api.Cluster) (changed bool, err error) {
 	if len(c.SealedNextKey) > 0 {
 		return false, nil

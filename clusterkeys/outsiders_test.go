@@ -172,8 +172,8 @@ func TestLeavesNeedDNSName(t *testing.T) {
 	}
 }
 
-// Programs that trust only the old chain verify a leaf by way of the cross-signed issuing CA. So the
-// leaf gets no DNS name that a CA above the old root forbids or might forbid.
+// Programs that trust only the old chain verify a leaf by way of the cross-signed issuing CA. So
+// the leaf gets no DNS name that a CA above the old root forbids or might forbid.
 func TestDNSNameUnderTheOldChain(t *testing.T) {
 	for permitted, want := range map[string]bool{"invalid": true, "example.com": false} {
 		c := newCluster(t)

@@ -13,17 +13,18 @@ import (
 	"warden/secrets"
 )
 
-// CA is a root with an issuing CA that is known to work, and that no record has yet.
+// CA is a root with an issuing CA that has passed all checks, but is not stored in a record yet.
 type CA struct {
 	place         api.RootPlace
 	root, issuing []byte
-	rootKey       crypto.Signer // in the state or an HSM
-	uri           string        // in an HSM
+	rootKey       crypto.Signer // set if the root key is in the state or in an HSM
+	uri           string        // set if the root key is in an HSM
 	issuingKey    crypto.Signer
-	crl           []byte // of the offline root of a new cluster; optional
+	crl           []byte // optional revocation list of a new cluster's offline root
 }
 
-// FirstCA returns the ID and the CA of a new cluster. Errors: those of ca.CheckIssuing; CodeUnsupported where an HSM does not answer.
+// FirstCA returns the ID and the CA of a new cluster. Errors: those of ca.CheckIssuing;
+// CodeUnsupported if an HSM does not answer.
 func FirstCA(ctx context.Context, r *api.InitRequest, now time.Time) (clusterID string, first *CA, err error) {
 	if len(r.RootCert) == 0 {
 		ask := &api.RotateCARequest{}
@@ -51,7 +52,7 @@ func FirstCA(ctx context.Context, r *api.InitRequest, now time.Time) (clusterID 
 	return clusterID, first, first.check(clusterID, now)
 }
 
-// newCA makes the CA of a request whose root key is in the state or in an HSM.
+// newCA creates the CA for a request that keeps the root key in the state or in an HSM.
 func newCA(ctx context.Context, clusterID string, generation uint64, r *api.RotateCARequest, now time.Time) (a *CA, err error) {
 	a = &CA{place: r.Place, root: r.RootCert}
 	if len(a.root) > 0 {
@@ -86,7 +87,9 @@ func newCA(ctx context.Context, clusterID string, generation uint64, r *api.Rota
 	return a, a.check(clusterID, now)
 }
 
-// signedCA takes the key that waits for its certificate out of the record, and returns it as the CA of a request whose root key is outside the cluster.
+// signedCA returns the CA for a request whose root key is outside the cluster. It pairs the
+// request's certificates with the pending key from RequestIssuing, and removes that key from the
+// record.
 func signedCA(c *api.Cluster, ks *secrets.Keyset, r *api.RotateCARequest, now time.Time) (a *CA, err error) {
 	if len(c.SealedNextKey) == 0 {
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "no CSR waits for a certificate: each serves once, and the removal of a manager ends it"),
@@ -104,7 +107,7 @@ func (a *CA) check(clusterID string, now time.Time) error {
 	return ca.CheckIssuing(clusterID, a.root, a.issuing, a.issuingKey, now)
 }
 
-// put makes it the CA of the record.
+// put stores the CA in the record c, and seals its keys under ks.
 func (a *CA) put(c *api.Cluster, ks *secrets.Keyset) (err error) {
 	if !bytes.Equal(c.RootCert, a.root) {
 		c.RootChain, c.RootCrl = nil, nil
@@ -127,7 +130,8 @@ func (a *CA) put(c *api.Cluster, ks *secrets.Keyset) (err error) {
 	return err
 }
 
-// rootKey returns the key of the record's root. Errors: CodeUnsupported where it is not at hand; others of hsm.Open.
+// rootKey returns the key of the record's root. Errors: CodeUnsupported if the key is not
+// available; the other errors of hsm.Open.
 func rootKey(ctx context.Context, c *api.Cluster) (crypto.Signer, error) {
 	if len(c.GetSealedRootKey())+len(c.GetSealedRootKms()) == 0 {
 		return nil, warden.Errorf(warden.CodeUnsupported, "", "the cluster does not have the root key")
@@ -147,7 +151,8 @@ func rootKey(ctx context.Context, c *api.Cluster) (crypto.Signer, error) {
 	return key, notAtHand(err)
 }
 
-// notAtHand recodes the error of an HSM that does not answer. Callers take CodeUnavailable to mean that a change may have been made, and repeat it.
+// notAtHand changes the code for an unresponsive HSM from CodeUnavailable to CodeUnsupported.
+// Callers would take CodeUnavailable to mean that a change may have been made, and would retry.
 func notAtHand(err error) error {
 	if warden.CodeOf(err) == warden.CodeUnavailable {
 		return warden.Recode(warden.CodeUnsupported, "", err)

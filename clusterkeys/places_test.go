@@ -16,8 +16,9 @@ import (
 	"warden/test/softhsm"
 )
 
-// BenchmarkPlaces measures for each place of the root key what an issuing CA costs, with the opening of that key, and what a node's certificate costs from its CSR to
-// the first check of its chain.
+// BenchmarkPlaces measures for each place of the root key what an issuing CA costs, with the
+// opening of that key, and what a node's certificate costs from its CSR to the first check of its
+// chain.
 func BenchmarkPlaces(b *testing.B) {
 	id, now := warden.NewID(), time.Now()
 	uri, env, _ := softhsm.Token(b)

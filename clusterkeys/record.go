@@ -13,7 +13,7 @@ import (
 	"warden/secrets"
 )
 
-// Purposes that CA keys are sealed under the cluster keyset for.
+// The purposes that bind each sealed CA key to its use. See secrets.Keyset.Seal.
 const (
 	purposeRoot    = "root-ca-key"
 	purposeIssuing = "issuing-ca-key"
@@ -23,25 +23,29 @@ const (
 
 // States of a manager's own keys, as api.ManagerLock and api.NodeState name them.
 const (
-	LockUnlocked  = "unlocked"  // its key file is sealed as the cluster says, and nothing on its disk is under an older DEK
-	LockResealing = "resealing" // its key file is, but not yet all of its disk
-	LockOldKey    = "old-key"   // a restart needs what the cluster has replaced
+	// LockUnlocked means that the key file is sealed as the cluster requires, and no data on the
+	// manager's disk is under an older DEK.
+	LockUnlocked = "unlocked"
+	// LockResealing means that the key file is up to date, but some data on disk is not yet.
+	LockResealing = "resealing"
+	// LockOldKey means that a restart would need a key that the cluster has replaced.
+	LockOldKey = "old-key"
 )
 
-// LockStateOf returns the lock state as a joining or promoted manager needs it before it writes a key file, and as one that
-// starts is told by its peers.
+// LockStateOf returns the cluster's lock state. A joining or promoted manager needs it before
+// writing a key file, and a starting manager gets it from its peers.
 func LockStateOf(c *api.Cluster) *api.LockState {
 	return &api.LockState{Autolock: c.GetAutolock(), Recipient: c.GetUnlockRecipient(), KeyId: c.GetUnlockKeyId(),
 		Generation: c.GetLockGeneration(), DekGeneration: c.GetDekGeneration()}
 }
 
-// Maker is what the keys of a new cluster are made with.
+// Maker holds the parameters for creating the keys of a new cluster.
 type Maker struct {
 	Now       time.Time
 	LeafTTL   time.Duration
 	Recipient []byte // X25519 public key; nil without autolock
 	KeyID     string
-	CA        *CA // nil: a new one, with its root key in the state
+	CA        *CA // if nil, a new CA is created, with its root key in the state
 }
 
 // NewRecord makes the record of a new cluster with its keys: root, issuing CA and keyset.

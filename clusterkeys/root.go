@@ -18,10 +18,12 @@ import (
 // oldRootKeysMax is how many replaced root keys a cluster remembers.
 const oldRootKeysMax = 1024
 
-// NextCA puts the CA that the request asks for into the record. Under another root, that begins a root rotation, or takes the place of the one that is under
-// way. A request that keeps both CAs (see its method Amends) changes only the stored revocation list
-// and the CAs above the root.
-// After an error the record must be dropped. Errors: those of ca.CheckIssuing; CodeUnsupported where an HSM does not answer.
+// NextCA puts the CA that the request asks for into the record. If the root differs, this starts a
+// root rotation, or supersedes the rotation in progress. A request that keeps both CAs (see
+// r.Amends) changes only the stored revocation list and the CAs above the root.
+//
+// On error the caller must discard c. Errors: those of ca.CheckIssuing; CodeUnsupported if an HSM
+// does not answer.
 func (k *Keys) NextCA(ctx context.Context, c *api.Cluster, r *api.RotateCARequest, by *api.Actor) error {
 	now := time.Now()
 	if !r.Amends(c) {
@@ -74,7 +76,8 @@ func (k *Keys) replaceCA(ctx context.Context, c *api.Cluster, r *api.RotateCAReq
 	return next.put(c, ks)
 }
 
-// handOver makes the record's root an old one, which is trusted until the rotation ends.
+// handOver adds the record's root to the old roots, with a handover to next. The old root remains
+// trusted until the rotation ends.
 func handOver(c *api.Cluster, present *ca.Authority, next []byte, now time.Time) error {
 	roots, err := ca.ParseChain([][]byte{c.RootCert, next})
 	if err != nil {
@@ -94,7 +97,9 @@ func handOver(c *api.Cluster, present *ca.Authority, next []byte, now time.Time)
 		}
 		c.OldRoots = c.OldRoots[1:]
 	}
-	if !ca.SameKey(roots[0].PublicKey, roots[1].PublicKey) { // else the old issuing CAs verify under the new root, too
+	// If the key stays the same, the old issuing CAs also verify under the new root, so they must
+	// remain distrusted after the rotation.
+	if !ca.SameKey(roots[0].PublicKey, roots[1].PublicKey) {
 		c.RootRotation.LeavingIssuers, c.OldIssuers = uint32(len(c.DistrustedIssuers)/sha256.Size), nil
 		c.OldRootKeys = last(append(c.OldRootKeys, sum(roots[0].RawSubjectPublicKeyInfo)...), oldRootKeysMax*sha256.Size)
 	} else if err := roomForIssuer(c); err != nil {
@@ -107,10 +112,10 @@ func handOver(c *api.Cluster, present *ca.Authority, next []byte, now time.Time)
 
 func last(b []byte, n int) []byte { return b[max(0, len(b)-n):] }
 
-// crossSign stores the last two things that the old root signs: the next issuing CA, and a list that
-// revokes the replaced issuing CAs. The request has both, or they are signed here. If the root cannot
-// sign, the record gets neither. Only programs outside the cluster need them, and a root whose key
-// is lost must be replaceable.
+// crossSign stores the last two things that the old root signs: the next issuing CA, and a list
+// that revokes the replaced issuing CAs. It takes both from the request, or else signs them here.
+// If the old root cannot sign, the record gets neither. That is not an error, because only programs
+// outside the cluster need them, and a root whose key is lost must be replaceable.
 func (k *Keys) crossSign(ctx context.Context, c *api.Cluster, next *CA, r *api.RotateCARequest, replaced []*api.IssuedCertificate, now time.Time) error {
 	if len(r.CrossCert) > 0 {
 		c.CrossCert = r.CrossCert
@@ -124,7 +129,8 @@ func (k *Keys) crossSign(ctx context.Context, c *api.Cluster, next *CA, r *api.R
 		k.cfg.Logger.Info("the old root does not cross-sign the new issuing CA", "reason", err)
 		return nil
 	}
-	if len(c.OldIssuers) > 0 { // the next root has the same key, so its list revokes the replaced issuing CAs
+	// the next root has the same key, so its list revokes the replaced issuing CAs
+	if len(c.OldIssuers) > 0 {
 		return nil
 	}
 	list, err := ca.NewStoredCRL(c.RootCert, key, revokedIssuers(replaced, now), now)
@@ -135,8 +141,8 @@ func (k *Keys) crossSign(ctx context.Context, c *api.Cluster, next *CA, r *api.R
 	return keepCrossList(c, list, replaced, now)
 }
 
-// EndRotation returns the operations that end the root rotation of the view. The old roots leave, and with them their distrusted issuers and the join tokens
-// that pin them. Pure.
+// EndRotation returns the operations that end the root rotation in v. They retire the old roots,
+// drop the distrusted issuers under those roots, and revoke the join tokens that pin them. Pure.
 func EndRotation(v *store.View, now time.Time) []*api.Operation {
 	c := api.Clone(v.Cluster())
 	for _, o := range c.OldRoots {

@@ -35,7 +35,8 @@ func (c *cluster) change(f func(*api.Cluster) error) {
 
 func (c *cluster) end() { storetest.Propose(c.t, c.store, EndRotation(c.store.View(), time.Now())...) }
 
-// TestRotationsNeverRunOut: a full list of distrusted issuers leaves with its root, but not an issuer of the new root.
+// TestRotationsNeverRunOut: a full list of distrusted issuers leaves with its root, but not an
+// issuer of the new root.
 func TestRotationsNeverRunOut(t *testing.T) {
 	c := newCluster(t)
 	c.change(func(r *api.Cluster) error { r.DistrustedIssuers = make([]byte, 32*issuersMax); return nil })
@@ -50,7 +51,8 @@ func TestRotationsNeverRunOut(t *testing.T) {
 	}
 }
 
-// TestSuperseded: all roots of rotations that took each other's place are trusted until the last one ends, and leave together.
+// TestSuperseded: all roots of rotations that took each other's place are trusted until the last
+// one ends, and leave together.
 func TestSuperseded(t *testing.T) {
 	c := newCluster(t)
 	for range warden.HandoversMax {
@@ -72,7 +74,8 @@ func TestSuperseded(t *testing.T) {
 	}
 }
 
-// TestOldIssuersStayOut: an issuing CA is forgotten only with the key that signed it, and that key never comes back.
+// TestOldIssuersStayOut: an issuing CA is forgotten only with the key that signed it, and that key
+// never comes back.
 func TestOldIssuersStayOut(t *testing.T) {
 	c := newCluster(t)
 	key := must[crypto.Signer](t)(rootKey(t.Context(), c.record()))
@@ -90,7 +93,8 @@ func TestOldIssuersStayOut(t *testing.T) {
 	}
 }
 
-// TestEvictionWithoutTheRoot: the record says that the issuing CA is exposed until it is replaced, and not by a key that the removed manager knew.
+// TestEvictionWithoutTheRoot: the record says that the issuing CA is exposed until it is replaced,
+// and not by a key that the removed manager knew.
 func TestEvictionWithoutTheRoot(t *testing.T) {
 	c := newCluster(t)
 	key := must[crypto.Signer](t)(ca.NewKey())

@@ -12,7 +12,8 @@ import (
 	"warden/store"
 )
 
-// Resume does what an earlier leader did not come to: a rotation that an eviction asks for, or the rest of one. On the leader only.
+// Resume completes work that an earlier leader left undone: it starts the rotation that an eviction
+// requires, or finishes an interrupted one. Call it only on the leader.
 func (k *Keys) Resume(ctx context.Context) {
 	if v := k.cfg.Store.View(); v.ManagerEvicted() > v.Cluster().GetRotatedIndex() {
 		_, _, err := k.RotateKeys(ctx, k.system("rotation"), v.ManagerEvicted())
@@ -36,14 +37,18 @@ func (k *Keys) Resume(ctx context.Context) {
 	k.cfg.Logger.Info("finished the rotation of the cluster keyset", "versions", n)
 }
 
-// RotateKeys replaces what an evicted manager knew and the cluster can replace by itself: the issuing CA, where the root key
-// is at hand, and the cluster keyset, under which every secret's data key and the CA keys are sealed anew. On the leader only.
-// done says what it did, todo what is left to the operator. Nodes renew their leaves under the new issuing CA by themselves.
+// RotateKeys replaces those keys of an evicted manager that the cluster can replace without an
+// operator. It replaces the issuing CA if the root key is available. It also replaces the cluster
+// keyset, and reseals the CA keys and the data key of every secret. Nodes then renew their leaves
+// automatically. done lists the completed steps, and todo the steps that are left to the operator.
+// Call it only on the leader.
 //
-// since is the raft index of the eviction; keys that were rotated since then are left alone: the call is made again where its answer was
-// lost, which the new leaves that it brings may be the cause of. 0: they are rotated in any case.
+// since is the raft index of the eviction. Keys that were already rotated after that index are not
+// rotated again. This makes the call safe to retry if its answer is lost, which the resulting
+// renewal of leaves can cause. If since is 0, the keys are always rotated.
 //
-// First it sees to it that no evicted manager follows the log any more, which would bring it the new keys.
+// RotateKeys first removes all evicted managers from raft, because they would otherwise receive the
+// new keys through the log.
 func (k *Keys) RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (done, todo []string, err error) {
 	k.rotation.Lock()
 	defer k.rotation.Unlock()
@@ -84,7 +89,8 @@ func (k *Keys) RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (
 	return done, todo, nil
 }
 
-// changeCluster proposes change(cluster) until no one else changed the record meanwhile.
+// changeCluster applies change to a copy of the cluster's record and proposes the result. It
+// retries if the record was changed concurrently.
 func (k *Keys) changeCluster(ctx context.Context, actor *api.Actor, change func(*api.Cluster) error) error {
 	for {
 		now := k.cfg.Store.View().Cluster()
@@ -99,8 +105,9 @@ func (k *Keys) changeCluster(ctx context.Context, actor *api.Actor, change func(
 	}
 }
 
-// rotateIssuing replaces the issuing CA after the eviction of a manager. Where the root cannot sign, the record says that this is left to do. A key that waits
-// for its certificate goes in any case: that manager knew it.
+// rotateIssuing replaces the issuing CA after the eviction of a manager. If the root cannot sign,
+// it sets IssuingExposed in the record instead. In both cases it discards the pending key of the
+// next issuing CA, because the evicted manager knew that key.
 func (k *Keys) rotateIssuing(ctx context.Context, actor *api.Actor) error {
 	return warden.Wrap("rotating the issuing CA", k.changeCluster(ctx, actor, func(c *api.Cluster) error {
 		c.SealedNextKey, c.IssuingCsr = nil, nil
@@ -114,8 +121,9 @@ func (k *Keys) rotateIssuing(ctx context.Context, actor *api.Actor) error {
 	}))
 }
 
-// rotateKeyset adds a key to the keyset, seals everything under it anew, and drops the old keys. Started again after a crash
-// it does the same once more: whatever key a record is under, the keyset has it until the last step.
+// rotateKeyset adds a new primary key to the keyset, reseals everything under that key, and drops
+// the old keys. It is safe to run again after a crash, because the keyset keeps all old keys until
+// the last step.
 func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int, err error) {
 	const op = "rotating the cluster keyset"
 	index := k.cfg.Store.View().ManagerEvicted()
@@ -143,13 +151,16 @@ func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int
 	return versions, warden.Wrap(op, err)
 }
 
-// finishKeyset is the rest of a rotation, which a new leader goes on with: it seals anew what is under an older key, and drops
-// the older keys. It does nothing where there is one key.
+// finishKeyset completes a rotation of the keyset, possibly one that an earlier leader started. It
+// reseals all data that is still under an older key, and then drops the older keys. It does nothing
+// if the keyset has only one key.
 func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int, err error) {
 	if one, err := hasOneKey(k.cfg.Store.View().Cluster()); one || err != nil {
 		return 0, err
 	}
-	for again := true; again; { // a secret made meanwhile may still be under the old key
+	// Repeat until a pass finds nothing, because a secret that was created concurrently may still
+	// use the old key.
+	for again := true; again; {
 		again = false
 		v := k.cfg.Store.View()
 		ks, err := secrets.ParseKeyset(v.Cluster().Keyset)
@@ -190,7 +201,8 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 		if err != nil {
 			return err
 		}
-		if err := resealCA(c, ks, primary); err != nil { // nothing that is needed may stay under a key that goes
+		// Make sure that no CA key remains sealed under a key that is being dropped.
+		if err := resealCA(c, ks, primary); err != nil {
 			return err
 		}
 		c.Keyset, err = primary.Bytes()
@@ -199,7 +211,7 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 	return versions, err
 }
 
-// resealCA seals the CA's keys, which old opens, under next's primary.
+// resealCA opens the CA keys with old, and seals them under the primary key of next.
 func resealCA(c *api.Cluster, old, next *secrets.Keyset) error {
 	for _, k := range []struct {
 		sealed  *[]byte
@@ -221,7 +233,7 @@ func resealCA(c *api.Cluster, old, next *secrets.Keyset) error {
 	return nil
 }
 
-// hasOneKey reports whether the keyset holds its primary alone.
+// hasOneKey reports whether the cluster keyset contains only its primary key.
 func hasOneKey(c *api.Cluster) (bool, error) {
 	if c == nil {
 		return true, nil
@@ -237,10 +249,12 @@ func hasOneKey(c *api.Cluster) (bool, error) {
 	return len(primary) == len(c.Keyset), err
 }
 
-// dekAge is the age at which DEKs are replaced without being asked for: about as often as node keys are.
+// dekAge is the age at which DEKs are replaced automatically. Node keys are replaced about as
+// often.
 const dekAge = 90 * 24 * time.Hour
 
-// AgeDEKs asks every manager for a new DEK when the present ones are dekAge old. On the leader only.
+// AgeDEKs asks every manager to replace its DEK if the current DEKs are at least dekAge old. Call
+// it only on the leader.
 func (k *Keys) AgeDEKs(ctx context.Context, now time.Time) error {
 	c := k.cfg.Store.View().Cluster()
 	if c == nil || now.Sub(time.Unix(0, max(c.DekChangedNs, c.Meta.GetCreatedNs()))) < dekAge {
@@ -255,5 +269,5 @@ func (k *Keys) AgeDEKs(ctx context.Context, now time.Time) error {
 	return err
 }
 
-// system is the actor where this package acts by itself.
+// system returns the actor for changes that this package makes without an operator's request.
 func (k *Keys) system(part string) *api.Actor { return store.System(part, k.cfg.NodeID) }

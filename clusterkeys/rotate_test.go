@@ -55,7 +55,8 @@ func (c *cluster) addSecret(name, value string) *api.SecretVersion {
 	return v
 }
 
-// A rotation that was left half done is finished by the next leader; new secrets may come at any moment.
+// A rotation that was left half done is finished by the next leader; new secrets may come at any
+// moment.
 func TestKeysetRotationResumes(t *testing.T) {
 	c := newCluster(t)
 	first := c.addSecret("a", "one")
@@ -92,7 +93,8 @@ func TestKeysetRotationResumes(t *testing.T) {
 	}
 }
 
-// A leader that dies between the eviction of a manager and the rotation of its keys leaves the rotation to the next one.
+// A leader that dies between the eviction of a manager and the rotation of its keys leaves the
+// rotation to the next one.
 func TestRotationIsDueAfterAnEviction(t *testing.T) {
 	gone := storetest.Manager(warden.NewID())
 	c := newCluster(t, storetest.Manager(warden.NewID()), gone)
@@ -112,7 +114,8 @@ func TestRotationIsDueAfterAnEviction(t *testing.T) {
 	}
 }
 
-// A plain rotation of the issuing CA leaves room for evictions, and old DEKs are asked to be replaced.
+// A plain rotation of the issuing CA leaves room for evictions, and old DEKs are asked to be
+// replaced.
 func TestRotationsHaveTheirBounds(t *testing.T) {
 	c := newCluster(t)
 	record := api.Clone(c.store.View().Cluster())

@@ -8,11 +8,13 @@ import (
 	"warden/api"
 )
 
-// storedListMax bounds a revocation list in the record. It has room for all distrusted issuers.
+// storedListMax limits the size of a revocation list in the record. It leaves room for all
+// distrusted issuers.
 const storedListMax = 64 << 10
 
-// keepRootList puts the list that wardenctl has signed with an offline root key into the record.
-// Without a list, or beside older managers, the record stays as it is. Errors: those of checkList.
+// keepRootList stores in the record the list that wardenctl has signed with an offline root key. It
+// does nothing if der is empty or some managers are too old for stored lists. Errors: those of
+// checkList.
 func keepRootList(c *api.Cluster, der []byte, now time.Time) error {
 	if len(der) == 0 || c.ApplyVersion < warden.OutsidersVersion {
 		return nil
@@ -24,7 +26,7 @@ func keepRootList(c *api.Cluster, der []byte, now time.Time) error {
 	return checkList(c.RootCert, der, c.OldIssuers, now)
 }
 
-// keepCrossList is keepRootList for the last list of the record's root, which is being replaced.
+// keepCrossList is like keepRootList, but stores the final list of the root that is being replaced.
 func keepCrossList(c *api.Cluster, der []byte, replaced []*api.IssuedCertificate, now time.Time) error {
 	if len(der) == 0 || c.ApplyVersion < warden.OutsidersVersion {
 		return nil
@@ -34,7 +36,8 @@ func keepCrossList(c *api.Cluster, der []byte, replaced []*api.IssuedCertificate
 }
 
 // checkList returns nil if the root has signed the list, the list is valid, and it revokes all
-// replaced issuing CAs. Errors: CodeInvalid, CodeTooLarge, CodeClock; CodeConflict if it lacks one.
+// replaced issuing CAs. Errors: CodeInvalid, CodeTooLarge, CodeClock; CodeConflict if the list
+// lacks a replaced CA.
 func checkList(rootDER, der []byte, replaced []*api.IssuedCertificate, now time.Time) error {
 	const op = "checking the revocation list of the root CA"
 	if len(der) > storedListMax {

@@ -52,7 +52,8 @@ func TestStoredRootList(t *testing.T) {
 	trouble(366*day, "expired at")
 	trouble(-day, "not valid before")
 
-	c.rotate(c.signedBy(root, api.RootPlace_ROOT_PLACE_FILE), "") // on another host, so without a list
+	// on another host, so without a list
+	c.rotate(c.signedBy(root, api.RootPlace_ROOT_PLACE_FILE), "")
 	trouble(0, "lacks an issuing CA")
 	c.rotate(first, warden.CodeConflict)
 	c.rotate(c.listOf(newOrgCA(t, "Other", nil, nil, nil), time.Now()), warden.CodeInvalid)

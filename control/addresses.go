@@ -10,7 +10,8 @@ import (
 	"warden/store"
 )
 
-// readdress adds and removes addresses of the node's host, which tasks cannot call.
+// readdress adds and removes host addresses in the node's record. Tasks cannot connect to these
+// addresses.
 func readdress(v *store.View, n *api.Node, r *api.UpdateNodeRequest) (warnings []string, err error) {
 	if len(r.AddressesAdd)+len(r.AddressesRemove) == 0 {
 		return nil, nil
@@ -34,7 +35,7 @@ func readdress(v *store.View, n *api.Node, r *api.UpdateNodeRequest) (warnings [
 	return warnings, nil
 }
 
-// plain returns the one spelling of an address, and any other text as it is.
+// plain returns the canonical form of an IP address. It returns any other text unchanged.
 func plain(text string) string {
 	if at, err := netip.ParseAddr(text); err == nil {
 		return at.Unmap().String()
@@ -42,8 +43,9 @@ func plain(text string) string {
 	return text
 }
 
-// unconfirmed names addresses that nodes report and no operator has added. An address that several nodes report leads to none of them from outside:
-// it belongs to a bridge for containers, which has the same address on each host.
+// unconfirmed lists the addresses that nodes report but no operator has added. It skips an address
+// that several nodes report, because that address belongs to a container bridge, which has the same
+// address on each host and is unreachable from outside.
 func unconfirmed(v *store.View) (notes []*api.NodeFinding) {
 	if v.ApplyVersion() < warden.AddressesVersion {
 		return nil

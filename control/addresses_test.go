@@ -8,7 +8,8 @@ import (
 	"warden/api"
 )
 
-// Addresses that only one node reports are named with the command that refuses them to tasks, until an operator has added them.
+// Addresses that only one node reports are named with the command that refuses them to tasks, until
+// an operator has added them.
 func TestAddedAddresses(t *testing.T) {
 	a, b := linked("w1", 1), linked("w2", 2)
 	a.Ip, b.Ip = "192.0.2.1", "192.0.2.2"

@@ -9,8 +9,9 @@ import (
 	"warden/store"
 )
 
-// approveNode lets a node renew its certificate once, though that ended more than warden.ExpiredKept ago or its root has left. The node has to wait for it: an approval
-// that nobody needs would be one for whoever has an old copy of its key.
+// approveNode lets a node renew its certificate once, although the certificate expired more than
+// warden.ExpiredKept ago or its root is no longer trusted. The node must be waiting for approval,
+// because anyone with an old copy of the node's key could use a spare approval.
 func (s *call) approveNode(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "approving node " + r.Reference
 	return s.alter(ctx, func(v *store.View) (change, error) {

@@ -9,7 +9,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestApproveNode: only a node that waits is approved; others are told why they need no approval, or what to do first.
+// TestApproveNode: only a node that waits is approved; others are told why they need no approval,
+// or what to do first.
 func TestApproveNode(t *testing.T) {
 	const day = 24 * time.Hour
 	ended := func(name string, ago time.Duration) *api.Node {

@@ -14,7 +14,8 @@ import (
 	"warden/store"
 )
 
-// Keys is what needs the keys of the cluster. Methods that get a cluster record change it, and commit nothing.
+// Keys holds the operations that need the cluster's keys. A method that takes a cluster record
+// modifies the record but does not commit it.
 type Keys interface {
 	RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (done, todo []string, err error)
 	NextIssuing(ctx context.Context, c *api.Cluster) error
@@ -23,7 +24,8 @@ type Keys interface {
 	RevocationList(ctx context.Context, root bool) (der []byte, err error)
 }
 
-// rotateIssuing makes a new issuing CA. Every node renews its leaf by itself; until it has, its record vouches for its key.
+// rotateIssuing creates a new issuing CA. Every node then renews its leaf automatically. Until
+// then, the node's record vouches for its key.
 func (s *call) rotateIssuing(ctx context.Context, _ *api.RotateIssuingRequest) (*api.ChangeReply, error) {
 	return s.changeCluster(ctx, "rotate issuing CA", func(c *api.Cluster) (bool, error) {
 		return true, s.cfg.Cluster.NextIssuing(ctx, c)
@@ -40,7 +42,8 @@ func (s *call) requestIssuing(ctx context.Context, _ *api.RequestIssuingRequest)
 	})
 }
 
-// rotateCA replaces the issuing CA, and the root unless the request names the present one. Of two rotations, the later one takes the place of the other.
+// rotateCA replaces the issuing CA. It also replaces the root, unless the request names the current
+// root. A new rotation supersedes one that is in progress.
 func (s *call) rotateCA(ctx context.Context, r *api.RotateCARequest) (*api.ChangeReply, error) {
 	const op = "rotating the CA"
 	switch deadline := time.Duration(r.DeadlineNs); {
@@ -83,7 +86,7 @@ func rootBound(v *store.View) (names []string) {
 	return names
 }
 
-// caWarning is how long before the end of a CA's certificate the cluster is unwell.
+// caWarning is how long before a CA certificate expires the cluster is reported as unhealthy.
 const caWarning = 30 * 24 * time.Hour
 
 // authority says where the root key is, and what has to be done about the CA.
@@ -97,7 +100,8 @@ func (r report) authority(v *store.View, now time.Time) {
 	} else if c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE && v.ManagerEvicted() > c.GetRotatedIndex() {
 		r.Unwell = append(r.Unwell, "the cluster has yet to replace the keys that a removed manager knows")
 	}
-	if trouble := c.RootCRLTrouble(now); trouble != "" { // a note, because many clusters have no program that reads the list
+	// This is only a note, because many clusters have no program that reads the CRL.
+	if trouble := c.RootCRLTrouble(now); trouble != "" {
 		r.Notes = append(r.Notes, trouble)
 	}
 	if rotation, nodes := c.GetRootRotation(), v.Nodes(); rotation.UnderWay() {
@@ -115,7 +119,7 @@ func (r report) authority(v *store.View, now time.Time) {
 	}{{"the root CA", "see `wardenctl swarm ca --help` for how to replace it", notAfter(c.GetRootCert())}, {"the issuing CA", c.HowToRotateIssuing(), notAfter(c.GetIssuingCert())}} {
 		if end := time.Unix(0, ca.end); ca.end != 0 && end.Sub(now) < caWarning {
 			r.expiring(ca.name, "its certificate is valid until "+warden.FormatTime(end)+", and no node's certificate lasts longer: "+ca.how)
-			return // an issuing CA ends with its root
+			return // an issuing CA expires with its root
 		}
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestRotateCAWaitsForUpgrades: a node of an older version refuses another root, so none is made while there is such a node.
+// TestRotateCAWaitsForUpgrades: a node of an older version refuses another root, so none is made
+// while there is such a node.
 func TestRotateCAWaitsForUpgrades(t *testing.T) {
 	old := worker("old")
 	old.Description = &api.NodeDescription{ApplyVersion: warden.RootsVersion - 1}

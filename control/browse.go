@@ -15,19 +15,26 @@ import (
 	"warden/store"
 )
 
-// Bounds of a streamed list: with them it costs the manager the same, however long it is and however slowly it is read.
+// Limits of a streamed list. They bound the manager's cost, however long the list is and however
+// slowly the client reads.
 const (
-	pieceLines = referencesMax    // of one message
-	pieceBytes = 256 << 10        // a message ends with the line that reaches this
-	viewHeld   = 10 * time.Second // how long one view is kept for one list: it keeps all that is replaced meanwhile in memory
-	queueTasks = 8192             // tasks that are sorted at a time, where no index has their order
+	pieceLines = referencesMax // lines per message
+	pieceBytes = 256 << 10     // a message ends with the line that reaches this
+	// viewHeld is how long a list may hold one view. A held view keeps all records in memory that
+	// have been replaced since.
+	viewHeld   = 10 * time.Second
+	queueTasks = 8192 // tasks sorted per batch, if no index provides their order
 )
 
-// browse streams the lines of a list. It answers from this replica, once that has what the leader had at a proof of its leadership which
-// began after the call (ReadIndex; Ongaro, section 6.4): so a list is as new as one that the leader makes, and costs the leader one
-// short call. All lines are of one state where the reader takes the list within viewHeld. The rest of a longer one is of newer states: a
-// record that stays is there exactly once, as it was when its piece was made; one that comes or goes meanwhile may be there or not. What
-// the leader alone knows of nodes, their liveness above all, is as of each piece.
+// browse streams the lines of a list from this replica. It first waits until the replica reaches
+// the index at which the leader confirmed its leadership after the call began (ReadIndex; Ongaro,
+// section 6.4). The list is therefore as fresh as the leader's, and costs the leader one short
+// call.
+//
+// If the client reads the list within viewHeld, all lines come from one state. Otherwise the later
+// lines come from newer states. A record that exists throughout appears exactly once, as it was
+// when its piece was built. A record that is created or deleted meanwhile may or may not appear.
+// Node states that only the leader knows, such as liveness, are fetched for each piece.
 func (s *call) browse(ctx context.Context, r *api.BrowseRequest, send func(*api.BrowseReply) error) error {
 	if err := checkBrowse(r); err != nil {
 		return err
@@ -70,13 +77,14 @@ func checkBrowse(r *api.BrowseRequest) error {
 	return nil
 }
 
-// onLeaderNow runs List on the leader, wherever that is.
+// onLeaderNow runs List on the leader, forwarding the call if necessary.
 func (s *call) onLeaderNow(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
 	reply, err := s.As(s.actor).List(ctx, r)
 	return reply, api.FromError(err)
 }
 
-// catchUp returns once this replica has all that was acknowledged before the call, by whichever leader.
+// catchUp waits until this replica has applied every change that any leader acknowledged before the
+// call.
 func (s *call) catchUp(ctx context.Context) error {
 	reply, err := s.onLeaderNow(ctx, &api.ListRequest{Kind: api.Kind_KIND_CLUSTER})
 	if err != nil {
@@ -87,7 +95,8 @@ func (s *call) catchUp(ctx context.Context) error {
 	return s.cfg.Store.WaitApplied(ctx, reply.Index)
 }
 
-// addStates puts into the lines what the leader sees of their nodes; with local, what this manager does.
+// addStates adds the leader's view of each node to the lines. If local is set, it uses this
+// manager's view instead.
 func (s *call) addStates(ctx context.Context, local bool, lines []*api.Line) error {
 	ids := make([]string, len(lines))
 	for i, l := range lines {
@@ -119,12 +128,14 @@ func statesByID(states []*api.NodeState) map[string]*api.NodeState {
 	return byID
 }
 
-// statesAt asks the leader what it sees of the nodes, of as many at a time as one answer holds.
+// statesAt asks the leader for the states of the nodes, in batches that fit into one reply.
 func statesAt(ctx context.Context, ids []string, leader func(context.Context, *api.ListRequest) (*api.ListReply, error)) (map[string]*api.NodeState, error) {
 	var all []*api.NodeState
 	for some := range slices.Chunk(ids, referencesMax) {
 		reply, err := leader(ctx, &api.ListRequest{Kind: api.Kind_KIND_NODE, References: some, States: true})
-		if warden.CodeOf(err) == warden.CodeNotFound { // a released leader looks for their records, too, and one was removed just now
+		// A leader of an earlier release also looks up the nodes' records, and fails if a node has
+		// just been removed.
+		if warden.CodeOf(err) == warden.CodeNotFound {
 			reply, err = leader(ctx, &api.ListRequest{Kind: api.Kind_KIND_NODE})
 		}
 		if err != nil {
@@ -135,13 +146,14 @@ func statesAt(ctx context.Context, ids []string, leader func(context.Context, *a
 	return statesByID(all), nil
 }
 
-// held is the view that a list is made from, for viewHeld. The zero value has none.
+// held keeps the view that a list is built from, and drops it after viewHeld. The zero value holds
+// no view.
 type held struct {
 	view  atomic.Pointer[store.View]
 	timer *time.Timer
 }
 
-// get returns the view, or where there is none any more the present one, and keeps that.
+// get returns the held view. If no view is held, get takes the current view and holds it.
 func (h *held) get(present func() *store.View) *store.View {
 	if v := h.view.Load(); v != nil {
 		return v
@@ -159,17 +171,19 @@ func (h *held) drop() {
 	h.view.Store(nil)
 }
 
-// lister makes the lines of one list, piece by piece, each from the view that it is given: between two pieces it keeps no view.
+// lister builds the lines of one list, piece by piece. It is given a view for each piece, and keeps
+// no view between pieces.
 type lister struct {
 	r        *api.BrowseRequest
 	services []string     // r.Services by name, each once
 	nodes    []string     // r.Nodes, each once
-	last     store.Record // what was looked at last
-	queue    []*api.Task  // the next ones, where no index has their order
-	ended    bool         // nothing comes behind the queue
+	last     store.Record // the last record examined
+	queue    []*api.Task  // the next tasks, if no index provides their order
+	ended    bool         // no more tasks follow the queue
 }
 
-// next returns the next piece, and whether there may be more. Of the first it says whether anything in the whole list is outdated.
+// next returns the next piece, and whether more may follow. The first piece also reports whether
+// anything in the whole list is outdated.
 func (l *lister) next(v *store.View, first bool) (reply *api.BrowseReply, more bool) {
 	if first {
 		l.services, l.nodes = byName(v, l.r.Services), slices.Compact(slices.Sorted(slices.Values(l.r.Nodes)))
@@ -195,8 +209,8 @@ func (l *lister) next(v *store.View, first bool) (reply *api.BrowseReply, more b
 	return reply, more
 }
 
-// outdated reports whether any task or service of the whole list is behind. The first piece waits for it, so it makes no lines of what no
-// filter has to see.
+// outdated reports whether any task or service in the whole list is out of date. Because this
+// delays the first piece, it builds a line only if a filter needs one.
 func (l *lister) outdated(v *store.View) bool {
 	p := page{v: v, r: l.r}
 	switch l.r.Kind {
@@ -229,7 +243,8 @@ func (l *lister) outdated(v *store.View) bool {
 	return false
 }
 
-// byName returns the IDs of services in the order of their names, each once; those of services that are gone by the name that their tasks have.
+// byName returns the service IDs without duplicates, sorted by service name. A removed service
+// sorts by the name recorded in its tasks.
 func byName(v *store.View, ids []string) []string {
 	names := make(map[string]string, len(ids))
 	for _, id := range ids {
@@ -245,7 +260,7 @@ func byName(v *store.View, ids []string) []string {
 	return slices.Compact(ids)
 }
 
-// records yields what comes after last, in the order of the list.
+// records yields the records after l.last, in list order.
 func (l *lister) records(v *store.View) iter.Seq[store.Record] {
 	switch {
 	case l.r.Kind == api.Kind_KIND_TASK && len(l.services) > 0 && len(l.nodes) == 0:
@@ -265,7 +280,8 @@ func (l *lister) records(v *store.View) iter.Seq[store.Record] {
 	return v.ByName(l.r.Kind, l.last)
 }
 
-// bySlot yields the tasks of services: the index has them by slot, and the few of one slot are sorted here.
+// bySlot yields the tasks of the requested services. The index orders them by slot, and bySlot
+// sorts the few tasks within each slot.
 func (l *lister) bySlot(v *store.View) iter.Seq[store.Record] {
 	return func(yield func(store.Record) bool) {
 		last, _ := l.last.(*api.Task)
@@ -301,7 +317,8 @@ func (l *lister) bySlot(v *store.View) iter.Seq[store.Record] {
 	}
 }
 
-// queued yields tasks of many services that fit: on nodes, or all. It goes over them again for each queue of them.
+// queued yields the matching tasks of the requested nodes or of the whole cluster. It scans all
+// those tasks again each time it refills the queue.
 func (l *lister) queued(v *store.View) iter.Seq[store.Record] {
 	return func(yield func(store.Record) bool) {
 		for {
@@ -324,11 +341,11 @@ func (l *lister) queued(v *store.View) iter.Seq[store.Record] {
 	}
 }
 
-// tasks yields those that the list is of, in no order.
+// tasks yields the candidate tasks of the list, unordered.
 func (l *lister) tasks(v *store.View) iter.Seq[*api.Task] {
 	if len(l.nodes) == 0 {
 		prefix := ""
-		for _, f := range l.r.Filters { // as a shell asks that completes an ID
+		for _, f := range l.r.Filters { // shell completion filters by ID prefix
 			if f.GetKey() == "id" && len(f.GetValues()) == 1 {
 				prefix = f.Values[0]
 			}
@@ -346,10 +363,11 @@ func (l *lister) tasks(v *store.View) iter.Seq[*api.Task] {
 	}
 }
 
-// following returns the first n of the tasks that fit and come after last, in order. It holds no more than twice as many.
+// following returns, in order, the first n tasks after last that satisfy fits. It holds at most 2n
+// tasks in memory.
 func following(tasks iter.Seq[*api.Task], last *api.Task, n int, fits func(*api.Task) bool) []*api.Task {
 	var out []*api.Task
-	var end *api.Task // what comes later has no place among the first n
+	var end *api.Task // tasks that sort after end cannot be among the first n
 	for t := range tasks {
 		if last != nil && api.CompareTasks(t, last) <= 0 || end != nil && api.CompareTasks(t, end) > 0 || !fits(t) {
 			continue
@@ -368,13 +386,16 @@ type page struct {
 	v *store.View
 	r *api.BrowseRequest
 
-	service string               // what behind is of
-	behind  func(*api.Task) bool // whether a task of it has yet to become what it asks for; nil where it is gone
-	spec    *api.TaskSpec        // what brief is of
-	brief   *api.TaskSpec
+	service string // ID of the service that behind belongs to
+	// behind reports whether a task differs from the service's spec. It is nil if the service has
+	// been removed.
+	behind func(*api.Task) bool
+	spec   *api.TaskSpec // the spec that brief was made from
+	brief  *api.TaskSpec
 }
 
-// look returns the line of a record as far as the filters need it; nil where they leave it out.
+// look returns a record's line with only the fields that the filters need. It returns nil if the
+// filters exclude the record.
 func (p *page) look(r store.Record) *api.Line {
 	line := &api.Line{Object: store.Wrap(r)}
 	if o, ok := r.(*api.Volume); ok {
@@ -394,7 +415,8 @@ func (p *page) look(r store.Record) *api.Line {
 	return line
 }
 
-// judge puts into the line whether its task is what its service asks for now, or how far its service is. It reports whether that is behind.
+// judge records in the line whether a task matches its service's spec, or how far a service's
+// rollout is. It reports whether the task or service is out of date.
 func (p *page) judge(line *api.Line) (outdated bool) {
 	switch o := line.Object.Of.(type) {
 	case *api.Object_Service:
@@ -410,7 +432,7 @@ func (p *page) judge(line *api.Line) (outdated bool) {
 	return outdated
 }
 
-// of says which service the next tasks are of.
+// of selects the service that the following tasks belong to.
 func (p *page) of(serviceID string) {
 	if serviceID == p.service {
 		return
@@ -429,7 +451,8 @@ func (p *page) stale(t *api.Task) bool {
 // current returns the current version of a secret or config.
 func (p *page) current(id string) uint64 { return p.v.File(id).GetCurrentVersion() }
 
-// finish adds what else the line shows, and takes out of its record what no list does: 100,000 tasks of one service have its environment.
+// finish fills in the remaining fields of the line. It also strips the fields that no list shows
+// from the record, or else each of a service's 100,000 tasks would carry the whole environment.
 func (p *page) finish(line *api.Line) {
 	switch o := line.Object.Of.(type) {
 	case *api.Object_Node:
@@ -454,7 +477,7 @@ func (p *page) finish(line *api.Line) {
 	}
 }
 
-// short returns of what a task runs that which lists show.
+// short returns only the parts of a task spec that lists show.
 func (p *page) short(spec *api.TaskSpec) *api.TaskSpec {
 	if p.spec != spec || p.brief == nil {
 		p.spec, p.brief = spec, &api.TaskSpec{Image: spec.GetImage(), Zone: spec.GetZone()}

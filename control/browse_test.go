@@ -43,7 +43,8 @@ func TestBrowseRefuses(t *testing.T) {
 	}
 }
 
-// TestBrowseTasks: a line says what a list needs and no more, and the filters see what it no longer has.
+// TestBrowseTasks: a line says what a list needs and no more, and the filters see what it no longer
+// has.
 func TestBrowseTasks(t *testing.T) {
 	box := worker("box")
 	web := storetest.Service("web", "default")
@@ -82,7 +83,8 @@ func TestBrowseTasks(t *testing.T) {
 	}
 }
 
-// TestBrowseOnFollower: a follower answers once it has what the leader had, with what the leader sees of the nodes.
+// TestBrowseOnFollower: a follower answers once it has what the leader had, with what the leader
+// sees of the nodes.
 func TestBrowseOnFollower(t *testing.T) {
 	box := worker("box")
 	leader := newWorld(t, box)
@@ -124,7 +126,8 @@ func TestBrowseOnFollower(t *testing.T) {
 	}
 }
 
-// TestStatusOfManyNodes: a follower's status has what the leader sees of every node, also where their records are more than one message holds.
+// TestStatusOfManyNodes: a follower's status has what the leader sees of every node, also where
+// their records are more than one message holds.
 func TestStatusOfManyNodes(t *testing.T) {
 	const nodes = 2100
 	var records []store.Record

@@ -9,13 +9,16 @@ import (
 	"warden/api"
 )
 
-// As returns the API for one authenticated caller. It is the only way to the calls of this package, and each one is decided by
-// the policy before anything else happens; nil is denied everything. Errors are gRPC's (api.FromError).
+// As returns the API for one authenticated caller. It is the only way to the calls of this package,
+// and each one is decided by the policy before anything else happens; nil is denied everything.
+// Errors are gRPC's (api.FromError).
 //
-// To be able to repeat a call safely, send a request ID in the context's incoming gRPC metadata (api.RequestIDKey).
+// To be able to repeat a call safely, send a request ID in the context's incoming gRPC metadata
+// (api.RequestIDKey).
 func (s *Server) As(actor *api.Actor) api.ControlServer { return caller{server: s, actor: actor} }
 
-// caller is the API for one actor. Its methods only say what runs a call; answer and stream decide.
+// caller is the API for one actor. Each method only names the function that implements the call.
+// The functions answer and stream authorise the call.
 type caller struct {
 	api.UnsafeControlServer // so that a call without a method here does not compile
 
@@ -196,7 +199,7 @@ func (c caller) RevocationList(r *api.RevocationListRequest, to grpc.ServerStrea
 	return stream(c, api.Control_RevocationList_FullMethodName, r, to, (*call).revocationList)
 }
 
-// answer is caller.answer with the types of one method.
+// answer is a typed wrapper around caller.answer.
 func answer[Q, R proto.Message](ctx context.Context, c caller, method string, r Q, do func(*call, context.Context, Q) (R, error)) (R, error) {
 	var none R
 	reply, err := c.answer(ctx, method, r, none.ProtoReflect().New().Interface(), func(s *call, ctx context.Context, r proto.Message) (proto.Message, error) {
@@ -208,7 +211,7 @@ func answer[Q, R proto.Message](ctx context.Context, c caller, method string, r 
 	return reply.(R), nil
 }
 
-// stream decides on a call whose reply is a stream, and runs it here.
+// stream authorises a streaming call and runs it on this manager.
 func stream[Q proto.Message, R any](c caller, method string, r Q, to grpc.ServerStreamingServer[R], do func(*call, context.Context, Q, func(*R) error) error) error {
 	s, err := c.server.decide(c.actor, method, r)
 	if err == nil {

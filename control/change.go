@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -14,7 +15,8 @@ import (
 // attemptsMax is how often a change is tried on fresh state after conflicts.
 const attemptsMax = 20
 
-// fresh returns a view that has all that was acknowledged before the call, by whichever leader. Errors: CodeNotLeader.
+// fresh returns a view with every change that any leader acknowledged before the call. Errors:
+// CodeNotLeader.
 func (s *call) fresh(ctx context.Context) (*store.View, error) {
 	if err := s.cfg.Store.Fresh(ctx); err != nil {
 		return nil, err
@@ -22,19 +24,22 @@ func (s *call) fresh(ctx context.Context) (*store.View, error) {
 	return s.cfg.Store.View(), nil
 }
 
-// change is one attempt: the operations that a plan makes from a view, and what the reply and the log call it.
+// change is one attempt at a change. It holds the operations that were planned from a view, and the
+// names to use in the reply and the log.
 type change struct {
 	ops     []*api.Operation
 	kind    api.Kind
 	id      string
 	action  string
 	name    string
-	already *api.Meta                // there is nothing to do: the object is as the caller wants it
-	create  bool                     // the object with the ID is there afterwards
-	check   func(v *store.View) bool // where not nil: whether the state has what these operations put
+	already *api.Meta // there is nothing to do: the object is as the caller wants it
+	create  bool      // the change creates the object with this ID
+	// check, if not nil, reports whether the state contains the result of these operations.
+	check func(v *store.View) bool
 }
 
-// version returns that which the command gave the object; the state may have a newer one by now. 0 where it was removed.
+// version returns the version that the command gave the object, or 0 if the command removed it. The
+// state may already hold a newer version.
 func (c change) version(res *api.Result) uint64 {
 	i := slices.IndexFunc(c.ops, func(op *api.Operation) bool {
 		kind, record := store.Unwrap(op.GetPut().GetObject())
@@ -46,25 +51,27 @@ func (c change) version(res *api.Result) uint64 {
 	return res.Versions[i]
 }
 
-// told returns a refusal by the apply in the words of the call: the apply calls the record by its ID, the caller by its name.
-func (c change) told(err error) error {
-	noun := store.Noun(c.kind)
-	if why, ok := strings.CutPrefix(err.Error(), "removing "+noun+" "+c.id+": "); ok {
-		return warden.Hint(warden.Errorf(warden.CodeOf(err), "removing "+noun+" "+c.name, "%s", why), warden.HintOf(err))
-	}
-	why, ok := strings.CutPrefix(err.Error(), "putting "+noun+" "+c.id+": ")
-	if !ok {
+// reword makes a refusal by the store name the object as the caller does, by name instead of ID.
+// Other errors stay as they are. So does the stored refusal that a repeated request gets, which an
+// older leader may have written: it is only a text.
+func (c change) reword(err error) error {
+	r, ok := errors.AsType[*store.Refusal](err)
+	if !ok || r.Kind != c.kind || r.ID != c.id {
 		return err
 	}
-	op := c.action
-	if !c.create {
-		op = strings.TrimSpace("changing " + noun + " " + c.name)
+	object := strings.TrimSpace(store.Noun(c.kind) + " " + c.name)
+	switch {
+	case r.Removing:
+		return warden.Wrap("removing "+object, r.Err)
+	case c.create:
+		return warden.Wrap(c.action, r.Err)
 	}
-	return warden.Hint(warden.Errorf(warden.CodeOf(err), op, "%s", why), warden.HintOf(err))
+	return warden.Wrap("changing "+object, r.Err)
 }
 
-// commit makes a change on the leader, and tries again on fresh state where somebody else was faster. Attempt n has the
-// request ID of the call and n, so that a call which is made again comes upon the stored result of the attempt that counted.
+// commit makes a change on the leader, and retries on fresh state after a conflict. The request ID
+// of attempt n is derived from the call's ID and n, so that a repeated call finds the stored result
+// of the attempt that succeeded.
 func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, error)) (*api.ChangeReply, error) {
 	v, confirm, err := s.cfg.Store.Draft(ctx)
 	if err != nil {
@@ -84,7 +91,9 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 		}
 		if c.already != nil {
 			reply := &api.ChangeReply{Id: c.id, Version: c.already.Version, Index: c.already.Index}
-			if res := s.request.effect(s.cfg.Store.View()); res != nil { // by this very call, and others may have changed it since
+			// An earlier run of this call may have made the change, and others may have changed the
+			// object since.
+			if res := s.request.effect(s.cfg.Store.View()); res != nil {
 				reply.Version, reply.Index = cmp.Or(c.version(res), reply.Version), res.Index
 			}
 			return reply, nil
@@ -97,12 +106,13 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 		}
 		if err != nil {
 			log.Info("failed to apply a change", "action", c.action, "resource", c.id, "name", c.name, "code", string(warden.CodeOf(err)))
-			return nil, c.told(err)
+			return nil, c.reword(err)
 		}
 		if c.check != nil && !c.check(v) {
 			continue
 		}
-		if c.create && res.Index <= planned && v.Object(c.kind, c.id) == nil { // the result is an old one
+		// The result was stored by an earlier call, and the object has been removed since.
+		if c.create && res.Index <= planned && v.Object(c.kind, c.id) == nil {
 			return nil, doneBefore(res.Index, nil)
 		}
 		log.Info("applied a change", "action", c.action, "resource", c.id, "name", c.name, "index", res.Index)
@@ -111,14 +121,15 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 	return nil, warden.Hint(warden.Errorf(warden.CodeConflict, "changing the state", "the object was changed by others during each of %d attempts", attemptsMax), "try again")
 }
 
-// alter is commit for calls that leave an object behind. Where such a call is repeated and refused, though it had its effect
-// before, the error says so.
+// alter is like commit, for calls after which the object still exists. If a repeated call is
+// refused although it succeeded earlier, the error says so.
 func (s *call) alter(ctx context.Context, plan func(v *store.View) (change, error)) (*api.ChangeReply, error) {
 	reply, err := s.commit(ctx, plan)
 	return reply, s.request.changedSince(s.cfg.Store.View(), err)
 }
 
-// create returns the change that puts a new object, or what an earlier call with the request ID made of it.
+// create returns the change that stores a new object. If an earlier call with the same request ID
+// has created the object, the change refers to that object.
 func create(v *store.View, op, name string, record store.Record, more ...*api.Operation) (change, error) {
 	kind, _ := store.Unwrap(store.Wrap(record))
 	c := change{kind: kind, id: record.GetId(), action: op, name: name, create: true, ops: append([]*api.Operation{store.Put(record, 0)}, more...)}
@@ -149,12 +160,13 @@ func nameOf(o *api.Object) string {
 	return ""
 }
 
-// remove deletes the object that a reference means; the apply says whether something needs it.
+// remove deletes the object that ref names. The store's rules refuse if the object is in use.
 func (s *call) remove(ctx context.Context, kind api.Kind, ref string) (*api.ChangeReply, error) {
 	return s.removeFound(ctx, kind, ref, func(v *store.View) (string, error) { return v.Resolve(kind, ref) })
 }
 
-// removeFound is remove where find says which object the reference means, or why it can't be removed.
+// removeFound is like remove, but calls find to resolve the reference. find returns an error if the
+// object cannot be removed.
 func (s *call) removeFound(ctx context.Context, kind api.Kind, ref string, find func(v *store.View) (string, error)) (*api.ChangeReply, error) {
 	reply, err := s.commit(ctx, func(v *store.View) (change, error) {
 		c := change{kind: kind, id: ref, action: "remove " + store.Noun(kind), name: ref}

@@ -18,15 +18,17 @@ import (
 // Bounds of one check.
 const (
 	checksMax    = 64               // questions to nodes
-	checksAtOnce = 16               // of them under way
+	checksAtOnce = 16               // concurrent questions
 	checkFor     = 14 * time.Second // how long a node may take
 	findingsMax  = 200
-	startFor     = 5 * time.Second // how long a node may take to start its network, or to connect to another manager, until it is named
-	startPause   = 200 * time.Millisecond
+	// startFor is how long a node may take to start its network, or to connect to another manager,
+	// before it is reported.
+	startFor   = 5 * time.Second
+	startPause = 200 * time.Millisecond
 )
 
-// diagnoseNetwork finds problems of the network: of the whole cluster, for callers of one service, or for one service that calls another. It looks at the
-// state, and then asks some of the nodes.
+// diagnoseNetwork finds problems of the network: of the whole cluster, for callers of one service,
+// or for one service that calls another. It looks at the state, and then asks some of the nodes.
 func (s *call) diagnoseNetwork(ctx context.Context, r *api.DiagnoseNetworkRequest) (*api.DiagnoseNetworkReply, error) {
 	const op = "checking the network"
 	if len(r.Services) > 2 {
@@ -53,7 +55,7 @@ func (s *call) diagnoseNetwork(ctx context.Context, r *api.DiagnoseNetworkReques
 	return reply, nil
 }
 
-// diagnosis looks at the state as it is at present.
+// diagnosis diagnoses the current state.
 func (s *call) diagnosis(ctx context.Context, references []string) (*diagnosis, error) {
 	v := s.cfg.Store.View()
 	if err := needsNetworks("", v.ApplyVersion()); err != nil {
@@ -74,15 +76,16 @@ func (s *call) diagnosis(ctx context.Context, references []string) (*diagnosis, 
 	return diagnose(v, statesByID(states), services), nil
 }
 
-// checked is what one node finds.
+// checked holds one node's answer.
 type checked struct {
 	nodeID string
 	found  []*api.NetworkFinding
 	notes  []*api.NetworkFinding
-	lost   error // it cannot be asked
+	lost   error // why the node could not be asked
 }
 
-// askNodes asks the nodes, and returns what is wrong, what is worth knowing, and how many nodes were asked.
+// askNodes asks the nodes, and returns what is wrong, what is worth knowing, and how many nodes
+// were asked.
 func (s *call) askNodes(ctx context.Context, d *diagnosis) (found, notes []*api.NodeFinding, asked uint32) {
 	answers := make([]checked, len(d.questions))
 	slots := make(chan struct{}, checksAtOnce)
@@ -105,11 +108,12 @@ func (s *call) askNodes(ctx context.Context, d *diagnosis) (found, notes []*api.
 	return judge(d, answers), notes[:min(len(notes), findingsMax)], uint32(len(nodes))
 }
 
-// askNode returns what the node finds. One that has no session with a manager may be about to get one.
+// askNode returns one node's findings. A node without a session gets some time to connect to a
+// manager.
 func (s *call) askNode(ctx context.Context, d *diagnosis, q question) checked {
 	a := checked{nodeID: q.nodeID}
 	if d.v.Node(q.nodeID).GetDescription().GetNetwork() == nil {
-		return a // the state has told
+		return a // diagnose has already reported this node
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkFor)
 	defer cancel()
@@ -122,7 +126,8 @@ func (s *call) askNode(ctx context.Context, d *diagnosis, q question) checked {
 	}
 }
 
-// judge makes of what nodes say what an operator has to know. Where several nodes do not reach one, that one is named, once. Pure.
+// judge turns the nodes' answers into findings for the operator. If several nodes cannot reach the
+// same node, that node is reported once. Pure.
 func judge(d *diagnosis, answers []checked) (found []*api.NodeFinding) {
 	seen := map[string]bool{}
 	find := func(nodeID string, f *api.NetworkFinding) {
@@ -156,7 +161,8 @@ func judge(d *diagnosis, answers []checked) (found []*api.NodeFinding) {
 			find(w.to, absent(d, checked{nodeID: w.to}, silent[w.to]))
 		}
 		if back := ways[way{w.to, w.from}]; lost[w.to] || diverted[w.to] || d.isDown(w.to) || back.GetClass() == api.FindingOneWay && ways[w].Class == api.FindingSilent {
-			delete(ways, w) // its host has another trouble, or the other end knows more
+			// The host has another problem, or the other end's finding is more precise.
+			delete(ways, w)
 		}
 	}
 	for centre, others := centreOf(ways); centre != ""; centre, others = centreOf(ways) {
@@ -186,16 +192,17 @@ func absent(d *diagnosis, a checked, isSilent bool) *api.NetworkFinding {
 		Hint: "run `wardenctl status` on this node. If the daemon does not run, start it: `systemctl start warden`"}
 }
 
-// joined are the classes of findings of which several about one node become one.
+// joined lists the classes of findings that are merged when several concern the same node.
 var joined = []string{api.FindingSilent, api.FindingOneWay, api.FindingDropped, api.FindingLarge}
 
-// way is from a node to one that it does not reach as it should.
+// way is a faulty path from one node to another.
 type way struct{ from, to string }
 
 func (w way) compare(o way) int { return cmp.Or(cmp.Compare(w.from, o.from), cmp.Compare(w.to, o.to)) }
 
-// centreOf returns the node that has trouble with the most others, and with whom; "" where it is not clear that the fault is there: it has to be two or more,
-// and most of them have trouble with fewer.
+// centreOf returns the node that has trouble with the most other nodes, and those other nodes. It
+// returns "" unless that node is clearly at fault: it must have trouble with at least two nodes,
+// and most of them must have trouble with fewer nodes than it has.
 func centreOf(ways map[way]*api.NetworkFinding) (centre string, with []string) {
 	others := map[string][]string{}
 	for w := range ways {
@@ -225,7 +232,8 @@ func centreOf(ways map[way]*api.NetworkFinding) (centre string, with []string) {
 // around says what is wrong between a node and several others.
 func around(v *store.View, ways map[way]*api.NetworkFinding, centre string, others []string) *api.NetworkFinding {
 	var names []string
-	into, out := map[string]*api.NetworkFinding{}, map[string]*api.NetworkFinding{} // by class: of the others, and of the node itself
+	// The findings by class: into holds those of the other nodes, out those of the centre.
+	into, out := map[string]*api.NetworkFinding{}, map[string]*api.NetworkFinding{}
 	for _, o := range others {
 		names = append(names, v.Node(o).GetHostname())
 		if f := ways[way{o, centre}]; f != nil {
@@ -258,7 +266,8 @@ func around(v *store.View, ways map[way]*api.NetworkFinding, centre string, othe
 
 var anID = regexp.MustCompile(fmt.Sprintf(`\b[0-9a-z]{%d}\b`, warden.IDLength))
 
-// named returns what a node says with the names of other nodes and of tasks: it knows only their IDs. Pure.
+// named replaces the node and task IDs in a node's message with names, because nodes know only the
+// IDs. Pure.
 func named(v *store.View, text string) string {
 	return anID.ReplaceAllStringFunc(text, func(id string) string {
 		if t := v.Task(id); t != nil {

@@ -1,14 +1,16 @@
-// Package control is the operator's API as every manager serves it. Whoever lets callers in, on a socket or any other way,
-// authenticates them and calls Server.As: each call of what it returns is first decided by the policy. A change is one
-// command that carries its author (I12).
+// Package control implements the operator's API, which every manager serves. A front end, such as
+// the Unix socket, authenticates the caller and then uses Server.As. The policy authorises each
+// call before it runs. A change is one command that carries its author (I12).
 //
-// Changes and reads run on the leader. Another manager forwards the call there for the caller that it authenticated
-// (Server.Run); List with local, Status, Logs and Events answer from the replica that was asked. Nothing secret leaves: keys,
-// token secrets and secret values are cut out of every record before it goes. The package holds no state of its own; quorum
-// and liveness are asked of Config.Cluster. What it checks here for a good message, the apply checks again.
+// Changes and reads run on the leader. Any other manager forwards the call there on behalf of the
+// caller that it authenticated (Server.Run). List with local set, Status, Logs and Events answer
+// from the local replica. Keys, token secrets and secret values are removed from every record
+// before it is returned. The package holds no state of its own, and asks Config.Cluster about
+// quorum and liveness. Its checks exist to give good messages; the store checks again when it
+// applies the command.
 //
-// A call that is made again with the same request ID has its effect once (request.go). The package trusts the actor that it
-// is given, and the managers that forward.
+// A call that is repeated with the same request ID takes effect once (request.go). The package
+// trusts the actor that it is given, and the managers that forward calls.
 package control
 
 import (
@@ -29,45 +31,61 @@ import (
 	"warden/store"
 )
 
-// Cluster is what only the running manager knows or can do.
+// Cluster provides the information and operations that need a running manager.
 type Cluster interface {
 	NodeStates(ids []string) []*api.NodeState
 	AwaitManagers(ctx context.Context, index uint64) (silent []string)
 	CanRemoveManager(id string) error
 	StepDown(ctx context.Context) error
-	RoleLost() <-chan struct{} // closed when this manager ends because its node is a worker now
+	RoleLost() <-chan struct{} // closed when this manager stops because its node was demoted
 	Keys
 	Managers() *api.ManagerList
-	CheckNetwork(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) // the node looks at its network
-	DeleteVolume(ctx context.Context, nodeID, name string) error                                                   // the node deletes the data of a volume that is being removed
-	NodeImages(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error)               // the node lists or removes its images
+	// CheckNetwork asks a node to check its network.
+	CheckNetwork(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
+	// DeleteVolume asks a node to delete the data of a volume that is being removed.
+	DeleteVolume(ctx context.Context, nodeID, name string) error
+	// NodeImages asks a node to list or remove its images.
+	NodeImages(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error)
 	RelayLogs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error
 }
 
-// Config is what a Server needs. All fields are required.
+// Config configures a Server. A field is required unless its comment allows nil.
 type Config struct {
 	NodeID, ClusterID string
 	Store             *store.Store
-	Forward           func(ctx context.Context, req *api.ForwardRequest) (*api.ForwardReply, error) // to the leader
-	Cluster           Cluster
-	Address           func(advertise, seen string) (string, error)                                                              // completes an advertised address
-	Facts             func() *api.Facts                                                                                         // of this daemon, for Status; nil: none
-	Resolve           func(ctx context.Context, image string, c sensitive.Login) (pinned string, platforms []string, err error) // asks the image's registry; nil: none can be asked
-	LogIn             func(ctx context.Context, registry string, c sensitive.Login) error                                       // asks the registry; nil: none can be asked
-	Explain           func(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict         // which nodes would take a task; nil: unknown
-	CommonVersion     func() uint32                                                                                             // the newest apply version that all managers know; nil: unknown
-	Logger            *slog.Logger
+	// Forward sends a call to the leader.
+	Forward func(ctx context.Context, req *api.ForwardRequest) (*api.ForwardReply, error)
+	Cluster Cluster
+	// Address completes an advertised address.
+	Address func(advertise, seen string) (string, error)
+	// Facts returns this daemon's facts for Status. It may be nil.
+	Facts func() *api.Facts
+	// Resolve asks the image's registry for its digest. If it is nil, no registry is asked.
+	Resolve func(ctx context.Context, image string, c sensitive.Login) (pinned string, platforms []string, err error)
+	// LogIn checks a login with the registry. If it is nil, no registry is asked.
+	LogIn func(ctx context.Context, registry string, c sensitive.Login) error
+	// Explain reports which nodes would accept a task of the service. It may be nil.
+	Explain func(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict
+	// CommonVersion returns the newest apply version that all managers support. It may be nil.
+	CommonVersion func() uint32
+	Logger        *slog.Logger
 
-	// Obstacle returns what keeps this manager from leading or following, if the node knows; nil: it never does.
+	// Obstacle returns the reason, if known, why this manager can neither lead nor follow. The
+	// field may be nil.
 	Obstacle func() error
 }
 
 // Server answers calls. Safe for concurrent use.
 type Server struct {
-	cfg      Config
-	managers sync.Mutex // held from the check that a manager can go to the commit: two checks at once would both pass
+	// With this field and the methods in deprecated.go, a Server is itself an api.ControlServer.
+	api.UnimplementedControlServer
 
-	resolving chan struct{} // has one for each call that asks a registry
+	cfg Config
+	// managers is held from the check that a manager may be removed until the commit, because two
+	// concurrent checks would both pass.
+	managers sync.Mutex
+
+	resolving chan struct{} // semaphore for calls that contact a registry
 	silent    silent
 }
 
@@ -79,7 +97,8 @@ func New(cfg Config) *Server {
 // forwardFor is how long a call waits for a leader.
 const forwardFor = 10 * time.Second
 
-// call is a call that the policy allows: only decide makes one, and all that a caller can ask for is a method of it.
+// call is an authorised call. Only decide creates one, and every operation of the API is a method
+// of call.
 type call struct {
 	*Server
 	actor   *api.Actor
@@ -115,7 +134,7 @@ func resourceOf(req any) string {
 	return ""
 }
 
-// here reports whether a call is answered by the manager that was asked, whoever leads.
+// here reports whether the manager that receives the call answers it, even if it is not the leader.
 func here(method string, req any) bool {
 	if l, ok := req.(*api.ListRequest); ok {
 		return l.Local
@@ -134,8 +153,8 @@ func wipe(req any) {
 // unary is a method of a call that has one reply.
 type unary func(s *call, ctx context.Context, req proto.Message) (proto.Message, error)
 
-// answer decides on a call and runs it where it belongs. reply is an empty message of the method's reply type. It wipes a
-// secret's value in req.
+// answer authorises a call and runs it here or on the leader. reply is an empty message of the
+// method's reply type. answer wipes any secret value in req.
 func (c caller) answer(ctx context.Context, method string, req, reply proto.Message, do unary) (proto.Message, error) {
 	defer wipe(req)
 	s, err := c.server.decide(c.actor, method, req)
@@ -151,11 +170,12 @@ func (c caller) answer(ctx context.Context, method string, req, reply proto.Mess
 	return s.onLeader(ctx, method, req, reply, do)
 }
 
-// onLeader runs the call on the leader. While there is no leader, or one goes away during the call, it tries again for up to
-// forwardFor: the request ID makes that safe.
+// onLeader runs the call on the leader. While there is no leader, or one goes away during the call,
+// it tries again for up to forwardFor: the request ID makes that safe.
 func (s *call) onLeader(ctx context.Context, method string, req, reply proto.Message, do unary) (proto.Message, error) {
 	lost, stop := s.itself(req)
-	for wait := 25 * time.Millisecond; ; wait = min(2*wait, 100*time.Millisecond) { // a try costs little while there is no leader
+	// The backoff is short, because a retry is cheap while there is no leader.
+	for wait := 25 * time.Millisecond; ; wait = min(2*wait, 100*time.Millisecond) {
 		reply, err := s.try(ctx, method, req, reply, do)
 		switch warden.CodeOf(err) {
 		case "":
@@ -176,8 +196,8 @@ func (s *call) onLeader(ctx context.Context, method string, req, reply proto.Mes
 	}
 }
 
-// itself looks whether a call ends this manager's own role, which cuts off the leader's answer: then the node's change of role,
-// seen here, is the answer.
+// itself checks whether the call demotes this manager. The demotion cuts off the leader's reply, so
+// the closing of lost serves as the reply. stop is the deadline for retries.
 func (s *call) itself(req any) (lost <-chan struct{}, stop time.Time) {
 	stop = time.Now().Add(forwardFor)
 	r, ok := req.(*api.UpdateNodeRequest)
@@ -210,9 +230,10 @@ func (s *call) try(ctx context.Context, method string, req, reply proto.Message,
 	return reply, warden.Recode(warden.CodeCorrupt, "reading the leader's reply", proto.Unmarshal(f.Reply, reply))
 }
 
-// Run is the leader's side of Config.Forward: it decides again, for the caller that the other manager vouches for, and runs the
-// call. It wipes request. Errors: CodeNotLeader where this manager does not lead, CodeDenied without a caller or by policy,
-// CodeUnsupported for an unknown method, for streams, and for Status, which each manager answers for itself.
+// Run is the leader's side of Config.Forward. It authorises the call again for the actor that the
+// other manager vouches for, runs the call, and wipes request. Errors: CodeNotLeader; CodeDenied
+// without an actor or by policy; CodeUnsupported for an unknown method, for streams, and for
+// Status, which each manager answers itself.
 func (s *Server) Run(ctx context.Context, method string, request []byte, actor *api.Actor, id string) ([]byte, error) {
 	const op = "running a forwarded call"
 	defer clear(request)

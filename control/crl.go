@@ -6,7 +6,7 @@ import (
 	"warden/api"
 )
 
-// crlPart is how much of a revocation list one message has.
+// crlPart is the maximum number of bytes of a revocation list in one message.
 const crlPart = 1 << 20
 
 // revocationList sends a revocation list.

@@ -8,9 +8,9 @@ import (
 	"warden/api"
 )
 
-// moveDataPath gives the cluster's record another data path port, and a new epoch of the tunnels:
-// nodes take the port with their next keys. Errors: CodeUnsupported while a node would ignore the
-// setting. The store checks the port.
+// moveDataPath sets a new data path port in the cluster's record and starts a new tunnel epoch.
+// Nodes switch to the port with their next keys. The store validates the port. Errors:
+// CodeUnsupported if a node would ignore the setting.
 func moveDataPath(op string, c *api.Cluster, nodes []*api.Node, port uint32) error {
 	if c.ApplyVersion < warden.DataPathVersion {
 		return upgradeFirst(op, "older managers would ignore the data path port")

@@ -63,7 +63,7 @@ func TestDataPathPort(t *testing.T) {
 	c := api.Clone(w.store.View().Cluster())
 	c.DataPathPort = 4000
 	_, err = w.store.Propose(t.Context(), storetest.Command(store.Put(c, c.Meta.Version)))
-	wantError(t, "storing another port with the same epoch", err, warden.CodeInvalid, "needs a new epoch")
+	wantError(t, "storing another port with the same epoch", err, warden.CodeInvalid, "needs a new tunnel epoch")
 }
 
 func TestDataPathPortNeedsItsRules(t *testing.T) {

@@ -14,25 +14,27 @@ import (
 	"warden/store"
 )
 
-// diagnosis has what the state says, and the questions to nodes.
+// diagnosis holds the findings from the replicated state, and the questions to ask nodes.
 type diagnosis struct {
 	v         *store.View
-	usedUp    bool // no node gets more addresses
+	usedUp    bool // the address pools are exhausted
 	states    map[string]*api.NodeState
-	starts    bool // a node is about to have its network
+	starts    bool // a node is still starting its network
 	findings  []*api.NodeFinding
 	notes     []*api.NodeFinding
 	questions []question
 }
 
-// question is for one node: about the way from its task to an address, or in general.
+// question asks one node to check either the path from one of its tasks to an address, or its
+// network in general.
 type question struct {
 	nodeID string
 	ask    *api.CheckNetworkRequest
 }
 
-// diagnose looks at the services and the nodes of their tasks, or at all nodes if there is no service. The last service is the one that is called.
-// states has what the leader knows of nodes. Pure.
+// diagnose looks at the services and the nodes of their tasks, or at all nodes if there is no
+// service. The last service is the one that is called. states has what the leader knows of nodes.
+// Pure.
 func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.Service) *diagnosis {
 	d := &diagnosis{v: v, usedUp: v.PoolsUsedUp(), states: states}
 	if len(services) == 0 {
@@ -58,7 +60,9 @@ func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.S
 	}
 	from := d.service(services[0], false)
 	d.between(services[0], callee)
-	barred := len(d.findings) > 0 // then packets are dropped on purpose, and nodes would report other reasons
+	// If there are findings already, packets are dropped on purpose, and the nodes would report
+	// misleading reasons.
+	barred := len(d.findings) > 0
 	callers, called := onePerNode(from), onePerNode(slices.DeleteFunc(to, func(t *api.Task) bool { return !t.GetStatus().GetReady() }))
 	seen := map[string]bool{}
 	for _, t := range append(slices.Clone(callers), called...) {
@@ -70,7 +74,8 @@ func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.S
 	if barred || len(callers) == 0 || len(called) == 0 {
 		return d
 	}
-	for i := range max(len(callers), len(called)) { // so that each node takes part, and not only with its own tasks
+	// Pair the tasks so that every node takes part, and does not only call its own tasks.
+	for i := range max(len(callers), len(called)) {
 		caller, at, next := callers[i%len(callers)], called[i%len(called)], called[(i+1)%len(called)]
 		d.ask(caller.NodeId, &api.CheckNetworkRequest{TaskId: caller.Id, Address: at.Address})
 		if at.NodeId == caller.NodeId && next != at {
@@ -91,7 +96,8 @@ func (d *diagnosis) find(n *api.Node, class, hint, format string, args ...any) {
 	d.findings = append(d.findings, &api.NodeFinding{NodeId: n.GetId(), Hostname: n.GetHostname(), Finding: &api.NetworkFinding{Class: class, Text: fmt.Sprintf(format, args...), Hint: hint}})
 }
 
-// node says why a node can connect no tasks. What is wrong on its host at present, the node itself tells: its record may be older.
+// node reports why a node cannot connect tasks. Current problems on the host are left for the node
+// to report, because its record may be stale.
 func (d *diagnosis) node(n *api.Node) {
 	switch report := n.GetDescription().GetNetwork(); {
 	case n == nil || d.isDown(n.Id):
@@ -112,7 +118,7 @@ func (d *diagnosis) node(n *api.Node) {
 
 const moreAddresses = "add addresses with `wardenctl swarm update --addr-pool-add PREFIX`"
 
-// isFull reports whether tasks have all addresses of the node.
+// isFull reports whether all of the node's task addresses are in use.
 func (d *diagnosis) isFull(n *api.Node) bool {
 	free := d.v.AddressesOf(n.Id)
 	for _, t := range d.v.TasksByNode(n.Id) {
@@ -127,8 +133,8 @@ func (d *diagnosis) isDown(nodeID string) bool {
 	return d.states[nodeID].GetLiveness() == api.Liveness_LIVENESS_DOWN
 }
 
-// service says why nobody can call a service, or why it can call nobody where it is not the one that is called. It returns its tasks that run and
-// have an address.
+// service reports why a service cannot be called or, if called is false, why it cannot call others.
+// It returns the service's running tasks that have an address.
 func (d *diagnosis) service(s *api.Service, called bool) (tasks []*api.Task) {
 	name, t := s.GetSpec().GetName(), s.GetSpec().GetTask()
 	running, ready, why, deaf := 0, 0, "", ""
@@ -171,7 +177,7 @@ func (d *diagnosis) service(s *api.Service, called bool) (tasks []*api.Task) {
 	return tasks
 }
 
-// onlyIPv4 is for those who look for the reason why a client that uses IPv6 gets no answer.
+// onlyIPv4 is a note that explains why IPv6 clients get no answer.
 var onlyIPv4 = &api.NodeFinding{Finding: &api.NetworkFinding{Class: "ipv4", Text: "published ports answer on the IPv4 addresses of the nodes, not on their IPv6 addresses"}}
 
 // published says why nobody outside can call the service.

@@ -20,7 +20,8 @@ var eventKinds = []api.Kind{
 	api.Kind_KIND_NETWORK, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION, api.Kind_KIND_VOLUME,
 }
 
-// events streams what this manager applies from now on. A watcher that falls too far behind gets one "resync".
+// events streams the changes that this manager applies from now on. A watcher that falls too far
+// behind gets one "resync" event.
 func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.Event) error) error {
 	const op = "watching events"
 	if r.SinceIndex != 0 {
@@ -73,8 +74,9 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 	}
 }
 
-// snapshot returns the records of the kinds by key. A view may be newer than the changes that the watcher has told of yet, so
-// that what was told is kept by record, and no change is told twice or never.
+// snapshot returns the records of the given kinds, by key. A view may be newer than the changes
+// that the watcher has delivered. The caller therefore remembers the last reported state of each
+// record, so that every change is reported exactly once.
 func snapshot(v *store.View, kinds []api.Kind) map[store.Key]*api.Object {
 	out := map[store.Key]*api.Object{}
 	for _, k := range kinds {
@@ -90,10 +92,13 @@ func snapshot(v *store.View, kinds []api.Kind) map[store.Key]*api.Object {
 	return out
 }
 
-// event tells one change by its record before and after; nil where there is none to tell.
+// event builds the event for a change from the record before and after. It returns nil if there is
+// nothing to report.
 func event(before, after *api.Object, k store.Key, v *store.View) *api.Event {
 	e := &api.Event{Kind: k.Kind, Id: k.ID, Index: v.Index(), TimeNs: v.Time()}
-	noted := false // the cluster noted how far an update is, which makes no new version of the service
+	// noted is set if only an update's progress was recorded, which does not change the service's
+	// version.
+	noted := false
 	switch {
 	case before == nil && after == nil:
 		return nil
@@ -107,7 +112,7 @@ func event(before, after *api.Object, k store.Key, v *store.View) *api.Event {
 		if was.GetMeta().GetIndex() == is.GetMeta().GetIndex() {
 			noted = before.GetService().GetUpdateStatus().GetState() != after.GetService().GetUpdateStatus().GetState()
 			if !noted {
-				return nil // told already
+				return nil // already reported
 			}
 		}
 		e.Action = "update"

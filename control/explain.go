@@ -9,7 +9,8 @@ import (
 	"warden/api"
 )
 
-// explainPlacement says which nodes would take one more task of a service, as this replica and the leader's view of the nodes' sessions have it.
+// explainPlacement reports which nodes would accept one more task of a service. It uses this
+// replica's state and the leader's view of the nodes' sessions.
 func (s *call) explainPlacement(ctx context.Context, r *api.ExplainPlacementRequest) (*api.ExplainPlacementReply, error) {
 	const op = "explaining the placement"
 	if (r.Reference == "") == (r.Spec.GetTask() == nil) {

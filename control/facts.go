@@ -12,11 +12,12 @@ import (
 	"warden/store"
 )
 
-// nearExpiry is the part of a leaf's life after which a missing renewal is worth a word: it was due at two thirds.
+// nearExpiry is the fraction of a leaf's lifetime after which a missing renewal is reported. Nodes
+// normally renew at two thirds.
 const nearExpiry = 0.8
 
-// expiry says whether the present leaf of a node has ended, or is near it without having been renewed; left is how long it
-// still counts. Pure.
+// expiry reports whether a node's current leaf has expired or is about to expire. left is its
+// remaining validity. Pure.
 func expiry(n *api.Node, now time.Time) (expired, near bool, left time.Duration) {
 	if n.GetLeafNotAfterNs() == 0 {
 		return false, false, 0
@@ -27,8 +28,9 @@ func expiry(n *api.Node, now time.Time) (expired, near bool, left time.Duration)
 	return left <= 0, left > 0 && left < time.Duration(float64(life)*(1-nearExpiry)), left
 }
 
-// ClusterFacts returns what a view says of the cluster, in numbers. It names no task, service or secret. Cost: one pass over nodes
-// and tasks, some milliseconds for 10,000 of each; no lock. Pure.
+// ClusterFacts returns the cluster's statistics from a view. They name no task, service or secret.
+// It takes no lock and makes one pass over nodes and tasks, which costs a few milliseconds for
+// 10,000 of each. Pure.
 func ClusterFacts(v *store.View, now time.Time) *api.ClusterFacts {
 	c := v.Cluster()
 	f := &api.ClusterFacts{
@@ -80,7 +82,8 @@ func count(n *uint64, yes bool) {
 	}
 }
 
-// notAfter returns the end of a certificate's validity in Unix nanoseconds; 0 where it does not parse.
+// notAfter returns the end of a certificate's validity in Unix nanoseconds; 0 where it does not
+// parse.
 func notAfter(der []byte) int64 {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {

@@ -68,7 +68,8 @@ func TestClusterFacts(t *testing.T) {
 	}
 }
 
-// BenchmarkClusterFacts is most of a scrape: 10,000 tasks, a tenth of them unplaced, on 1,000 nodes.
+// BenchmarkClusterFacts is most of a scrape: 10,000 tasks, a tenth of them unplaced, on 1,000
+// nodes.
 func BenchmarkClusterFacts(b *testing.B) {
 	objects := []*api.Object{store.Wrap(&api.Cluster{Id: warden.NewID()})}
 	for i := range 1000 {

@@ -41,7 +41,8 @@ type fake struct {
 	address  func() error     // runs in the midst of a promotion's plan
 	remove   func(nodeID, volume string) error
 	check    func(nodeID string, r *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
-	relay    func(ctx context.Context, nodeID string, r *api.LogsRequest, send func(*api.LogChunk) error) error // instead of logs
+	// instead of logs
+	relay func(ctx context.Context, nodeID string, r *api.LogsRequest, send func(*api.LogChunk) error) error
 }
 
 func (f *fake) called(what string) {
@@ -211,7 +212,8 @@ func newWorldOf(t *testing.T, version uint32, records ...store.Record) *world {
 	return w
 }
 
-// follower returns the server of a manager that has the records and never leads; what it forwards goes to forward.
+// follower returns the server of a manager that has the records and never leads; what it forwards
+// goes to forward.
 func follower(t *testing.T, forward func(context.Context, *api.ForwardRequest) (*api.ForwardReply, error), records ...store.Record) *control.Server {
 	t.Helper()
 	self := warden.NewID()

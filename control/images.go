@@ -15,16 +15,17 @@ import (
 	"warden/taskspec"
 )
 
-// Bounds of what a manager asks registries for callers.
+// Limits on the registry requests that a manager makes for callers.
 const (
 	resolveFor     = 5 * time.Second
-	silentFor      = time.Minute // a registry that did not answer is not asked again
+	silentFor      = time.Minute // how long an unresponsive registry is skipped
 	resolvesAtOnce = 8
 )
 
-// resolveImage finds the digest of what an image's tag names at present. The caller names the registry, so this manager asks only one whose images
-// the service's zone allows, and tells of the answer nothing but the digest, or why there is none. What else is wrong with the image or the zone,
-// the call that stores the service says.
+// resolveImage finds the digest that an image's tag currently points to. Because the caller chooses
+// the registry, the manager contacts only registries whose images the service's zone allows, and
+// returns only the digest or the reason why there is none. Other problems with the image or the
+// zone are reported when the service is stored.
 func (s *call) resolveImage(ctx context.Context, r *api.ResolveImageRequest) (*api.ResolveImageReply, error) {
 	reply := &api.ResolveImageReply{Image: r.Image}
 	if taskspec.IsPinned(r.Image) {
@@ -54,7 +55,8 @@ func (s *call) resolveImage(ctx context.Context, r *api.ResolveImageRequest) (*a
 	return reply, nil
 }
 
-// askRegistry returns the image with its digest, and the platforms that it is made for, where the registry names them.
+// askRegistry returns the image with its digest, and the platforms that it is made for, where the
+// registry names them.
 func (s *call) askRegistry(ctx context.Context, v *store.View, ref, zone string) (pinned string, platforms []string, err error) {
 	if s.cfg.Resolve == nil {
 		return "", nil, warden.Errorf(warden.CodeUnsupported, "", "this manager asks no registries")
@@ -89,13 +91,14 @@ func noAnswer(format string, args ...any) error {
 	return warden.Hint(warden.Errorf(warden.CodeTimeout, "", format, args...), "with --no-resolve-image, it is not asked")
 }
 
-// silent remembers for silentFor which registries did not answer, so that of many services without a way to the registry only the first one waits.
+// silent remembers for silentFor which registries did not answer. If many services use an
+// unreachable registry, only the first one waits for the timeout.
 type silent struct {
 	mu sync.Mutex
 	at map[string]time.Time // guarded by mu
 }
 
-// since returns how long ago the registry did not answer, and whether that counts.
+// since returns how long ago the registry failed to answer, and whether that was within silentFor.
 func (s *silent) since(registry string, now time.Time) (ago time.Duration, is bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +116,8 @@ func (s *silent) add(registry string, now time.Time) {
 	s.at[registry] = now
 }
 
-// mayAsk waits until this manager may ask one more registry for a caller, which ends with done. Errors: CodeLimited.
+// mayAsk waits for a free slot for a registry request. The caller releases the slot with done.
+// Errors: CodeLimited.
 func (s *call) mayAsk(ctx context.Context) (done func(), err error) {
 	select {
 	case s.resolving <- struct{}{}:
@@ -123,7 +127,7 @@ func (s *call) mayAsk(ctx context.Context) (done func(), err error) {
 	}
 }
 
-// withHint returns the text of an error that becomes a warning.
+// withHint formats an error and its hint as a warning.
 func withHint(err error) string {
 	if hint := warden.HintOf(err); hint != "" {
 		return err.Error() + " (" + hint + ")"
@@ -131,7 +135,7 @@ func withHint(err error) string {
 	return err.Error()
 }
 
-// images has a node list its images, or remove those that no task has, no service runs and no service may go back to.
+// images asks a node to list its images, or to remove those that NeededImages does not return.
 func (s *call) images(ctx context.Context, r *api.NodeImagesRequest) (*api.ImagesReply, error) {
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
@@ -149,7 +153,8 @@ func (s *call) images(ctx context.Context, r *api.NodeImagesRequest) (*api.Image
 	return reply, warden.Wrap(op, err)
 }
 
-// NeededImages returns the images that the node may have to run again, each once: those of its tasks, and of its zone's services and their previous versions.
+// NeededImages returns the images that the node may have to run again, each once: those of its
+// tasks, and of its zone's services and their previous versions.
 func NeededImages(v *store.View, n *api.Node) []string {
 	needed := map[string]bool{}
 	for _, sv := range v.Services() {

@@ -14,7 +14,8 @@ import (
 	"warden/internal/sensitive"
 )
 
-// A manager asks a registry only for images that the service's zone may run, and only where a digest is missing.
+// A manager asks a registry only for images that the service's zone may run, and only where a
+// digest is missing.
 func TestResolveImage(t *testing.T) {
 	t.Parallel()
 	const digest = "@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
@@ -68,7 +69,8 @@ func TestResolveImage(t *testing.T) {
 	}
 }
 
-// A registry whose packets are dropped holds up one service, not each, and is asked again after a while.
+// A registry whose packets are dropped holds up one service, not each, and is asked again after a
+// while.
 func TestSilentRegistryIsAskedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -12,8 +12,9 @@ import (
 	"warden/store"
 )
 
-// updateCluster changes the settings of the cluster. A value out of range is refused, never replaced. Where autolock is on, turning
-// it on again is refused: the caller's fresh key would not be the cluster's.
+// updateCluster changes the settings of the cluster. A value that is out of range is refused, not
+// clamped. Turning autolock on while it is on is refused, because the caller's new key would not be
+// the cluster's key.
 func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (*api.ChangeReply, error) {
 	const op = "updating the cluster"
 	ttl := time.Duration(r.LeafTtlNs)
@@ -70,8 +71,9 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 	return reply, err
 }
 
-// rotateUnlockKey makes another unlock recipient the cluster's. Managers seal their keys to it by themselves, with a fresh DEK
-// and a fresh node key each. Errors: CodeInvalid where autolock is off, or the recipient protects nothing.
+// rotateUnlockKey replaces the cluster's unlock recipient. Each manager then creates a new DEK and
+// node key, and seals its keys to the new recipient. Errors: CodeInvalid if autolock is off, or if
+// the recipient would give no protection.
 func (s *call) rotateUnlockKey(ctx context.Context, r *api.RotateUnlockKeyRequest) (*api.ChangeReply, error) {
 	const op = "rotating the unlock key"
 	to, err := autolock.ParseRecipient(r.UnlockRecipient)
@@ -92,7 +94,8 @@ func (s *call) rotateUnlockKey(ctx context.Context, r *api.RotateUnlockKeyReques
 	return reply, err
 }
 
-// relock changes the lock of the cluster. Under another unlock key every manager needs a DEK that the one before never sealed.
+// relock sets the cluster's unlock recipient; nil turns autolock off. With a new unlock key, every
+// manager needs a DEK that the old key never sealed.
 func relock(c *api.Cluster, to *autolock.Recipient) {
 	c.LockGeneration++
 	c.Autolock, c.UnlockRecipient, c.UnlockKeyId = to != nil, nil, ""
@@ -102,7 +105,7 @@ func relock(c *api.Cluster, to *autolock.Recipient) {
 	}
 }
 
-// rotateDEK has every manager make a new DEK and node key, and seal its state anew.
+// rotateDEK makes every manager create a new DEK and node key, and reseal its state.
 func (s *call) rotateDEK(ctx context.Context, _ *api.RotateDEKRequest) (*api.ChangeReply, error) {
 	reply, err := s.changeCluster(ctx, "rotate DEKs", func(c *api.Cluster) (bool, error) {
 		c.DekGeneration++
@@ -120,7 +123,8 @@ func (s *call) rotateTunnelKeys(ctx context.Context, _ *api.RotateTunnelKeysRequ
 	return reply, err
 }
 
-// changeCluster commits what change makes of the cluster's record; nothing where it reports that nothing changed.
+// changeCluster applies plan to the cluster's record and commits the result, unless plan reports no
+// change.
 func (s *call) changeCluster(ctx context.Context, action string, plan func(*api.Cluster) (changed bool, err error)) (*api.ChangeReply, error) {
 	return s.commit(ctx, func(v *store.View) (change, error) {
 		c := api.Clone(v.Cluster())
@@ -134,8 +138,8 @@ func (s *call) changeCluster(ctx context.Context, action string, plan func(*api.
 	})
 }
 
-// rotations says how far the nodes have followed rotations of the cluster's keys, where not all have. states are those of v's nodes, in
-// their order.
+// rotations reports the progress of key rotations that some nodes have not completed. states holds
+// the states of v.Nodes(), in the same order.
 func rotations(v *store.View, states []*api.NodeState) (notes []string) {
 	c := v.Cluster()
 	var nodes, leaves, managers, keys int

@@ -29,8 +29,8 @@ func (w *world) lock(t *testing.T, autolock bool, to []byte, generation, dek uin
 	}
 }
 
-// Autolock on, rotated, off and on again: the generations rise, a fresh DEK is asked for wherever another key seals it, and what a
-// caller's fresh key would not be the cluster's for is refused.
+// Autolock on, rotated, off and on again: the generations rise, a fresh DEK is asked for wherever
+// another key seals it, and what a caller's fresh key would not be the cluster's for is refused.
 func TestLockOfALiveCluster(t *testing.T) {
 	w := newWorld(t)
 	at := w.store.View().Cluster()

@@ -17,28 +17,36 @@ import (
 // logStreamsMax bounds how many tasks one call reads at once.
 const logStreamsMax = 256
 
-// Times of logs that are followed.
+// Timing of followed logs.
 const (
-	logRetryMin = 100 * time.Millisecond // before a log that broke off is asked for again: at first, as when a node gets a new leaf
+	// The backoff before an interrupted log is requested again. It starts short, because a node
+	// also reconnects when it gets a new leaf.
+	logRetryMin = 100 * time.Millisecond
 	logRetryMax = 2 * time.Second
-	logLostFor  = 4 * time.Second       // the caller is told of a node that is away for so long
-	logAskFor   = 30 * time.Second      // the longest that asking a node that is away can take: a call that lasts longer had a session
-	logRestFor  = 3 * time.Second       // a task that ended and has no successor for so long gets none, where its service gives tasks up
-	logIdleFor  = 2 * time.Second       // the caller is told why no task runs
-	logLookGap  = 50 * time.Millisecond // between two looks at the tasks of a busy cluster
+	logLostFor  = 4 * time.Second // a node is reported after being unreachable for this long
+	// logAskFor is the longest that a request to an unreachable node can take. A request that
+	// lasted longer must have had a session.
+	logAskFor = 30 * time.Second
+	// If a service can give up on tasks, an ended task without a replacement after logRestFor is
+	// taken to be final.
+	logRestFor = 3 * time.Second
+	logIdleFor = 2 * time.Second       // delay before reporting why no task runs
+	logLookGap = 50 * time.Millisecond // minimum time between scans of the tasks
 )
 
 const readingLogs = "reading logs"
 
-// logs streams the logs of tasks and services from the nodes of the tasks, ordered by the times of their lines. A log that cannot be read is
-// reported in a chunk with notice set; if none can be read, that is the error. A followed service is followed through all its new tasks, until
-// it is removed, or its tasks have ended and are not started again.
+// logs streams the logs of tasks and services from their nodes, ordered by timestamp. An unreadable
+// log is reported in a chunk with Notice set. If no log can be read, logs returns an error.
+// Following a service includes its new tasks, and ends when the service is removed or its tasks
+// have ended for good.
 func (s *call) logs(ctx context.Context, r *api.ControlLogsRequest, send func(*api.LogChunk) error) error {
 	if r.Tail < -1 || r.Tail > warden.TailLogMax {
 		return warden.Errorf(warden.CodeInvalid, readingLogs, "the number of lines is -1 for all, or 0 to %d", warden.TailLogMax)
 	}
 	chosen, err := choose(s.cfg.Store.View(), r.References)
-	if warden.CodeOf(err) == warden.CodeNotFound { // it may have been made by another manager just now
+	// The object may have just been created through another manager.
+	if warden.CodeOf(err) == warden.CodeNotFound {
 		if v, freshErr := s.fresh(ctx); freshErr == nil {
 			chosen, err = choose(v, r.References)
 		}
@@ -56,17 +64,18 @@ func (s *call) logs(ctx context.Context, r *api.ControlLogsRequest, send func(*a
 		return err
 	}
 	sent := false
-	if l.merge.run(ctx, func(c *api.LogChunk) error { sent = true; return send(c) }) != nil { // the caller is gone, or its time is over
+	// The caller has disconnected, or its deadline has passed.
+	if l.merge.run(ctx, func(c *api.LogChunk) error { sent = true; return send(c) }) != nil {
 		cancel()
 		return warden.Wrap(readingLogs, ctx.Err())
 	}
 	return l.outcome(ctx, sent, send)
 }
 
-// logChoice is whose logs are read, by ID.
+// logChoice holds the IDs of the services and tasks whose logs are read.
 type logChoice struct{ services, tasks []string }
 
-// choose finds what references mean.
+// choose resolves references to services and tasks.
 func choose(v *store.View, references []string) (c logChoice, err error) {
 	if len(references) == 0 || len(references) > referencesMax {
 		return c, warden.Errorf(warden.CodeInvalid, readingLogs, "want 1 to %d services or tasks", referencesMax)
@@ -91,7 +100,7 @@ func choose(v *store.View, references []string) (c logChoice, err error) {
 	return c, nil
 }
 
-// in returns the tasks that the choice has now, the newest first.
+// in returns the chosen tasks and the tasks of the chosen services, newest first.
 func (c logChoice) in(v *store.View) []*api.Task {
 	found := map[string]*api.Task{}
 	for _, id := range c.services {
@@ -118,8 +127,8 @@ type logCall struct {
 	reads  sync.WaitGroup
 
 	mu     sync.Mutex      // guards the fields below
-	told   map[string]bool // what notices were about, so that each comes once
-	failed []failedLog     // of a call that does not follow
+	told   map[string]bool // subjects of the notices sent, to avoid repeats
+	failed []failedLog     // unreadable logs, if the call does not follow
 	read   int             // logs that were read to their end
 	open   int             // logs that are being read
 }
@@ -129,7 +138,7 @@ type failedLog struct {
 	err  error
 }
 
-// readTasks begins to read what there is.
+// readTasks starts reading the logs of the existing tasks.
 func (l *logCall) readTasks(ctx context.Context) error {
 	tasks := slices.DeleteFunc(l.chosen.in(l.s.cfg.Store.View()), func(t *api.Task) bool { return t.NodeId == "" })
 	if len(tasks) == 0 {
@@ -161,7 +170,8 @@ func (l *logCall) readTasks(ctx context.Context) error {
 	return nil
 }
 
-// outcome tells of the logs that could not be read; where that is all of them it is the error.
+// outcome sends notices about the logs that could not be read. If no log could be read, it returns
+// an error instead.
 func (l *logCall) outcome(ctx context.Context, sent bool, send func(*api.LogChunk) error) error {
 	l.mu.Lock()
 	failed, read := l.failed, l.read
@@ -185,7 +195,7 @@ func (l *logCall) outcome(ctx context.Context, sent bool, send func(*api.LogChun
 	return nil
 }
 
-// none says that a task has no log, and why it may have none.
+// none returns a notice that a task has no log, with the likely reason.
 func (l *logCall) none(t *api.Task) string {
 	text := t.Name() + " has no log on " + l.host(t)
 	if why := t.Reason(); why != "" && why != t.GetStatus().GetState().Word() {
@@ -194,7 +204,8 @@ func (l *logCall) none(t *api.Task) string {
 	return text
 }
 
-// missing says why a task's log cannot be read: "" where the same was said before, or the task never wrote one and is not followed.
+// missing returns a notice that explains why a task's log cannot be read. It returns "" if the same
+// notice was sent before, or if the task never ran and the call does not follow.
 func (l *logCall) missing(ctx context.Context, t *api.Task, err error) string {
 	state, code := t.GetStatus().GetState(), warden.CodeOf(err)
 	switch {
@@ -219,15 +230,16 @@ func (l *logCall) missing(ctx context.Context, t *api.Task, err error) string {
 	return "the log of task " + t.Id + " on " + l.host(t) + " cannot be read: " + err.Error()
 }
 
-// notice is a chunk that says what is missing. Clients that don't know notices show it as a line of the task's standard error.
+// notice is a chunk that says what is missing. Clients that don't know notices show it as a line of
+// the task's standard error.
 func notice(t *api.Task, text string) *api.LogChunk {
 	return &api.LogChunk{TaskId: t.GetId(), NodeId: t.GetNodeId(), TimeNs: time.Now().UnixNano(), Stderr: true, Notice: true, Data: []byte(text)}
 }
 
-// relay reads the log from where it was read to.
+// relay reads the log, resuming after the last line that was read.
 func (l *logCall) relay(ctx context.Context, t *api.Task, log *taskLog, out *source) error {
 	return l.s.cfg.Cluster.RelayLogs(ctx, t.NodeId, log.request(), func(c *api.LogChunk) error {
-		if c.Notice = false; log.passed(c) { // notices are this manager's
+		if c.Notice = false; log.passed(c) { // only this manager may send notices
 			return nil
 		}
 		return out.put(ctx, c)
@@ -242,10 +254,11 @@ func (l *logCall) host(t *api.Task) string {
 	return "node " + t.NodeId + ", which was removed,"
 }
 
-// since returns " since …": when the node was last heard of, or else lost; "" where neither is known.
+// since returns " since …" with the time when the node was last heard from, or else with the time
+// lost. It returns "" if neither is known.
 func (l *logCall) since(ctx context.Context, nodeID string, lost time.Time) string {
 	v := l.s.cfg.Store.View()
-	states, _ := l.s.nodeStates(ctx, v) // without a leader: what is known here
+	states, _ := l.s.nodeStates(ctx, v) // falls back to local knowledge without a leader
 	for _, state := range states {
 		if state.NodeId == nodeID && state.SeenNs != 0 && state.Liveness != api.Liveness_LIVENESS_READY {
 			lost = time.Unix(0, state.SeenNs)
@@ -264,10 +277,11 @@ func (l *logCall) tell(ctx context.Context, t *api.Task, text string) {
 	}
 	out := l.merge.add()
 	defer out.end()
-	_ = out.put(ctx, notice(t, text)) // fails with ctx, as all else does
+	_ = out.put(ctx, notice(t, text)) // fails only when ctx ends
 }
 
-// once reports whether this is the first notice about it, since back.
+// once reports whether this is the first notice on a subject. back resets the subject of an
+// unreachable node.
 func (l *logCall) once(about string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -276,14 +290,15 @@ func (l *logCall) once(about string) bool {
 	return !known
 }
 
-// back says that a node that may have been told of as away is not.
+// back records that a node is reachable again, so that its next outage is reported.
 func (l *logCall) back(nodeID string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.told, "away "+nodeID)
 }
 
-// followTasks reads the log of each task that the choice has or gets, and ends when there will be no more.
+// followTasks follows the log of each current and future chosen task. It returns when no more tasks
+// will appear.
 func (l *logCall) followTasks(ctx context.Context) {
 	defer l.merge.seal()
 	w := l.s.cfg.Store.Watch(api.Kind_KIND_TASK, api.Kind_KIND_SERVICE)
@@ -327,7 +342,7 @@ func (l *logCall) followTasks(ctx context.Context) {
 				l.tell(ctx, tasks[0], fmt.Sprintf("no task of %s runs yet: %s", tasks[0].ServiceName, why))
 			}
 		}
-		look, cancel := context.WithTimeout(ctx, time.Second) // for what only time changes
+		look, cancel := context.WithTimeout(ctx, time.Second) // wake up to check timeouts
 		_, err := w.Next(look)
 		timeout := look.Err() != nil
 		cancel()
@@ -342,7 +357,7 @@ func (l *logCall) followTasks(ctx context.Context) {
 	}
 }
 
-// take counts one more log, where there is room.
+// take reserves one of the logStreamsMax streams, and reports whether one was free.
 func (l *logCall) take() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -359,7 +374,8 @@ func (l *logCall) leave() {
 	l.open--
 }
 
-// over reports whether what is followed will have no more tasks, and those that it has have ended. ended is when that was first seen of each.
+// over reports whether all followed tasks have ended and no new ones will appear. ended records
+// when each task was first seen to have ended.
 func (l *logCall) over(v *store.View, tasks []*api.Task, ended map[string]time.Time, now time.Time) bool {
 	current := map[string]uint64{}
 	for _, t := range tasks {
@@ -385,10 +401,10 @@ func (l *logCall) over(v *store.View, tasks []*api.Task, ended map[string]time.T
 	return true
 }
 
-// followTask reads one task's log to the task's end, over all sessions that its node has meanwhile.
+// followTask reads one task's log until the task ends, resuming whenever its node reconnects.
 func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out *source) {
 	called := time.Now()
-	lost, retry := time.Time{}, logRetryMin // since when the node does not answer
+	lost, retry := time.Time{}, logRetryMin // lost is when the node stopped answering
 	for {
 		begun, before := time.Now(), log.at
 		err := l.relay(ctx, t, log, out)
@@ -400,7 +416,8 @@ func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out
 			t = now
 		}
 		switch code := warden.CodeOf(err); {
-		case now != nil && code == warden.CodeNotFound && !now.GetStatus().GetState().Ended(): // it is about to start
+		case now != nil && code == warden.CodeNotFound && !now.GetStatus().GetState().Ended():
+			// The task is about to start.
 			log.begins(0)
 			lost, retry = time.Time{}, min(2*retry, logRetryMax/2)
 		case now == nil && code == warden.CodeNotFound: // it was removed
@@ -409,7 +426,8 @@ func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out
 			if log.tail == 0 {
 				log.begins(called.UnixNano())
 			}
-			if lost.IsZero() || log.at != before || time.Since(begun) > logAskFor { // there was a session until now
+			// In these cases the node was connected until now, so a new outage begins.
+			if lost.IsZero() || log.at != before || time.Since(begun) > logAskFor {
 				lost, retry = time.Now(), logRetryMin
 				l.back(t.NodeId)
 			} else if time.Since(lost) >= logLostFor {

@@ -9,18 +9,22 @@ import (
 	"warden/api"
 )
 
-// Times of a merge of logs that are followed.
+// Timing of the merge of followed logs.
 const (
-	lateMax = 200 * time.Millisecond // how much later than it was written a line may come, and still be in order
-	openMax = time.Second            // how long a log may take for its first line
+	// lateMax is how long a line may be delayed and still be sent in order.
+	lateMax = 200 * time.Millisecond
+	openMax = time.Second // how long a log may take for its first line
 )
 
-// piecesMax is how many pieces of a long line come before the others have their turn: a task that never ends a line silences nobody.
+// piecesMax is how many pieces of a long line are sent before other logs get a turn. A task that
+// never ends its line therefore cannot block the other logs.
 const piecesMax = 64
 
-// merge hands on the lines of several logs by their times, the earliest first. Where logs are read to their end, the order is complete. Where
-// they are followed, a log is waited for while its past still comes, and a new line until it is lateMax old: one that takes longer comes late.
-// The pieces of a long line stay together. It holds a few lines of each log, so that a slow reader slows the logs down.
+// merge merges the lines of several logs by timestamp, earliest first. Without follow, the order is
+// exact. With follow, merge waits for a log while its backlog is still arriving, and holds a new
+// line until it is lateMax old. A line that is delayed longer is sent out of order. The pieces of a
+// long line stay together. merge buffers only a few lines of each log, so a slow reader causes
+// backpressure.
 type merge struct {
 	follow bool
 	wake   chan struct{} // holds a token after each change
@@ -32,18 +36,20 @@ type merge struct {
 
 func newMerge(follow bool) *merge { return &merge{follow: follow, wake: make(chan struct{}, 1)} }
 
-// source is one log. Its writer calls put and, at last, end; the rest is run's.
+// source is one log. Its writer calls put, and finally end. Only run uses the other methods and
+// fields.
 type source struct {
 	m     *merge
 	lines chan *api.LogChunk
 
-	head   *api.LogChunk
-	quiet  time.Time     // since when there is no head
-	spoke  bool          // it has had a line
-	ended  bool          // and will have no more
-	live   bool          // all of its past has come
-	ahead  time.Duration // how far its clock is ahead, at least
-	goesOn [2]int        // pieces of the line that standard output, and standard error, is in the midst of
+	head  *api.LogChunk
+	quiet time.Time     // when head became empty
+	spoke bool          // at least one line has arrived
+	ended bool          // no more lines will arrive
+	live  bool          // the whole backlog has arrived
+	ahead time.Duration // lower bound of how far the node's clock is ahead
+	// goesOn counts the pieces of the unfinished line of standard output and of standard error.
+	goesOn [2]int
 }
 
 func (m *merge) poke() {
@@ -53,7 +59,7 @@ func (m *merge) poke() {
 	}
 }
 
-// add returns a new log. After seal only while another log has not ended.
+// add adds a log. After seal, it may be called only while another log is still open.
 func (m *merge) add() *source {
 	s := &source{m: m, lines: make(chan *api.LogChunk, 4), quiet: time.Now()}
 	m.mu.Lock()
@@ -63,7 +69,7 @@ func (m *merge) add() *source {
 	return s
 }
 
-// seal lets run end with the logs that there are.
+// seal lets run return once the existing logs have ended.
 func (m *merge) seal() {
 	m.mu.Lock()
 	m.sealed = true
@@ -89,7 +95,7 @@ func (s *source) end() {
 // run sends until all logs have ended and the merge is sealed. Errors: those of ctx and send.
 func (m *merge) run(ctx context.Context, send func(*api.LogChunk) error) error {
 	var all []*source
-	var open *source // its line goes on
+	var open *source // the log that is in the middle of a line
 	for {
 		m.mu.Lock()
 		all, m.added = append(all, m.added...), nil
@@ -104,7 +110,8 @@ func (m *merge) run(ctx context.Context, send func(*api.LogChunk) error) error {
 			open = nil
 		}
 		next, wait := m.next(all, open, now)
-		if next == nil && !m.follow && len(all) > 0 { // nothing comes before the next line of this one
+		// Nothing can be sent until the silent log delivers its next line.
+		if next == nil && !m.follow && len(all) > 0 {
 			silent := all[slices.IndexFunc(all, func(s *source) bool { return s.head == nil && (open == nil || s == open) })]
 			select {
 			case c, ok := <-silent.lines:
@@ -147,7 +154,7 @@ func (m *merge) run(ctx context.Context, send func(*api.LogChunk) error) error {
 	}
 }
 
-// take notes what came of the log: its next line, or its end.
+// take records the log's next line or, if ok is false, its end.
 func (s *source) take(c *api.LogChunk, ok bool, now time.Time) {
 	if !ok {
 		s.ended = true
@@ -158,7 +165,7 @@ func (s *source) take(c *api.LogChunk, ok bool, now time.Time) {
 	s.live = s.live || now.Sub(s.written()) < openMax
 }
 
-// over takes the log's next line, where there is one, and reports whether the log has ended.
+// over fetches the log's next line if one is available, and reports whether the log has ended.
 func (s *source) over(now time.Time) bool {
 	if s.head != nil || s.ended {
 		return s.ended
@@ -176,10 +183,12 @@ func (s *source) over(now time.Time) bool {
 	return s.ended
 }
 
-// written returns when the head was written, by the clock of this manager: not later than it came.
+// written returns when the head line was written, by this manager's clock. The result is never
+// later than the line's arrival.
 func (s *source) written() time.Time { return time.Unix(0, s.head.TimeNs).Add(-s.ahead) }
 
-// next returns the log whose line comes next; or nil, and after what time to look again if nothing changes before.
+// next returns the log whose line is to be sent next. If no line is ready, it returns nil and how
+// long to wait before checking again.
 func (m *merge) next(all []*source, open *source, now time.Time) (*source, time.Duration) {
 	const never = time.Hour
 	if open != nil && open.head != nil {

@@ -25,7 +25,8 @@ type step struct {
 
 func line(at time.Duration, text string) step { return step{written: at, text: text} }
 
-// TestMerge: lines come by their times, each log's own order stays, long lines stay whole, and a quiet log holds up no one for long.
+// TestMerge: lines come by their times, each log's own order stays, long lines stay whole, and a
+// quiet log holds up no one for long.
 func TestMerge(t *testing.T) {
 	const ms, s = time.Millisecond, time.Second
 	for _, c := range []struct {
@@ -98,7 +99,8 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// TestMergeEndlessLine: a task that never ends its line silences no other, and what nobody reads is not held in memory.
+// TestMergeEndlessLine: a task that never ends its line silences no other, and what nobody reads is
+// not held in memory.
 func TestMergeEndlessLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -119,6 +121,7 @@ func TestMergeEndlessLine(t *testing.T) {
 			defer other.end()
 			_ = other.put(ctx, &api.LogChunk{TaskId: "other", TimeNs: 2, End: api.LineEnd_LINE_END_NEWLINE})
 		}()
+		synctest.Wait() // The other log has its line before the pieces are counted.
 		sent := 0
 		err := m.run(ctx, func(c *api.LogChunk) error {
 			if sent++; c.TaskId == "other" {

@@ -10,7 +10,8 @@ import (
 	"warden/store"
 )
 
-// needsNetworks refuses what older managers would store without a meaning. Errors: CodeUnsupported.
+// needsNetworks returns CodeUnsupported if the apply version predates networks, because older
+// managers would store network settings but ignore them.
 func needsNetworks(op string, version uint32) error {
 	if version >= warden.NetworksVersion {
 		return nil
@@ -18,7 +19,7 @@ func needsNetworks(op string, version uint32) error {
 	return upgradeFirst(op, "networks and ports become available when all managers are upgraded")
 }
 
-// createNetwork makes a network. Its virtual IPs are given out by the apply.
+// createNetwork creates a network. The store allocates its virtual IPs.
 func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (*api.ChangeReply, error) {
 	if err := warden.CheckName("network", r.Name); err != nil {
 		return nil, err
@@ -75,7 +76,7 @@ func resolveNetworks(v *store.View, op string, t *api.TaskSpec) error {
 	return nil
 }
 
-// networkUses says who is in each network.
+// networkUses returns the services in each network.
 func networkUses(v *store.View, networks []*api.Network) []*api.NetworkUse {
 	uses := make([]*api.NetworkUse, len(networks))
 	for i, n := range networks {

@@ -87,7 +87,8 @@ func TestNetworksNeedTheirRules(t *testing.T) {
 }
 
 func TestUpdateZone(t *testing.T) {
-	shares, bridged := storetest.Service("shares", "pci"), storetest.Service("bridged", "default") // both from before there were networks
+	// both from before there were networks
+	shares, bridged := storetest.Service("shares", "pci"), storetest.Service("bridged", "default")
 	bridged.Spec.Task.Image = "redis"
 	w := newWorld(t, shares, bridged)
 	udp, tcp := &api.HostPort{Protocol: api.Protocol_PROTOCOL_UDP, Port: 53}, &api.HostPort{Protocol: api.Protocol_PROTOCOL_TCP, Port: 22}
@@ -163,7 +164,8 @@ func TestUpdateTaskPolicy(t *testing.T) {
 
 func TestAddressPools(t *testing.T) {
 	w := newWorld(t)
-	do[*api.ChangeReply](t, w.Server, "CreateNetwork", &api.CreateNetworkRequest{Name: "back"}) // the pools are there
+	// the pools are there
+	do[*api.ChangeReply](t, w.Server, "CreateNetwork", &api.CreateNetworkRequest{Name: "back"})
 	add := func(pool string) error {
 		_, err := call(t.Context(), w.Server, "UpdateCluster", &api.UpdateClusterRequest{AddressPoolsAdd: []string{pool}})
 		return err
@@ -277,7 +279,8 @@ func TestDiagnoseStartingNetwork(t *testing.T) {
 	}
 }
 
-// TestDiagnoseWays: what several nodes say of one another becomes the one thing that is wrong, and healthy nodes are not named for it.
+// TestDiagnoseWays: what several nodes say of one another becomes the one thing that is wrong, and
+// healthy nodes are not named for it.
 func TestDiagnoseWays(t *testing.T) {
 	const silent, oneWay, large = api.FindingSilent, api.FindingOneWay, api.FindingLarge
 	for name, c := range map[string]struct {

@@ -16,8 +16,9 @@ import (
 	"warden/store"
 )
 
-// updateNode changes availability, labels, zone, addresses or role. A change of role answers when every manager has acknowledged it, or
-// its lease is over; silent_managers names those. What the node has already is not an error, so that a call can be made again.
+// updateNode changes a node's availability, labels, zone, addresses or role. A role change returns
+// once every manager has acknowledged it or has let its lease expire; silent_managers lists the
+// latter. Setting a value that the node already has is not an error, so the call is idempotent.
 func (s *call) updateNode(ctx context.Context, r *api.UpdateNodeRequest) (*api.ChangeReply, error) {
 	op := "updating node " + r.Reference
 	if _, ok := api.Availability_name[int32(r.Availability)]; !ok {
@@ -100,7 +101,8 @@ func checkLabels(op string, labels map[string]string) error {
 	return warden.Recode(warden.CodeInvalid, op, err)
 }
 
-// rerole sets the desired role. A promotion counts at once; a demotion does, too, and raft follows.
+// rerole sets the desired role. Promotions and demotions take effect at once, and raft's membership
+// changes afterwards.
 func (s *call) rerole(ctx context.Context, v *store.View, n *api.Node, role api.Role) (warnings []string, err error) {
 	managers := 0
 	for _, o := range v.Nodes() {
@@ -144,8 +146,8 @@ func (s *call) rerole(ctx context.Context, v *store.View, n *api.Node, role api.
 	return warnings, nil
 }
 
-// beforeManagerGoes refuses what would lose quorum, and hands leadership over where it is this manager that goes: the call
-// then runs on the next leader.
+// beforeManagerGoes refuses to remove a manager if the cluster would lose quorum. If this manager
+// is the one to be removed, it transfers leadership, and the call is retried on the next leader.
 func (s *call) beforeManagerGoes(ctx context.Context, id string) error {
 	if err := s.cfg.Cluster.CanRemoveManager(id); err != nil {
 		return err
@@ -159,8 +161,9 @@ func (s *call) beforeManagerGoes(ctx context.Context, id string) error {
 	return warden.Errorf(warden.CodeNotLeader, "removing this manager", "this manager handed leadership over; the next leader continues the removal")
 }
 
-// removeNode evicts: tombstone and removal in one command, then the answer of every manager, then, for a manager, new keys.
-// Made again with the same request ID, it does again what comes after the command.
+// removeNode evicts a node. One command removes the node and writes its tombstone. removeNode then
+// waits for every manager's acknowledgement, and rotates the keys if the node was a manager. A
+// repeated call with the same request ID repeats the steps after the command.
 func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.RemoveNodeReply, error) {
 	e, err := s.evict(ctx, r)
 	if warden.CodeOf(err) == warden.CodeNotFound {
@@ -174,7 +177,7 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 	if n := len(e.volumes); n > 0 {
 		reply.Done = append(reply.Done, fmt.Sprintf("forgot the volumes of the node (%s): their data stays on that host", strings.Join(e.volumes[:min(n, volumesShown)], ", ")+more(n-volumesShown)))
 	}
-	if e.knew { // new keys first: the answers of the others can wait
+	if e.knew { // rotate the keys before waiting for acknowledgements
 		s.afterManager(ctx, reply, e.revoked)
 	}
 	reply.SilentManagers = s.cfg.Cluster.AwaitManagers(ctx, e.index)
@@ -192,7 +195,7 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 	return reply, nil
 }
 
-// changeLogins says for which registries the node had a password.
+// changeLogins returns an instruction for each registry whose password the node had.
 func changeLogins(seen []*api.Exposure) (todo []string) {
 	for _, e := range seen {
 		if line := fmt.Sprintf("change the password for registry %s there, then run `wardenctl registry login`: the node had it, or an earlier one", e.Registry); e.Registry != "" && !slices.Contains(todo, line) {
@@ -205,7 +208,7 @@ func changeLogins(seen []*api.Exposure) (todo []string) {
 // volumesShown bounds how many volumes or their nodes a line names.
 const volumesShown = 10
 
-// more says how many others there are.
+// more returns the suffix for n omitted names, or "" if there are none.
 func more(n int) string {
 	if n <= 0 {
 		return ""
@@ -213,14 +216,15 @@ func more(n int) string {
 	return fmt.Sprintf(" and %d more", n)
 }
 
-// eviction is what the command of one did.
+// eviction describes the effects of the command that evicted a node.
 type eviction struct {
 	tombstone *api.Tombstone
-	knew      bool // what managers know: it is one, or was
+	knew      bool // the node is or was a manager, so it knew the managers' secrets
 	revoked   int
 	index     uint64
-	seen      []*api.Exposure // before the command, which forgets those of versions that are gone
-	volumes   []string        // names of those that it had, with their data
+	// seen is read before the command, which deletes the exposures of removed versions.
+	seen    []*api.Exposure
+	volumes []string // names of the node's volumes, whose data it holds
 }
 
 func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, error) {
@@ -239,7 +243,8 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 		}
 		n := v.Node(id)
 		c.kind, c.id, c.name = api.Kind_KIND_TOMBSTONE, id, n.Hostname
-		manager := n.WasManager && (n.Role == api.Role_ROLE_MANAGER || n.DesiredRole == api.Role_ROLE_MANAGER) // else it joined as one, and never came
+		// Without WasManager, the node joined as a manager but never became one.
+		manager := n.WasManager && (n.Role == api.Role_ROLE_MANAGER || n.DesiredRole == api.Role_ROLE_MANAGER)
 		e = &eviction{knew: n.WasManager, seen: v.ExposuresByNode(id)}
 		for _, o := range v.VolumesByNode(id) {
 			e.volumes = append(e.volumes, o.Name)
@@ -272,7 +277,8 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 	return e, nil
 }
 
-// mayRemove refuses what needs force, and what would lose quorum even with it.
+// mayRemove refuses a removal that needs force but lacks it. It refuses a removal that would lose
+// quorum even with force.
 func (s *call) mayRemove(ctx context.Context, op string, n *api.Node, manager, force bool) error {
 	itself := func(code warden.Code) error {
 		return warden.Hint(warden.Errorf(code, op, "a manager cannot remove itself"), "run this on another manager, or `wardenctl swarm leave --force` on this one")
@@ -295,7 +301,8 @@ func (s *call) mayRemove(ctx context.Context, op string, n *api.Node, manager, f
 	return nil
 }
 
-// evicted returns the eviction that an earlier call with the same request ID made; gone where none did.
+// evicted returns the eviction made by an earlier call with the same request ID. If there was no
+// such call, it returns the error gone.
 func (s *call) evicted(ctx context.Context, ref string, gone error) (*eviction, error) {
 	index, err := s.findEffect(ctx, api.Kind_KIND_NODE, ref)
 	if err != nil {
@@ -317,7 +324,7 @@ func (s *call) evicted(ctx context.Context, ref string, gone error) (*eviction, 
 	return nil, gone
 }
 
-// exposures returns those of both lists, each once.
+// exposures merges the lists and removes duplicates.
 func exposures(lists ...[]*api.Exposure) []*api.Exposure {
 	byID := map[string]*api.Exposure{}
 	for _, l := range lists {
@@ -328,15 +335,17 @@ func exposures(lists ...[]*api.Exposure) []*api.Exposure {
 	return slices.SortedFunc(maps.Values(byID), func(a, b *api.Exposure) int { return cmp.Compare(a.Id, b.Id) })
 }
 
-// exposuresBytesMax bounds them in an answer. The newest version of each of warden.SecretsMax secrets takes less than half of it.
+// exposuresBytesMax bounds the size of the exposures in a reply. The newest versions of
+// warden.SecretsMax secrets need less than half of this size.
 const exposuresBytesMax = warden.MessageMax * 3 / 4
 
-// fitting returns the exposures where they have at most so many bytes; else those of each secret's newest version, and how many it left out. Pure.
+// fitting returns all exposures if they fit into bytesMax. Otherwise it returns only the exposure
+// of each secret's newest version, and the number omitted. Pure.
 func fitting(all []*api.Exposure, bytesMax int) (kept []*api.Exposure, left uint32) {
 	bytes := 0
 	newest := map[string]*api.Exposure{}
 	for _, e := range all {
-		const frame = 5 // of a field in the message
+		const frame = 5 // protobuf overhead per field
 		bytes += proto.Size(e) + frame
 		if was := newest[e.SecretId]; was == nil || was.Version < e.Version {
 			newest[e.SecretId] = e
@@ -353,7 +362,8 @@ func fitting(all []*api.Exposure, bytesMax int) (kept []*api.Exposure, left uint
 	return kept, uint32(len(all) - len(kept))
 }
 
-// afterManager does what a manager's eviction asks for beyond a node's. What fails is left to the operator, in words.
+// afterManager performs the extra steps of a manager's eviction. It adds failed steps to reply.Todo
+// for the operator.
 func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, revoked int) {
 	reply.Done = append(reply.Done, fmt.Sprintf("revoked %d outstanding join tokens", revoked))
 	done, todo, err := s.cfg.Cluster.RotateKeys(context.WithoutCancel(ctx), s.actor, reply.Index)
@@ -366,8 +376,8 @@ func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, rev
 	reply.Todo = append(reply.Todo, reply.SecretsTodo)
 }
 
-// allSecrets lists every version of every secret: a manager could read them all. Times are those of an assignment, and zero
-// where the node was assigned none.
+// allSecrets lists every version of every secret: a manager could read them all. Times are those of
+// an assignment, and zero where the node was assigned none.
 func allSecrets(v *store.View, nodeID string) []*api.Exposure {
 	var out []*api.Exposure
 	for _, sec := range v.Secrets() {

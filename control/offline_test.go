@@ -13,7 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A zone gets an offline limit, another one and none. Who sets it learns which nodes are too old to know it.
+// A zone gets an offline limit, another one and none. Who sets it learns which nodes are too old to
+// know it.
 func TestOfflineLimit(t *testing.T) {
 	w := newWorld(t)
 	do[*api.ChangeReply](t, w.Server, "CreateZone", &api.CreateZoneRequest{Name: "shops", OfflineLimitNs: int64(time.Hour)})
@@ -41,7 +42,7 @@ func TestOfflineLimit(t *testing.T) {
 		"UpdateZone": &api.UpdateZoneRequest{Reference: "shops", OfflineLimitNs: &short}, "CreateZone": &api.CreateZoneRequest{Name: "new", OfflineLimitNs: short},
 	} {
 		_, err := call(t.Context(), w.Server, method, ask)
-		wantError(t, method+" with a limit that is too short", err, warden.CodeInvalid, "the offline limit is 59s, but the shortest is 1m0s")
+		wantError(t, method+" with a limit that is too short", err, warden.CodeInvalid, "the offline limit is 59s, but the minimum is 1m0s")
 	}
 
 	for name, version := range map[string]uint32{"old": warden.OfflineVersion - 1, "new": warden.OfflineVersion} {

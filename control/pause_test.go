@@ -12,7 +12,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A paused update goes on with any update of the service, also one that changes nothing, and with nothing else.
+// A paused update goes on with any update of the service, also one that changes nothing, and with
+// nothing else.
 func TestPausedUpdate(t *testing.T) {
 	w := newWorld(t)
 	do[*api.ChangeReply](t, w.Server, "CreateService", task(func(*api.TaskSpec) {}))

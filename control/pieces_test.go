@@ -15,8 +15,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestPieces: a list whose every piece is made from another state has each record that stays exactly once, no record twice, and all in
-// order, whatever came, went and changed meanwhile.
+// TestPieces: a list whose every piece is made from another state has each record that stays
+// exactly once, no record twice, and all in order, whatever came, went and changed meanwhile.
 func TestPieces(t *testing.T) {
 	const seed = 26
 	random := rand.New(rand.NewPCG(seed, seed))

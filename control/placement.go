@@ -3,24 +3,17 @@ package control
 import (
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"warden"
 	"warden/api"
 	"warden/scheduler"
 	"warden/store"
 )
 
-// checkPlacement brings where a service's tasks run into its one spelling, and refuses what is out of bounds or contradicts itself. A service that an affinity names may
-// come later. Errors: CodeInvalid, CodeTooLarge, CodeUnsupported.
+// checkPlacement refuses placement settings that are out of bounds or contradict each other. The
+// spec must be normalized. An affinity may name a service that does not exist yet.
+// Errors: CodeInvalid, CodeTooLarge, CodeUnsupported.
 func checkPlacement(v *store.View, op string, spec *api.ServiceSpec) error {
-	if p := spec.Task.Platforms; len(p.GetNames()) == 0 || p.Image != spec.Task.Image || v.ApplyVersion() < warden.ContainersVersion {
-		spec.Task.Platforms = nil // unknown
-	}
 	p := spec.Placement
-	if proto.Size(p) == 0 {
-		p, spec.Placement = nil, nil
-	}
 	if (p != nil || len(spec.Task.Resources.GetGeneric()) > 0) && v.ApplyVersion() < warden.ContainersVersion {
 		return upgradeFirst(op, "older managers would ignore where its tasks are to run")
 	}
@@ -38,13 +31,9 @@ func checkPlacement(v *store.View, op string, spec *api.ServiceSpec) error {
 			return warden.Errorf(warden.CodeInvalid, op, "it spreads its tasks over %s twice", key)
 		}
 	}
-	for _, list := range [][]string{p.Affinities, p.AntiAffinities} {
-		for i, text := range list {
-			a, err := warden.ParseAffinity(text)
-			if err != nil {
-				return warden.Wrap(op, err)
-			}
-			list[i] = a.String()
+	for _, text := range slices.Concat(p.Affinities, p.AntiAffinities) {
+		if _, err := warden.ParseAffinity(text); err != nil {
+			return warden.Wrap(op, err)
 		}
 	}
 	for _, a := range p.Affinities {

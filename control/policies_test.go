@@ -9,7 +9,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A rollback that is called again with its request ID has its effect once. Without a version that worked it is refused.
+// A rollback that is called again with its request ID has its effect once. Without a version that
+// worked it is refused.
 func TestRollBackService(t *testing.T) {
 	web := storetest.Service("web", "default")
 	w := newWorld(t, web)
@@ -31,7 +32,8 @@ func TestRollBackService(t *testing.T) {
 	}
 }
 
-// Only a service whose tasks may move is rebalanced, and only while none of them are replaced already.
+// Only a service whose tasks may move is rebalanced, and only while none of them are replaced
+// already.
 func TestRebalanceService(t *testing.T) {
 	w := newWorld(t)
 	do[*api.ChangeReply](t, w.Server, "CreateService", spec(func(s *api.ServiceSpec) { s.Name = "web" }))
@@ -40,7 +42,7 @@ func TestRebalanceService(t *testing.T) {
 		_, err := call(t.Context(), w.Server, "RebalanceService", &api.ReferenceRequest{Reference: name})
 		return err
 	}
-	wantError(t, "during an update", rebalance("web"), warden.CodeInUse, "being replaced already")
+	wantError(t, "during an update", rebalance("web"), warden.CodeInUse, "already being replaced")
 	storetest.Propose(t, w.store, storetest.Advance(now(), api.UpdateState_UPDATE_PAUSED))
 	wantError(t, "with a paused update", rebalance("web"), warden.CodeInUse, "its update is paused")
 	do[*api.ChangeReply](t, w.Server, "UpdateService", &api.UpdateServiceRequest{Reference: "web", Version: now().Meta.Version, Spec: now().Spec})
@@ -54,11 +56,11 @@ func TestRebalanceService(t *testing.T) {
 		}
 	}
 	do[*api.ChangeReply](t, w.Server, "CreateService", spec(func(s *api.ServiceSpec) { s.Name, s.Mode, s.Replicas = "agent", api.ServiceMode_SERVICE_MODE_GLOBAL, 0 }))
-	wantError(t, "of a global service", rebalance("agent"), warden.CodeInvalid, "each node that fits")
+	wantError(t, "of a global service", rebalance("agent"), warden.CodeInvalid, "every eligible node")
 	do[*api.ChangeReply](t, w.Server, "CreateService", spec(func(s *api.ServiceSpec) {
 		s.Name, s.Task.Mounts = "db", []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data", Target: "/data"}}
 	}))
-	wantError(t, "of a service with volumes", rebalance("db"), warden.CodeInvalid, "its tasks have volumes")
+	wantError(t, "of a service with volumes", rebalance("db"), warden.CodeInvalid, "its tasks use volumes")
 	old := newWorldOf(t, 3, storetest.Service("web", "default"))
 	_, err := call(t.Context(), old.Server, "RebalanceService", &api.ReferenceRequest{Reference: "web"})
 	wantError(t, "beside older managers", err, warden.CodeUnsupported, "older managers")

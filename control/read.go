@@ -10,10 +10,12 @@ import (
 	"warden/store"
 )
 
-// list returns records of one kind, redacted. References of a secret version are its secret's, that of a config version is
-// NAME[@VERSION], without which it means the current one, and comes with its value. Those of an exposure are its
-// node's (also a removed node's whole ID), those of an address block the ID of the node or network that has it. Those of a volume are its name, for those of all
-// nodes, or NODE/NAME.
+// list returns redacted records of one kind. Some kinds have special references:
+//   - A secret version is referenced by its secret.
+//   - A config version is NAME[@VERSION], by default the current one. Its value is included.
+//   - An exposure is referenced by its node, or by the full ID of a removed node.
+//   - An address block is referenced by the ID of the node or network that owns it.
+//   - A volume is NODE/NAME, or NAME for the volumes of that name on all nodes.
 func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
 	v := s.cfg.Store.View()
 	if !r.Local {
@@ -32,12 +34,14 @@ func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, er
 	reply := &api.ListReply{Index: v.Index()}
 	var ids []string
 	for _, o := range objects {
-		if sv := o.GetService(); sv.GetPrevious() != nil && len(r.References) == 0 { // it is as long as the rest
+		// A full list omits the previous spec, which would double the size.
+		if sv := o.GetService(); sv.GetPrevious() != nil && len(r.References) == 0 {
 			sv = api.Shallow(sv)
 			sv.Previous = nil
 			o = store.Wrap(sv)
 		}
-		if cv := o.GetConfigVersion(); cv != nil && len(r.References) == 0 { // all values together may be too long
+		// A full list omits the values, which together might not fit into the reply.
+		if cv := o.GetConfigVersion(); cv != nil && len(r.References) == 0 {
 			cv = api.Shallow(cv)
 			cv.Data = nil
 			o = store.Wrap(cv)
@@ -76,7 +80,7 @@ func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, er
 	return reply, nil
 }
 
-// referencesMax bounds what one List may look up.
+// referencesMax is the maximum number of references in one List call.
 const referencesMax = 1000
 
 // find returns the records that the references mean; all of the kind where there are none.
@@ -141,7 +145,7 @@ func find(v *store.View, kind api.Kind, references []string) ([]*api.Object, err
 func every(v *store.View, kind api.Kind) ([]*api.Object, error) {
 	switch kind {
 	case api.Kind_KIND_CLUSTER:
-		if v.Cluster() == nil { // a replica that has not followed yet
+		if v.Cluster() == nil { // this replica has not received the state yet
 			return nil, nil
 		}
 		return wrap([]*api.Cluster{v.Cluster()}), nil
@@ -193,7 +197,8 @@ func wrap[R store.Record](records []R) []*api.Object {
 	return out
 }
 
-// redact returns the record without anything secret. A record that has nothing secret comes back as it is.
+// redact returns the record without anything secret. A record that has nothing secret comes back as
+// it is.
 func redact(o *api.Object) *api.Object {
 	switch o.GetOf().(type) {
 	case *api.Object_Cluster:

@@ -74,7 +74,8 @@ func TestList(t *testing.T) {
 	}
 }
 
-// Each bytes field of each record is either known to be public or is cut out, so that a new field is thought about.
+// Each bytes field of each record is either known to be public or is cut out, so that a new field
+// is thought about.
 func TestListShowsNoUnknownBytes(t *testing.T) {
 	public := map[string]bool{}
 	for _, f := range strings.Fields(`Cluster.root_cert Cluster.issuing_cert Cluster.unlock_recipient Cluster.distrusted_issuers Node.key_hash
@@ -168,7 +169,8 @@ func TestStatus(t *testing.T) {
 	now := time.Now()
 	box.Description.SecretMounts = "bind"
 	late.LeafNotBeforeNs, late.LeafNotAfterNs = now.Add(-85*time.Hour).UnixNano(), now.Add(15*time.Hour).UnixNano()
-	box.LeafNotBeforeNs, box.LeafNotAfterNs = now.Add(-70*time.Hour).UnixNano(), now.Add(30*time.Hour).UnixNano() // renewal is due, no more
+	// renewal is due, no more
+	box.LeafNotBeforeNs, box.LeafNotAfterNs = now.Add(-70*time.Hour).UnixNano(), now.Add(30*time.Hour).UnixNano()
 	dead.LeafNotBeforeNs, dead.LeafNotAfterNs = now.Add(-2*time.Hour).UnixNano(), now.Add(-time.Hour).UnixNano()
 	web, job := storetest.Service("web", "default"), storetest.Service("job", "default")
 	web.Spec.Replicas = 3
@@ -304,8 +306,8 @@ func TestLogs(t *testing.T) {
 	}
 }
 
-// watch returns the stream of events from now on, but for zones named "touch…", which it makes until the stream tells of one.
-// stop ends it; ended gets what it ended with.
+// watch returns the stream of events from now on, but for zones named "touch…", which it makes
+// until the stream tells of one. stop ends it; ended gets what it ended with.
 func watch(t *testing.T, w *world) (next func() *api.Event, stop func() error, ended chan error) {
 	t.Helper()
 	events, done := make(chan *api.Event, 1000), make(chan error, 1)

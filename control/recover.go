@@ -10,10 +10,13 @@ import (
 	"warden/store"
 )
 
-// Recovery returns what leaves the manager self alone in the state of a cluster whose other managers are gone: they are removed and stay
-// out, join tokens are revoked, since those managers knew them, and the cluster's record says so. gone are the managers removed. Pure.
+// Recovery returns the operations that make self the only manager, after the other managers have
+// been lost. The operations remove those managers permanently, revoke the join tokens, which those
+// managers knew, and note the recovery in the cluster's record. gone lists the removed managers.
+// Pure.
 //
-// Errors: CodeNotManager where the state does not know self as a manager; CodeInvalid where there is no other.
+// Errors: CodeNotManager if self is not a manager in the state; CodeInvalid if there is no other
+// manager.
 func Recovery(v *store.View, self string, now time.Time) (ops []*api.Operation, gone []*api.Node, err error) {
 	const op = "restoring the cluster from this manager alone"
 	c, me := v.Cluster(), v.Node(self)
@@ -21,7 +24,8 @@ func Recovery(v *store.View, self string, now time.Time) (ops []*api.Operation, 
 		return nil, nil, warden.Hint(warden.Errorf(warden.CodeNotManager, op, "the stored state says that this node is not a manager"), "run this on another manager")
 	}
 	next := api.Clone(c)
-	next.ApplyVersion = max(c.ApplyVersion, warden.ApplyVersion) // the one manager there is supports it
+	// The only remaining manager supports this version.
+	next.ApplyVersion = max(c.ApplyVersion, warden.ApplyVersion)
 	next.RecoveredGeneration = c.IssuingGeneration
 	ops = []*api.Operation{store.Put(next, c.Meta.Version)}
 	for _, n := range v.Managers() {
@@ -37,8 +41,9 @@ func Recovery(v *store.View, self string, now time.Time) (ops []*api.Operation, 
 	return append(ops, store.RevokeTokens(v, now.UnixNano(), func(*api.Token) bool { return true })...), gone, nil
 }
 
-// Missing returns the nodes that have not been heard since the cluster was recovered, by host name: until they are, a manager of before could
-// still win them. Each node that is heard gets a leaf of a newer issuing CA. ready tells which have a session now. Pure.
+// Missing returns the nodes that have not connected since the cluster was recovered, sorted by host
+// name. Until they connect and get a leaf from a newer issuing CA, a former manager could still
+// take them over. ready reports whether a node has a session now. Pure.
 func Missing(v *store.View, ready func(id string) bool) []*api.Node {
 	since := v.Cluster().GetRecoveredGeneration()
 	if since == 0 {

@@ -331,11 +331,15 @@ type untouched struct {
 func (s untouched) Context() context.Context { return s.ctx }
 func (untouched) RecvMsg(any) error          { return nil }
 
-// The package offers no call but through As and Run, and there is one place that makes what a call needs to run.
+// The package offers no call but through As and Run, and there is one place that makes what a call
+// needs to run.
 func TestOnlyDecidedCalls(t *testing.T) {
 	var exported []string
 	for m := range reflect.TypeFor[*control.Server]().Methods() {
-		exported = append(exported, m.Name)
+		// TestDeprecatedCallsAreDecided covers the deprecated methods.
+		if _, rpc := reflect.TypeFor[api.ControlServer]().MethodByName(m.Name); !rpc && m.Name != "Intercept" {
+			exported = append(exported, m.Name)
+		}
 	}
 	if !slices.Equal(exported, []string{"As", "Run"}) {
 		t.Errorf("a Server has the methods %v, want As and Run, which decide on each call", exported)

@@ -20,8 +20,10 @@ import (
 // logInFor is how long a registry may take to judge a password.
 const logInFor = 5 * time.Second
 
-// logIn stores the password for a registry. It is a secret that only nodes get, and only while they get an image from the registry. An older password is
-// destroyed. A registry that refuses the password is believed; one that does not answer may answer the nodes.
+// logIn stores the password for a registry and destroys any older one. The password is a secret
+// that only nodes receive, and only while they pull an image from that registry. logIn fails if the
+// registry rejects the password. An unreachable registry is not an error, because the nodes may be
+// able to reach it.
 func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply, error) {
 	op := "logging in"
 	registry, err := taskspec.RegistryHost(r.Registry)
@@ -65,7 +67,8 @@ func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply
 	return reply, nil
 }
 
-// knewLogin returns the host names of the compromised nodes that had a password for the registry. Which one, nobody can tell: it may be gone.
+// knewLogin returns the host names of the compromised nodes that had a password for the registry.
+// It cannot tell which password they had, because that one may have been destroyed.
 func knewLogin(v *store.View, registry string) (nodes []string) {
 	for _, t := range v.Tombstones() {
 		if t.Compromised && slices.ContainsFunc(v.ExposuresByNode(t.Id), func(e *api.Exposure) bool { return e.Registry == registry }) {
@@ -76,7 +79,7 @@ func knewLogin(v *store.View, registry string) (nodes []string) {
 	return nodes
 }
 
-// tryLogin has the registry judge the password. Errors: CodeDenied where it refuses it.
+// tryLogin checks the password with the registry. Errors: CodeDenied if the registry rejects it.
 func (s *call) tryLogin(ctx context.Context, registry string, r *api.LogInRequest) (warning string, err error) {
 	if s.cfg.LogIn == nil {
 		return "", nil
@@ -102,7 +105,7 @@ func (s *call) tryLogin(ctx context.Context, registry string, r *api.LogInReques
 	return "the password was stored, but not checked: " + withHint(err), nil
 }
 
-// planLogin puts the value in the place of an older one.
+// planLogin returns the change that stores the login and replaces any older one.
 func planLogin(v *store.View, op, id string, zones []string, login *api.RegistryLogin, value []byte) (change, error) {
 	name := taskspec.LoginName(login.Registry)
 	c := change{kind: api.Kind_KIND_SECRET, id: id, action: op, name: name}
@@ -125,7 +128,9 @@ func planLogin(v *store.View, op, id string, zones []string, login *api.Registry
 	if next.Login = login; len(zones) > 0 {
 		next.Zones = zones
 	}
-	if now != nil && holdsLogin(v, now, value) { // under a new number, nodes that had it would count as not knowing it
+	// An unchanged password keeps its version. Otherwise the nodes that had it would be recorded as
+	// not knowing it.
+	if now != nil && holdsLogin(v, now, value) {
 		c.id, c.ops = next.Id, []*api.Operation{store.Put(next, now.Meta.Version)}
 		return c, nil
 	}
@@ -143,7 +148,8 @@ func planLogin(v *store.View, op, id string, zones []string, login *api.Registry
 	return c, nil
 }
 
-// loginFor returns the login for a registry that nodes of the zone get; the zero value where there is none. The caller wipes it.
+// loginFor returns the login for a registry that nodes of the zone get; the zero value where there
+// is none. The caller wipes it.
 func loginFor(v *store.View, registry, zone string) (c sensitive.Login, err error) {
 	s := v.Login(registry)
 	if s == nil || !policy.SecretMayEnter(s.Zones, zone, func(zone string) bool { return v.Zone(zone) != nil }).Allow {
@@ -167,7 +173,8 @@ func openLogin(v *store.View, s *api.Secret) (sensitive.Bytes, error) {
 	return secrets.OpenVersion(ks, v.Cluster().Id, s.Id, s.CurrentVersion, sealed.GetCiphertext(), sealed.GetWrappedKey())
 }
 
-// holdsLogin reports whether the login has this value. One that cannot be opened has another.
+// holdsLogin reports whether the stored login equals value. It returns false if the login cannot be
+// decrypted.
 func holdsLogin(v *store.View, s *api.Secret, value []byte) (same bool) {
 	now, err := openLogin(v, s)
 	if err != nil {
@@ -178,7 +185,8 @@ func holdsLogin(v *store.View, s *api.Secret, value []byte) (same bool) {
 	return same && err == nil
 }
 
-// noLogin refuses what is only for secrets of services.
+// noLogin returns an error if s is a registry login. It guards operations that are meant only for
+// the secrets of services.
 func noLogin(op string, s *api.Secret) error {
 	if s.GetLogin() == nil {
 		return nil

@@ -86,7 +86,8 @@ func TestLogIn(t *testing.T) {
 	}
 }
 
-// What a compromised node knew is said at its removal, and at each later login for the registry: also after a logout, when nobody can compare passwords.
+// What a compromised node knew is said at its removal, and at each later login for the registry:
+// also after a logout, when nobody can compare passwords.
 func TestLogInAfterACompromise(t *testing.T) {
 	t.Parallel()
 	node := worker("w9")

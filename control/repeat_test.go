@@ -23,8 +23,8 @@ func withRequest(ctx context.Context, id string) context.Context {
 	return metadata.NewIncomingContext(ctx, metadata.Pairs(api.RequestIDKey, id))
 }
 
-// A call whose reply is lost on the way back from the leader is made again by the manager that took it. The caller sees one
-// success, and there is one object.
+// A call whose reply is lost on the way back from the leader is made again by the manager that took
+// it. The caller sees one success, and there is one object.
 func TestLostReply(t *testing.T) {
 	db := storetest.Secret("db")
 	web := storetest.Service("web", "default")
@@ -130,8 +130,9 @@ func TestLostReply(t *testing.T) {
 	wantError(t, "RemoveNode as a new call", err, warden.CodeNotFound, "was removed at")
 }
 
-// A call whose reply is lost is made again, and meanwhile somebody else has removed what it made or changed, or made another of the
-// name: nobody is told that it was wrong, or that nothing was there, though it had its effect.
+// A call whose reply is lost is made again, and meanwhile somebody else has removed what it made or
+// changed, or made another of the name: nobody is told that it was wrong, or that nothing was
+// there, though it had its effect.
 func TestLostReplyAndChangedSince(t *testing.T) {
 	db := storetest.Secret("db")
 	w := newWorld(t, db, storetest.SecretVersion(db, 1), storetest.Service("web", "default"))
@@ -182,7 +183,8 @@ func TestLostReplyAndChangedSince(t *testing.T) {
 	}
 }
 
-// A call whose reply is lost is made again, and others have changed the object meanwhile: the answer names the version that it made.
+// A call whose reply is lost is made again, and others have changed the object meanwhile: the
+// answer names the version that it made.
 func TestLostReplyNamesItsVersion(t *testing.T) {
 	w := newWorld(t, storetest.Service("web", "default"))
 	scale := func(n uint64) *api.ScaleServiceRequest {
@@ -214,8 +216,8 @@ func TestLostReplyNamesItsVersion(t *testing.T) {
 	}
 }
 
-// Each of many changes of one object at once is told the version that it made, not one of the others': who updates from that
-// would overwrite what it never saw.
+// Each of many changes of one object at once is told the version that it made, not one of the
+// others': who updates from that would overwrite what it never saw.
 func TestChangesAtOnceKnowTheirVersions(t *testing.T) {
 	w := newWorld(t, storetest.Service("web", "default"))
 	var wg sync.WaitGroup
@@ -249,7 +251,8 @@ func TestChangesAtOnceKnowTheirVersions(t *testing.T) {
 	}
 }
 
-// A repeated eviction of a manager does again what comes after the command: the first leader may have died before.
+// A repeated eviction of a manager does again what comes after the command: the first leader may
+// have died before.
 func TestLostReplyOfAManagersEviction(t *testing.T) {
 	m2 := storetest.Manager(warden.NewID())
 	token := storetest.Token(api.Role_ROLE_WORKER)
@@ -302,7 +305,8 @@ func TestSameRequestIDTwice(t *testing.T) {
 		t.Error("a repeated request ID made something new")
 	}
 	_, err = call(ctx, w.Server, "RemoveSecret", &api.ReferenceRequest{Reference: "nothing"})
-	if err != nil { // the stored result of this request ID; the caller broke its promise, and nothing was removed
+	// the stored result of this request ID; the caller broke its promise, and nothing was removed
+	if err != nil {
 		t.Error(err)
 	}
 	if w.store.View().SecretByName("s") == nil {
@@ -367,7 +371,8 @@ func TestConcurrentCreatesOfOneName(t *testing.T) {
 	}
 }
 
-// What others change between the plan and the commit makes a conflict; the plan is made again on the fresh state.
+// What others change between the plan and the commit makes a conflict; the plan is made again on
+// the fresh state.
 func TestConflictIsTriedAgain(t *testing.T) {
 	box := worker("box")
 	w := newWorld(t, box)

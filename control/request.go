@@ -13,9 +13,10 @@ import (
 	"warden/store"
 )
 
-// request is the ID of one call. A call that is made again with the same ID, after a lost reply or a change of leader, has its
-// effect once: the replicated state keeps the results of commands by their request IDs, and what a call creates has an ID that
-// follows from the call's. IDs are random unless the caller chose its own.
+// request is the ID of one call. A call that is repeated with the same ID, after a lost reply or a
+// change of leader, takes effect once. To that end, the replicated state stores command results by
+// request ID, and the IDs of created objects are derived from the request ID. The ID is random
+// unless the caller chose one.
 type request string
 
 // requestMax leaves room for the number of an attempt.
@@ -38,7 +39,8 @@ func requestOf(ctx context.Context) (request, error) {
 	return request(warden.NewID()), nil
 }
 
-// attempt returns the request ID of the command of an attempt, counted from 0. '#' is in no caller's request ID.
+// attempt returns the request ID for the command of attempt n, counted from 0. The IDs cannot
+// collide, because a caller's request ID never contains '#'.
 func (r request) attempt(n int) string {
 	if n == 0 {
 		return string(r)
@@ -52,7 +54,7 @@ func (r request) newID(clusterID string, kind api.Kind) string {
 	return warden.Base36(sum[:16], warden.IDLength)
 }
 
-// effect returns the stored result of the attempt by which an earlier call with the ID had its effect; nil where none had.
+// effect returns the stored result of an earlier successful attempt with this ID, or nil.
 func (r request) effect(v *store.View) *api.Result {
 	for n := range attemptsMax {
 		switch res := v.Result(r.attempt(n)); {
@@ -65,8 +67,8 @@ func (r request) effect(v *store.View) *api.Result {
 	return nil
 }
 
-// changedSince returns CodeConflict where a call is refused that had its effect before: somebody else has changed or removed
-// since what it made. Other errors come back as they are.
+// changedSince turns a refusal into CodeConflict if the same call succeeded earlier, which means
+// that someone has since changed or removed the object. It returns other errors unchanged.
 func (r request) changedSince(v *store.View, refused error) error {
 	if refused == nil || api.Transient(refused) || warden.CodeOf(refused) == warden.CodeInvalid {
 		return refused
@@ -77,8 +79,9 @@ func (r request) changedSince(v *store.View, refused error) error {
 	return refused
 }
 
-// findEffect returns the index at which an earlier call with the request ID had its effect; 0 where none had. Unlike effect it
-// asks the cluster: it proposes to remove what ref names, which must not exist, so that only a stored result can succeed.
+// findEffect returns the index at which an earlier call with this request ID took effect, or 0.
+// Unlike effect, it asks the cluster, by proposing to delete ref. The object must not exist, so the
+// proposal can succeed only by returning a stored result.
 func (s *call) findEffect(ctx context.Context, kind api.Kind, ref string) (uint64, error) {
 	op := &api.Operation{Of: &api.Operation_Delete{Delete: &api.Delete{Kind: kind, Id: ref}}}
 	for n := range attemptsMax {
@@ -95,8 +98,8 @@ func (s *call) findEffect(ctx context.Context, kind api.Kind, ref string) (uint6
 	return 0, nil
 }
 
-// doneBefore refuses a call whose request ID had its effect at the index before. why says what prevents another effect; nil:
-// what the call made does not exist.
+// doneBefore returns the error for a call whose request ID already took effect at index. why is the
+// reason that the call cannot be repeated; nil means that the created object no longer exists.
 func doneBefore(index uint64, why error) error {
 	if why == nil {
 		why = errors.New("the object that it created no longer exists, or the request ID was already used for another request")

@@ -15,9 +15,10 @@ import (
 
 const resettingTime = "resetting the cluster's time"
 
-// resetTime takes the cluster's time back to the leader's clock. The same command brings a new issuing
-// CA, so every node renews its leaf. This also revokes the leaves that were issued while the clock
-// was ahead, and those that the revocation list dropped because they seemed to have expired.
+// resetTime takes the cluster's time back to the leader's clock. The same command brings a new
+// issuing CA, so every node renews its leaf. This also revokes the leaves that were issued while
+// the clock was ahead, and those that the revocation list dropped because they seemed to have
+// expired.
 func (s *call) resetTime(ctx context.Context, r *api.ResetTimeRequest) (*api.ResetTimeReply, error) {
 	var reply *api.ResetTimeReply
 	_, err := s.commit(ctx, func(v *store.View) (change, error) {
@@ -82,9 +83,9 @@ func revokedByReset(v *store.View) string {
 	return fmt.Sprintf("revoked all join tokens (%d) and all approvals of nodes (%d)", tokens, approvals)
 }
 
-// replaceCA puts a new issuing CA into c, and a new root if the present one is not valid yet. If the
-// cluster cannot replace a CA by itself, todo tells the operator how. The reset goes ahead all the
-// same, because the operator can change nothing before it.
+// replaceCA puts a new issuing CA into c, and a new root if the present one is not valid yet. If
+// the cluster cannot replace a CA by itself, todo tells the operator how. The reset goes ahead all
+// the same, because the operator can change nothing before it.
 func (s *call) replaceCA(ctx context.Context, v *store.View, c *api.Cluster, now time.Time) (done, todo []string) {
 	const outsiders = "give programs outside the cluster new revocation lists (`wardenctl swarm ca crl`): theirs may be dated in the future"
 	if !now.Before(notBefore(c.GetRootCert())) {

@@ -14,7 +14,8 @@ import (
 	"warden/store/storetest"
 )
 
-// aheadWorld returns a world whose last change lies a year ahead, and whose root CA was made at rootMade.
+// aheadWorld returns a world whose last change lies a year ahead, and whose root CA was made at
+// rootMade.
 func aheadWorld(t *testing.T, version uint32, rootMade time.Time, place api.RootPlace) *world {
 	t.Helper()
 	key, err := ca.NewKey()
@@ -49,7 +50,8 @@ func TestResetTime(t *testing.T) {
 	}
 }
 
-// A cluster that froze under an earlier release cannot raise its apply version: the reset does that.
+// A cluster that froze under an earlier release cannot raise its apply version: the reset does
+// that.
 func TestResetTimeAfterAnUpgrade(t *testing.T) {
 	w := aheadWorld(t, warden.ResetTimeVersion-1, time.Now(), api.RootPlace_ROOT_PLACE_STATE)
 	common := uint32(warden.ResetTimeVersion - 1)

@@ -8,7 +8,8 @@ import (
 	"warden/store"
 )
 
-// rezone has the node move to the zone, or, where it has yet to leave its own, stay there. Before warden.MovesVersion its record changes at once.
+// rezone starts moving the node to the zone, or cancels a move if the node is still in that zone.
+// Below warden.MovesVersion, it changes the zone in the node's record at once.
 func rezone(v *store.View, n *api.Node, zone string) (warnings []string, err error) {
 	switch {
 	case zone == "" || zone == cmp.Or(n.NextZone, n.Zone):
@@ -19,7 +20,7 @@ func rezone(v *store.View, n *api.Node, zone string) (warnings []string, err err
 		n.Zone = zone
 		return []string{"its tasks move to other nodes, and its certificate is renewed with the new zone"}, nil
 	}
-	n.NextZone = zone // the apply clears it for a node that is there
+	n.NextZone = zone // the store clears NextZone if the node is already in that zone
 	if zone == n.Zone {
 		return []string{"it stays in zone " + zone}, nil
 	}

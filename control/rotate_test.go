@@ -67,7 +67,8 @@ func TestRotateSecret(t *testing.T) {
 	if a, b := w.value(t, id, 1), w.value(t, id, 2); a != "one" || b != "two, longer" {
 		t.Errorf("values %q and %q", a, b)
 	}
-	for _, sv := range v.Services() { // a rotation changes no service: tasks follow from comparing resolved specs
+	// a rotation changes no service: tasks follow from comparing resolved specs
+	for _, sv := range v.Services() {
 		if sv.Meta.Version != 1 || sv.SpecVersion != 1 {
 			t.Errorf("service %s = %v", sv.Spec.Name, sv.Meta)
 		}
@@ -106,8 +107,8 @@ func TestConcurrentRotations(t *testing.T) {
 	}
 }
 
-// Replies are lost and the calls made again, while others rotate, too: each call is one version, with its own value, and the
-// current version never falls.
+// Replies are lost and the calls made again, while others rotate, too: each call is one version,
+// with its own value, and the current version never falls.
 func TestRotationsWithLostReplies(t *testing.T) {
 	w := newWorld(t)
 	id := do[*api.ChangeReply](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "db", Data: []byte("0")}).Id
@@ -154,7 +155,8 @@ func TestRotationsWithLostReplies(t *testing.T) {
 	}
 }
 
-// A call that is repeated gets its version also where that was the last one there is room for; another call is refused.
+// A call that is repeated gets its version also where that was the last one there is room for;
+// another call is refused.
 func TestRotationRepeatedAtTheBound(t *testing.T) {
 	db := storetest.Secret("db")
 	db.CurrentVersion = warden.SecretVersionsMax - 1
@@ -176,7 +178,8 @@ func TestRotationRepeatedAtTheBound(t *testing.T) {
 	}
 }
 
-// A repeated call finds the version that it made also after the keyset was rotated, which seals all of them again.
+// A repeated call finds the version that it made also after the keyset was rotated, which seals all
+// of them again.
 func TestRotationRepeatedAfterReseal(t *testing.T) {
 	w := newWorld(t)
 	id := do[*api.ChangeReply](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "db", Data: []byte("one")}).Id
@@ -187,7 +190,8 @@ func TestRotationRepeatedAfterReseal(t *testing.T) {
 			t.Fatalf("RotateSecret = %v, %v", reply, err)
 		}
 		sv := w.store.View().SecretVersion(id, 2)
-		storetest.Propose(t, w.store, store.Put(api.Clone(sv), sv.Meta.Version)) // as a rotation of the keyset does
+		// as a rotation of the keyset does
+		storetest.Propose(t, w.store, store.Put(api.Clone(sv), sv.Meta.Version))
 	}
 	other := withRequest(t.Context(), "used-elsewhere")
 	if _, err := call(other, w.Server, "CreateZone", &api.CreateZoneRequest{Name: "edge"}); err != nil {
@@ -202,7 +206,8 @@ func TestRotationThatAServiceCannotBear(t *testing.T) {
 	db, gone := storetest.Secret("db"), storetest.Secret("gone", "pci")
 	records := []store.Record{db, storetest.SecretVersion(db, 1), gone, storetest.SecretVersion(gone, 1)}
 	full, pins := storetest.Service("full", "default", following(db)), storetest.Service("pins", "default", storetest.Reference(db))
-	stray := storetest.Service("stray", "default", following(gone)) // as if the zones of the secret had been changed since
+	// as if the zones of the secret had been changed since
+	stray := storetest.Service("stray", "default", following(gone))
 	for i := range 8 {
 		s := storetest.Secret(fmt.Sprintf("big%d", i))
 		v := storetest.SecretVersion(s, 1)
@@ -341,7 +346,8 @@ func TestUpdateService(t *testing.T) {
 	}
 }
 
-// A service whose tasks could never be replaced, since the old task and the new one are more than a command holds, is refused.
+// A service whose tasks could never be replaced, since the old task and the new one are more than a
+// command holds, is refused.
 func TestSpecsFitTwiceIntoACommand(t *testing.T) {
 	w := newWorld(t)
 	large := func(bytes int) *api.CreateServiceRequest {
@@ -399,7 +405,8 @@ func TestConcurrentUpdates(t *testing.T) {
 	}
 }
 
-// A placement that was decided before a version went is refused by the apply; one that was committed keeps the version.
+// A placement that was decided before a version went is refused by the apply; one that was
+// committed keeps the version.
 func TestRemovalRacesWithPlacement(t *testing.T) {
 	db := storetest.Secret("db")
 	web := storetest.Service("web", "default", following(db))
@@ -414,7 +421,8 @@ func TestRemovalRacesWithPlacement(t *testing.T) {
 	wantError(t, "removing what a pending task is to get", err, warden.CodeInUse, "1 task that")
 
 	placed := storetest.Placed(pending, box.Id)
-	storetest.Propose(t, w.store, store.Put(placed, 1)) // the placement of before the rotation still counts: the version is there
+	// the placement of before the rotation still counts: the version is there
+	storetest.Propose(t, w.store, store.Put(placed, 1))
 	if e := w.store.View().ExposuresByNode(box.Id); len(e) != 1 || e[0].Version != 1 {
 		t.Errorf("exposures = %v", e)
 	}

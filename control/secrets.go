@@ -15,7 +15,8 @@ import (
 	"warden/store"
 )
 
-// Secrets and configs are alike but for their values: kind says which of them a function is about.
+// Secrets and configs differ only in how their values are handled. The parameter kind selects one
+// of the two.
 
 func (s *call) createSecret(ctx context.Context, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
 	return s.createFile(ctx, api.Kind_KIND_SECRET, r)
@@ -25,7 +26,8 @@ func (s *call) createConfig(ctx context.Context, r *api.CreateSecretRequest) (*a
 	return s.createFile(ctx, api.Kind_KIND_CONFIG, r)
 }
 
-// createFile stores a value as version 1. The value of a secret is sealed under a data key of its own, and is in no reply, log or error.
+// createFile stores a value as version 1. The value of a secret is sealed under a data key of its
+// own, and is in no reply, log or error.
 func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
 	noun := store.Noun(kind)
 	if err := warden.CheckName(noun, r.Name); err != nil {
@@ -52,7 +54,8 @@ func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecre
 		if err != nil || c.already != nil {
 			return c, err
 		}
-		if now := v.FileByName(kind, r.Name); now.GetLogin() != nil { // which no list of secrets shows
+		// Logins get their own message, because lists of secrets do not show them.
+		if now := v.FileByName(kind, r.Name); now.GetLogin() != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "the login for registry %s has this name", now.Login.Registry), "choose another name")
 		} else if now != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a %s with this name exists", noun), "choose another name, or remove that "+noun)
@@ -71,7 +74,7 @@ func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecre
 	})
 }
 
-// needsConfigs refuses configs while some managers do not know them.
+// needsConfigs refuses configs until all managers support them.
 func needsConfigs(v *store.View, op string, config bool) error {
 	if !config || v.ApplyVersion() >= warden.ContainersVersion {
 		return nil
@@ -93,7 +96,8 @@ func checkValue(op string, kind api.Kind, data []byte) error {
 	return nil
 }
 
-// seal returns a new version of the secret under the cluster's keyset, or of the config as it is.
+// seal returns a new version of a secret or config. It encrypts a secret's value under the
+// cluster's keyset, and leaves a config's value in plain text.
 func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.SecretVersion, error) {
 	secretID := of.Id
 	if of.Config {
@@ -122,14 +126,15 @@ func (s *call) rotateConfig(ctx context.Context, r *api.RotateSecretRequest) (*a
 	return s.rotateFile(ctx, api.Kind_KIND_CONFIG, r)
 }
 
-// rotateFile stores a value as the next version and makes it the current one, in one command. The orchestrator replaces the
-// tasks of the services that follow it, or has their nodes replace the file; services that pin a version keep that. The value of a secret is in no reply, log or error.
+// rotateFile stores a value as the next version and makes it the current one, in one command. The
+// orchestrator replaces the tasks of the services that follow it, or has their nodes replace the
+// file; services that pin a version keep that. The value of a secret is in no reply, log or error.
 func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
 	op := "rotating " + store.Noun(kind) + " " + r.Reference
 	if err := checkValue(op, kind, r.Data); err != nil {
 		return nil, err
 	}
-	full := "" // ID of the secret, where it has as many versions as it may
+	full := "" // the secret's ID, if it has reached the limit of versions
 	done, err := s.alter(ctx, func(v *store.View) (change, error) {
 		c := change{kind: kind, action: "rotate " + store.Noun(kind), name: r.Reference}
 		id, err := v.Resolve(kind, r.Reference)
@@ -156,7 +161,8 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 		c.ops = []*api.Operation{store.Put(next, now.Meta.Version), store.Put(version, 0)}
 		return c, nil
 	})
-	if err != nil && full != "" { // perhaps this call has made the last of them before, and the reply was lost
+	// An earlier run of this call may have created the last version, and its reply was lost.
+	if err != nil && full != "" {
 		if res := s.request.effect(s.cfg.Store.View()); res != nil {
 			done, err = &api.ChangeReply{Id: full, Index: res.Index}, nil
 		}
@@ -192,13 +198,17 @@ func rotatedAt(v *store.View, secretID string, index uint64) uint64 {
 		}
 		resealed = resealed || sv.Meta.Version > 1 && sv.Meta.Index > index
 	}
-	if resealed { // which has changed the index of the one that was made; a repeated call comes here, and nothing newer than it
+	// Resealing has changed the index of the version that was created. Only a repeated call gets
+	// here, so the current version is taken to be that version.
+	if resealed {
 		return v.File(secretID).GetCurrentVersion()
 	}
 	return 0
 }
 
-// mayRotate refuses one version too many, and a value that a service which follows the secret or config can't have.
+// mayRotate refuses a rotation if there would be too many versions. It also refuses if a service
+// that follows the secret or config could not receive the new value, because of its zone or the
+// size limit.
 func mayRotate(v *store.View, op string, secret *api.Secret, size uint64) error {
 	noun, bytesMax := nounOf(secret), uint64(warden.TaskSecretsMax)
 	if secret.Config {
@@ -241,7 +251,7 @@ func mayRotate(v *store.View, op string, secret *api.Secret, size uint64) error 
 	return nil
 }
 
-// nounOf returns what the record is for users: a secret or a config.
+// nounOf returns "secret" or "config".
 func nounOf(s *api.Secret) string {
 	kind, _ := store.Unwrap(store.Wrap(s))
 	return store.Noun(kind)
@@ -260,8 +270,8 @@ func (s *call) removeConfig(ctx context.Context, r *api.ReferenceRequest) (*api.
 	return s.removeFile(ctx, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION, r)
 }
 
-// removeFile removes a secret or config and all its versions, or with "NAME@VERSION" that version. Refused while a service or task uses
-// it; the error names the users.
+// removeFile removes a secret or config and all its versions, or with "NAME@VERSION" that version.
+// Refused while a service or task uses it; the error names the users.
 func (s *call) removeFile(ctx context.Context, kind, versions api.Kind, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "removing " + store.Noun(kind) + " " + r.Reference
 	name, n, err := cutVersion(op, r.Reference)
@@ -281,7 +291,7 @@ func (s *call) removeFile(ctx context.Context, kind, versions api.Kind, r *api.R
 	return reply, err
 }
 
-// cutVersion parses NAME or NAME@VERSION; version 0 is none.
+// cutVersion parses NAME or NAME@VERSION. It returns version 0 for NAME alone.
 func cutVersion(op, ref string) (name string, version uint64, err error) {
 	name, number, one := strings.Cut(ref, "@")
 	if !one {
@@ -294,7 +304,7 @@ func cutVersion(op, ref string) (name string, version uint64, err error) {
 	return name, version, nil
 }
 
-// findVersion returns a version of a secret or config; of version 0 the current one.
+// findVersion returns a version of a secret or config. Version 0 means the current version.
 func findVersion(v *store.View, op string, kind api.Kind, ref string, version uint64) (*api.SecretVersion, error) {
 	id, err := v.Resolve(kind, ref)
 	if err != nil {
@@ -309,7 +319,8 @@ func findVersion(v *store.View, op string, kind api.Kind, ref string, version ui
 		fmt.Sprintf("see `wardenctl %s inspect %s`", store.Noun(kind), of.Name))
 }
 
-// mayRemove refuses the removal of a version that is in use; the hint names the users and what frees it.
+// mayRemove refuses to remove a version that is in use. The hint names the users and says how to
+// free the version.
 func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) error {
 	noun := nounOf(secret)
 	if secret.CurrentVersion == version {
@@ -340,7 +351,8 @@ func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) err
 	return nil
 }
 
-// secretUses returns each version of the secrets or configs and who uses it: in the order given, oldest first.
+// secretUses returns each version of the secrets or configs and who uses it: in the order given,
+// oldest first.
 func secretUses(v *store.View, of []*api.Secret) []*api.SecretUse {
 	var all []*api.SecretUse
 	for _, s := range of {
@@ -373,7 +385,7 @@ func secretUses(v *store.View, of []*api.Secret) []*api.SecretUse {
 	return all
 }
 
-// versionsOf returns the versions of the secret or config that a spec has, each once, however many files have it.
+// versionsOf returns the distinct versions of the secret or config that a spec uses.
 func versionsOf(s *api.Secret, spec *api.TaskSpec) []uint64 {
 	var out []uint64
 	for _, r := range spec.Files() {
@@ -384,7 +396,8 @@ func versionsOf(s *api.Secret, spec *api.TaskSpec) []uint64 {
 	return out
 }
 
-// secretUsers sums secretUses up for a list. It looks at tasks only where no service has it: there may be many.
+// secretUsers summarises a secret's users for a list. Because there may be many tasks, it scans
+// them only if no service uses the secret.
 func secretUsers(v *store.View, s *api.Secret) *api.SecretUsers {
 	u := &api.SecretUsers{Versions: uint32(len(v.SecretVersions(s.Id)))}
 	for sv := range v.ServicesBySecret(s.Id) {

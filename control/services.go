@@ -14,19 +14,22 @@ import (
 	"warden/api"
 	"warden/policy"
 	"warden/scheduler"
+	"warden/servicespec"
 	"warden/store"
 	"warden/taskspec"
 )
 
-// specMax bounds the spec of a task, in bytes: one command of the log has an old task and the one that replaces it.
+// specMax bounds the size of a task spec in bytes. One command must hold both an old task and its
+// replacement.
 const specMax = warden.CommandBytes/2 - 16<<10
 
-// upgradeFirst refuses what some managers are too old for.
+// upgradeFirst returns the error for a feature that some managers are too old to support.
 func upgradeFirst(op, format string, args ...any) error {
 	return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, format, args...), "upgrade all managers first: `wardenctl status` names the others")
 }
 
-// needsContainers refuses what older managers would store without a meaning. Errors: CodeUnsupported.
+// needsContainers returns CodeUnsupported if the apply version predates container settings, because
+// older managers would store the settings but ignore them.
 func needsContainers(op string, version uint32) error {
 	if version >= warden.ContainersVersion {
 		return nil
@@ -34,8 +37,9 @@ func needsContainers(op string, version uint32) error {
 	return upgradeFirst(op, "older managers would ignore its container settings")
 }
 
-// createService checks a spec and stores it. The orchestrator makes tasks; a secret that the spec names without a version is
-// that of the day for each task that it makes.
+// createService checks a spec and stores it. The orchestrator then creates the tasks. If the spec
+// names a secret without a version, each task gets the version that is current when the task is
+// created.
 func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (*api.ChangeReply, error) {
 	if r.Spec == nil || r.Spec.Task == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, "creating a service", "the spec is missing")
@@ -58,9 +62,10 @@ func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (
 	})
 }
 
-// updateService replaces the spec of a service, made from the version that the caller has read. The orchestrator replaces the
-// tasks that the change concerns, and goes on with an update that was paused. Else the spec that the service has already makes no new
-// version. Errors: CodeConflict where the service has another version now; those of createService. A refused update changes nothing.
+// updateService replaces the spec of a service, provided that the service still has the version
+// that the caller read. The orchestrator then replaces the affected tasks, and resumes a paused
+// update. Unless an update is paused, an unchanged spec creates no new version. A refused update
+// changes nothing. Errors: CodeConflict if the version has changed, and those of createService.
 func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (*api.ChangeReply, error) {
 	op := "updating service " + r.Reference
 	if r.Spec == nil || r.Spec.Task == nil {
@@ -76,7 +81,8 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 		now := v.Service(id)
 		c.id, c.name = id, now.Spec.Name
 		next := api.Clone(now)
-		next.Spec, next.UpdateStatus, next.Previous = api.Clone(r.Spec), nil, nil // so a paused update goes on
+		// Clearing the status resumes a paused update.
+		next.Spec, next.UpdateStatus, next.Previous = api.Clone(r.Spec), nil, nil
 		if next.Spec.Name != now.Spec.Name {
 			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the name of a service never changes: it is %q", now.Spec.Name), "create another service, and remove this one")
 		}
@@ -94,7 +100,7 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 		c.ops = []*api.Operation{store.Put(next, r.Version)}
 		return c, nil
 	})
-	if stale { // perhaps by an earlier call with this request ID
+	if stale { // an earlier call with this request ID may have changed the version
 		if res := s.request.effect(s.cfg.Store.View()); res != nil {
 			id, err := s.cfg.Store.View().Resolve(api.Kind_KIND_SERVICE, r.Reference)
 			return &api.ChangeReply{Id: id, Version: r.Version + 1, Index: res.Index}, err
@@ -103,7 +109,7 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 	return reply, err
 }
 
-// scaleService sets the number of replicas. The number that it has already makes no new version.
+// scaleService sets the number of replicas. An unchanged number creates no new version.
 func (s *call) scaleService(ctx context.Context, r *api.ScaleServiceRequest) (*api.ChangeReply, error) {
 	if err := taskspec.CheckService(taskspec.Service{Replicas: r.Replicas}, 0); err != nil {
 		return nil, warden.Wrap("scaling service "+r.Reference, err)
@@ -129,7 +135,7 @@ func (s *call) scaleService(ctx context.Context, r *api.ScaleServiceRequest) (*a
 	return reply, err
 }
 
-// rollBackService gives a service the spec again that worked before its last update.
+// rollBackService restores the spec that worked before the service's last update.
 func (s *call) rollBackService(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "rolling back service " + r.Reference
 	id := ""
@@ -151,7 +157,8 @@ func (s *call) rollBackService(ctx context.Context, r *api.ReferenceRequest) (*a
 		c.ops = []*api.Operation{{Of: &api.Operation_RollBack{RollBack: &api.RollBack{ServiceId: id, Expect: now.Meta.Version}}}}
 		return c, nil
 	})
-	if warden.CodeOf(err) == warden.CodeNotFound && id != "" { // perhaps an earlier call with this request ID has done it
+	// perhaps an earlier call with this request ID has done it
+	if warden.CodeOf(err) == warden.CodeNotFound && id != "" {
 		if res := s.request.effect(s.cfg.Store.View()); res != nil {
 			return &api.ChangeReply{Id: id, Version: res.Versions[0], Index: res.Index}, nil
 		}
@@ -186,16 +193,12 @@ func (s *call) removeService(ctx context.Context, r *api.ReferenceRequest) (*api
 	return s.remove(ctx, api.Kind_KIND_SERVICE, r.Reference)
 }
 
-// checkService fills in defaults and refuses what is out of bounds or does not exist. now is what the service runs already; nil for a
-// new one.
+// checkService normalizes spec in place, resolves the objects that it names, and refuses values
+// that are out of bounds. now is the task spec that the service has before the change, or nil for a
+// new service.
 func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.TaskSpec) error {
+	servicespec.Normalize(spec, v.ApplyVersion())
 	t := spec.Task
-	if t.Restart == api.RestartCondition_RESTART_UNSPECIFIED {
-		t.Restart = api.RestartCondition_RESTART_ANY
-		if spec.Mode.Job() {
-			t.Restart = api.RestartCondition_RESTART_ON_FAILURE
-		}
-	}
 	if err := taskspec.CheckService(spec.Orders(), warden.ApplyVersion); err != nil {
 		return warden.Wrap(op, err)
 	}
@@ -207,18 +210,14 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 			return err
 		}
 	}
-	for i, c := range t.Constraints {
-		parsed, err := scheduler.ParseConstraint(c)
-		if err != nil {
+	for _, c := range t.Constraints {
+		if _, err := scheduler.ParseConstraint(c); err != nil {
 			return warden.Wrap(op, err)
 		}
-		t.Constraints[i] = parsed.String()
 	}
 	if err := checkPlacement(v, op, spec); err != nil {
 		return err
 	}
-	t.StopGraceNs = cmp.Or(t.StopGraceNs, int64(warden.StopGraceDefault))
-	t.Zone = cmp.Or(t.Zone, warden.DefaultZone)
 	if v.Zone(t.Zone) == nil {
 		return noZone(op, t.Zone)
 	}
@@ -248,7 +247,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	}) {
 		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "port %d/udp is taken: the nodes use it for the traffic between them", warden.PassPort), "choose another port")
 	}
-	if d := time.Duration(t.RestartDelayNs); d > warden.RestartDelayMax && d <= warden.RestartPauseMax && v.ApplyVersion() < 2 {
+	if d := time.Duration(t.RestartDelayNs); d > warden.RestartDelayMax && d <= warden.RestartPauseMax && v.ApplyVersion() < warden.RestartDelayVersion {
 		return upgradeFirst(op, "the restart delay can be at most %s until all managers are upgraded, not %s", warden.RestartDelayMax, d)
 	}
 	rules := max(1, v.ApplyVersion())
@@ -272,7 +271,8 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	return nil
 }
 
-// checkPolicies refuses what older managers would ignore of how tasks are replaced, and what contradicts itself.
+// checkPolicies refuses update and rollback settings that are contradictory, or that older managers
+// would ignore.
 func checkPolicies(v *store.View, op string, spec *api.ServiceSpec) error {
 	plain := func(p *api.UpdatePolicy) bool {
 		return p.GetFailureAction() == 0 && p.GetMonitorNs() == 0 && p.GetMaxFailureRatio() == 0 && p.GetOrder() == 0
@@ -286,21 +286,8 @@ func checkPolicies(v *store.View, op string, spec *api.ServiceSpec) error {
 	return nil
 }
 
-// fileMode returns the mode of a secret's or config's file where none is asked for. An ordinary image starts as root and reads its secrets as whom it
-// changes to; nobody but the task sees them.
-func fileMode(t *api.TaskSpec, kind api.Kind) uint32 {
-	if kind == api.Kind_KIND_CONFIG || t.GetContainer().GetConfinement() == api.Confinement_CONFINEMENT_ORDINARY {
-		return 0o444
-	}
-	return 0o400
-}
-
-// resolveOnChange gives what a new version does to running tasks its one spelling, and refuses what it could not do.
-func resolveOnChange(v *store.View, op, noun string, ref *api.SecretReference) error {
-	if ref.OnChange == api.OnChange_ON_CHANGE_RESTART { // as specs have it that do not ask
-		ref.OnChange = api.OnChange_ON_CHANGE_UNSPECIFIED
-	}
-	ref.Signal = taskspec.SignalName(ref.Signal)
+// checkOnChange refuses an on-change setting that would have no effect.
+func checkOnChange(v *store.View, op, noun string, ref *api.SecretReference) error {
 	switch {
 	case ref.OnChange == api.OnChange_ON_CHANGE_UNSPECIFIED && ref.Signal == "":
 	case v.ApplyVersion() < warden.ContainersVersion:
@@ -312,11 +299,12 @@ func resolveOnChange(v *store.View, op, noun string, ref *api.SecretReference) e
 	return nil
 }
 
-// resolveFiles finds each secret or config, and the version that is pinned or current, where it may enter the service's zone (I6).
+// resolveFiles resolves each secret or config and its pinned or current version. It refuses any
+// that is not allowed in the service's zone (I6).
 func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, creates bool) error {
-	noun, refs, dir, bytesMax := store.Noun(kind), t.Secrets, "", uint64(warden.TaskSecretsMax)
+	noun, refs, bytesMax := store.Noun(kind), t.Secrets, uint64(warden.TaskSecretsMax)
 	if kind == api.Kind_KIND_CONFIG {
-		refs, dir, bytesMax = t.Configs, "/", warden.TaskConfigsMax
+		refs, bytesMax = t.Configs, warden.TaskConfigsMax
 	}
 	if len(refs) > warden.SecretRefsMax {
 		return warden.Errorf(warden.CodeInvalid, op, "%d %ss; the limit is %d", len(refs), noun, warden.SecretRefsMax)
@@ -341,7 +329,7 @@ func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, crea
 				fmt.Sprintf("%s the service with a --zone that the %s may enter (%s), or use another %[2]s", verb, noun, strings.Join(file.Zones, ", ")))
 		}
 		ref.SecretId, ref.SecretName = id, file.Name
-		if err := resolveOnChange(v, op, noun, ref); err != nil {
+		if err := checkOnChange(v, op, noun, ref); err != nil {
 			return err
 		}
 		n := cmp.Or(ref.Version, file.CurrentVersion)
@@ -351,7 +339,7 @@ func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, crea
 				fmt.Sprintf("see `wardenctl %s inspect %s`; without a version the service follows the current one", noun, file.Name))
 		}
 		total += version.SizeBytes
-		ref.Target, ref.Mode = cmp.Or(ref.Target, dir+file.Name), cmp.Or(ref.Mode, fileMode(t, kind))
+		ref.Target = cmp.Or(ref.Target, servicespec.DefaultTarget(kind, file.Name))
 	}
 	if total > bytesMax {
 		return warden.Errorf(warden.CodeInvalid, op, "its %ss have %d bytes together; the limit is %d", noun, total, bytesMax)

@@ -15,8 +15,8 @@ import (
 	"warden/store"
 )
 
-// status answers from this replica; what only the leader's memory has, liveness above all, is asked of the leader, and where
-// none answers the reply says so.
+// status answers from this replica. It asks the leader for information that only the leader holds,
+// such as liveness. If no leader answers, the reply says so.
 func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusReply, error) {
 	st := s.cfg.Store
 	v := st.View()
@@ -31,7 +31,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 			switch t := sv.GetSpec().GetTask(); {
 			case t.SharesHostNetwork():
 				r.ServicesHostNetwork++
-			case t.GetNetwork() == nil: // an image
+			case t.GetNetwork() == nil: // the task runs an image
 				r.ServicesNetworkUnset++
 			}
 		}
@@ -42,7 +42,8 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	states, err := s.nodeStates(ctx, v)
 	if err != nil {
 		r.Unwell = append(r.Unwell, "no leader answers: "+err.Error())
-		if s.cfg.Obstacle == nil || s.cfg.Obstacle() == nil { // Otherwise the daemon names the cause, and these guesses would mislead.
+		// Otherwise the daemon names the cause, and these guesses would mislead.
+		if s.cfg.Obstacle == nil || s.cfg.Obstacle() == nil {
 			r.Notes = append(r.Notes, "if all managers have new addresses, give one of them to `wardenctl swarm reconnect`",
 				"if a majority of the managers is lost for good, stop this daemon and run `warden recover`")
 		}
@@ -113,7 +114,8 @@ func oldManagers(v *store.View) []string {
 	return []string{fmt.Sprintf("an upgrade is under way: new features become available when all managers are upgraded; not upgraded yet: %s", some(old))}
 }
 
-// recovery says who is still to be heard after the cluster was recovered from the loss of its managers. Pure.
+// recovery names the nodes that have not connected since the cluster was recovered from the loss of
+// its managers. Pure.
 func recovery(v *store.View, states []*api.NodeState) []string {
 	ready := map[string]bool{}
 	for _, s := range states {
@@ -129,7 +131,7 @@ func recovery(v *store.View, states []*api.NodeState) []string {
 	return []string{fmt.Sprintf("the cluster was recovered: keep its old managers switched off until these nodes have reconnected or are removed: %s", strings.Join(names, ", "))}
 }
 
-// pausedUpdates names the services whose update is paused, and of the first why.
+// pausedUpdates names the services whose update is paused, and gives the reason for the first one.
 func pausedUpdates(v *store.View) []string {
 	var names []string
 	var why string
@@ -144,7 +146,7 @@ func pausedUpdates(v *store.View) []string {
 	return []string{fmt.Sprintf("the update of %s is paused: %s", some(names), why)}
 }
 
-// sharedRoots names the services with tasks whose root is root of their node. Pure.
+// sharedRoots names the services with tasks whose root user is also root on their node. Pure.
 func sharedRoots(v *store.View) []string {
 	shares := map[string]bool{}
 	for _, n := range v.Nodes() {
@@ -165,7 +167,7 @@ func sharedRoots(v *store.View) []string {
 	return []string{fmt.Sprintf("root of a container is root of its node for service %s: the Docker Engine does not remap users (userns-remap). `wardenctl service update --confinement strict` takes root away", some(names))}
 }
 
-// some names a few.
+// some joins the first few names and counts the rest.
 func some(names []string) string {
 	const shown = 5
 	if len(names) > shown {
@@ -174,7 +176,7 @@ func some(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// atMost keeps what there is to say of each node to what somebody may read, and to what one message holds.
+// atMost truncates the per-node lines, so that they stay readable and fit into one message.
 func atMost(lines []string) []string {
 	const shown = 100
 	if len(lines) <= shown {
@@ -183,7 +185,8 @@ func atMost(lines []string) []string {
 	return append(lines[:shown:shown], fmt.Sprintf("and %d more such lines: see `wardenctl node ls`", len(lines)-shown))
 }
 
-// nodeStates asks the leader's memory. Where no leader answers, the error comes with what is known here.
+// nodeStates asks the leader for the states of the nodes. If no leader answers, it returns this
+// manager's own view together with the error.
 func (s *call) nodeStates(ctx context.Context, v *store.View) ([]*api.NodeState, error) {
 	ids := make([]string, 0, 16)
 	for _, n := range v.Nodes() {
@@ -194,12 +197,15 @@ func (s *call) nodeStates(ctx context.Context, v *store.View) ([]*api.NodeState,
 		_, err := s.fresh(ctx)
 		return local, err
 	}
-	if len(ids) == 0 && s.cfg.Store.Leader() == "" { // a replica is empty after a start until somebody leads: there is nothing to ask for by ID
+	// After a start, the replica is empty until a leader is elected, so there are no IDs to ask
+	// for.
+	if len(ids) == 0 && s.cfg.Store.Leader() == "" {
 		return local, warden.Errorf(warden.CodeNoLeader, "asking the leader", "the managers have no leader")
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	known, err := statesAt(ctx, ids, func(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) { // once: who asks for the status wants to know now
+	// Try only once, because a status request should return quickly.
+	known, err := statesAt(ctx, ids, func(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
 		raw, err := proto.Marshal(r)
 		if err != nil {
 			return nil, err
@@ -225,7 +231,7 @@ func (s *call) nodeStates(ctx context.Context, v *store.View) ([]*api.NodeState,
 // report gathers a StatusReply.
 type report struct{ *api.StatusReply }
 
-// node counts one node and names what is wrong with it. state is nil where nobody knows.
+// node counts one node and reports its problems. state is nil if it is unknown.
 func (r report) node(n *api.Node, state *api.NodeState, now time.Time) {
 	name := fmt.Sprintf("%s (%s)", n.Hostname, n.Id)
 	if n.EffectiveRole() == api.Role_ROLE_MANAGER {
@@ -273,7 +279,7 @@ func (r report) expiring(name, what string) {
 	r.Unwell = append(r.Unwell, name+": "+what)
 }
 
-// tasks counts what runs of what should, and says why the rest doesn't.
+// tasks counts the running and the desired tasks, and reports why the others do not run.
 func (r report) tasks(v *store.View) {
 	for _, sv := range v.Services() {
 		wanted, running := int(sv.Wanted()), 0
@@ -284,7 +290,8 @@ func (r report) tasks(v *store.View) {
 			switch t.GetStatus().GetState() {
 			case api.TaskState_TASK_RUNNING:
 				running++
-			case api.TaskState_TASK_COMPLETE: // it ended well; it has a successor where it is to run again
+			case api.TaskState_TASK_COMPLETE:
+				// The task completed. If it is to run again, its replacement is counted.
 				wanted--
 			default:
 				r.problem(t)

@@ -6,37 +6,41 @@ import (
 	"warden/api"
 )
 
-// taskLog is how far the log of one task was read, over any number of sessions of its node: no line is missing and none comes twice.
+// taskLog tracks how far one task's log has been read across reconnects of its node, so that no
+// line is lost or repeated.
 type taskLog struct {
 	id     string
 	follow bool
 	tail   int64
-	since  int64      // lines from before are not wanted
-	at     [2]logMark // of standard output and standard error: each is in the order of its times
-	first  int64      // time of the first line that came
+	since  int64 // earlier lines are not wanted
+	// at holds the positions in standard output and standard error. Each stream is ordered by time.
+	at    [2]logMark
+	first int64 // time of the first line that came
 }
 
-// request asks for what is still to come.
+// request returns a request for the unread part of the log.
 func (l *taskLog) request() *api.LogsRequest {
 	r := &api.LogsRequest{TaskId: l.id, Follow: l.follow, Tail: l.tail, SinceNs: l.since}
 	if l.first == 0 {
 		return r
 	}
-	l.since = max(l.since, l.first) // what the tail left out stays out
+	l.since = max(l.since, l.first) // lines that Tail omitted stay omitted
 	r.Tail, r.SinceNs = -1, max(l.since, min(cmp.Or(l.at[0].timeNs, l.since), cmp.Or(l.at[1].timeNs, l.since)))
 	l.at[0].resume()
 	l.at[1].resume()
 	return r
 }
 
-// begins says that the log starts only now, or was asked for from now on at that time: all lines since count.
+// begins drops the tail limit if no line has been read yet, so that all lines from sinceNs on are
+// read. It is for logs that start, or are followed, only from that time.
 func (l *taskLog) begins(sinceNs int64) {
 	if l.first == 0 {
 		l.tail, l.since = -1, max(l.since, sinceNs)
 	}
 }
 
-// passed reports whether the line was had before or is not wanted, and else notes it. Older nodes send lines from before since.
+// passed reports whether the line is a duplicate or too old. Otherwise it records the line as read.
+// Older nodes ignore since and send earlier lines.
 func (l *taskLog) passed(c *api.LogChunk) bool {
 	if c.TimeNs < l.since {
 		return true
@@ -55,11 +59,11 @@ func (l *taskLog) passed(c *api.LogChunk) bool {
 // logMark is how far one output of a task was read.
 type logMark struct {
 	timeNs int64 // of the newest line
-	same   int   // lines of that time
-	skip   int   // lines of that time that come again
+	same   int   // number of lines read with that timestamp
+	skip   int   // number of those lines to skip after a resume
 }
 
-// resume says that lines come again, from that time or before.
+// resume prepares for the node to resend lines from timeNs or earlier.
 func (m *logMark) resume() { m.skip = m.same }
 
 func (m *logMark) passed(timeNs int64) bool {

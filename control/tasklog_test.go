@@ -7,8 +7,8 @@ import (
 	"warden/api"
 )
 
-// TestLogGoesOn: what comes again after a session has ended is left out, and nothing else, also where lines have the same time, or
-// the first ones are gone meanwhile.
+// TestLogGoesOn: what comes again after a session has ended is left out, and nothing else, also
+// where lines have the same time, or the first ones are gone meanwhile.
 func TestLogGoesOn(t *testing.T) {
 	for name, c := range map[string]struct{ before, again, want []int64 }{
 		"all again":          {[]int64{1, 2, 3}, []int64{1, 2, 3, 4}, []int64{1, 2, 3, 4}},

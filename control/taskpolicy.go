@@ -10,7 +10,8 @@ import (
 	"warden/taskspec"
 )
 
-// changePolicy returns what a zone allows its tasks after the change that r asks for; nil where that is the default. Errors: CodeInvalid, CodeTooLarge.
+// changePolicy returns a zone's task policy after applying r, or nil if the result is the default
+// policy. Errors: CodeInvalid, CodeTooLarge.
 func changePolicy(now *api.TaskPolicy, r *api.UpdateZoneRequest) (*api.TaskPolicy, error) {
 	next := &api.TaskPolicy{}
 	if now != nil {
@@ -43,7 +44,8 @@ func changePolicy(now *api.TaskPolicy, r *api.UpdateZoneRequest) (*api.TaskPolic
 	return next, nil
 }
 
-// changeImages returns the patterns of images that a zone allows after a change. None allow any image: that has to be asked for.
+// changeImages returns a zone's image patterns after a change. An empty list allows any image, so
+// the caller must ask for that explicitly.
 func changeImages(now, remove, add []string) ([]string, error) {
 	next := slices.Clone(now)
 	for _, text := range remove {

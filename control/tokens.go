@@ -14,7 +14,8 @@ import (
 	"warden/tokens"
 )
 
-// createToken mints a join token. Its text is in the reply and nowhere else: the state keeps the hash of its secret.
+// createToken mints a join token. Its text is in the reply and nowhere else: the state keeps the
+// hash of its secret.
 func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api.CreateTokenReply, error) {
 	op := "minting a token for a " + r.Role.Word()
 	if r.Role != api.Role_ROLE_WORKER && r.Role != api.Role_ROLE_MANAGER {
@@ -56,7 +57,8 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 			Key: key[:], RootHash: token.RootHash[:],
 		}
 		reply.ExpiresNs, reply.Revoked = t.ExpiresNs, 0
-		if lost := v.Token(id); lost != nil { // its text went with a lost reply: a new secret in its place
+		// An earlier call created the token, but its reply was lost. Give the token a new secret.
+		if lost := v.Token(id); lost != nil {
 			if lost.Uses > 0 || lost.RevokedNs != 0 || lost.Role != r.Role {
 				return c, usedBefore(op)
 			}
@@ -86,7 +88,8 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 	return reply, token.Text().Use(func(b []byte) error { reply.Token = string(b); return nil })
 }
 
-// revokeToken ends one token. One that was revoked before stays so, and the reply says since when.
+// revokeToken revokes one token. If the token is already revoked, the reply says when that
+// happened.
 func (s *call) revokeToken(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	var warnings []string
 	reply, err := s.alter(ctx, func(v *store.View) (change, error) {

@@ -14,7 +14,7 @@ import (
 	"warden/taskspec"
 )
 
-// createVolume records a volume. As in Docker, one that exists is as good.
+// createVolume records a volume. As in Docker, it is not an error if the volume exists.
 func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*api.ChangeReply, error) {
 	op := "creating volume " + warden.Clip(r.Name)
 	if err := taskspec.CheckVolumeName(r.Name); err != nil {
@@ -57,8 +57,9 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 	return reply, nil
 }
 
-// removeVolume marks the volume, so that no task gets it any more, has its node delete the data, and then forgets it. Where that stops in the middle, the same
-// call goes on. Nothing else ever has a node delete a volume.
+// removeVolume marks the volume so that no new task gets it, asks its node to delete the data, and
+// then deletes the record. If it is interrupted, repeating the call resumes the removal. No other
+// code makes a node delete a volume.
 func (s *call) removeVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*api.ChangeReply, error) {
 	op := "removing volume " + warden.Clip(r.Reference)
 	var node *api.Node
@@ -110,7 +111,8 @@ func (s *call) removeVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*a
 	return reply, s.forgetVolume(ctx, op, node.Id, name)
 }
 
-// mayRemoveVolume refuses a removal that needs force. away reports that the node cannot delete anything now.
+// mayRemoveVolume refuses a removal that needs force. away reports that the node cannot delete
+// anything now.
 func (s *call) mayRemoveVolume(v *store.View, op string, volume *api.Volume, node *api.Node, force bool) (away bool, err error) {
 	if tasks := v.TasksByVolume(volume.Id); len(tasks) > 0 {
 		if !slices.ContainsFunc(tasks, func(t *api.Task) bool { return t.DesiredState == api.TaskState_TASK_RUNNING }) {
@@ -131,7 +133,8 @@ func (s *call) mayRemoveVolume(v *store.View, op string, volume *api.Volume, nod
 	return away, nil
 }
 
-// keepVolume ends a removal that the node refused or did not finish. One that something on the node still uses is as before.
+// keepVolume handles a removal that the node refused or did not finish. If the volume is still in
+// use on the node, keepVolume clears the removal mark.
 func (s *call) keepVolume(ctx context.Context, op string, node *api.Node, name string, why error) error {
 	again := s.cfg.Store.View().Volume(node.Id, name)
 	if warden.CodeOf(why) != warden.CodeInUse || !again.GetRemoving() {
@@ -166,7 +169,8 @@ func nodeOf(v *store.View, ref string) (*api.Node, error) {
 	return v.Node(id), err
 }
 
-// volumesOf returns the volumes that nodes have of the name, by host name; or that of the one node. A reference may also be NODE/NAME.
+// volumesOf returns the volumes named ref, sorted by host name. If nodeRef is set or ref has the
+// form NODE/NAME, it returns only that node's volume.
 func volumesOf(v *store.View, ref, nodeRef string) ([]*api.Volume, error) {
 	const op = "looking up the volume"
 	if at, name, both := strings.Cut(ref, "/"); both && nodeRef == "" {
@@ -190,7 +194,7 @@ func volumesOf(v *store.View, ref, nodeRef string) ([]*api.Volume, error) {
 	return found, nil
 }
 
-// hostsOf names the nodes of the volumes, as far as a line holds them.
+// hostsOf names the nodes of the first volumesShown volumes.
 func hostsOf(v *store.View, volumes []*api.Volume) string {
 	var hosts []string
 	for _, o := range volumes[:min(len(volumes), volumesShown)] {
@@ -199,8 +203,9 @@ func hostsOf(v *store.View, volumes []*api.Volume) string {
 	return strings.Join(hosts, ", ") + more(len(volumes)-volumesShown)
 }
 
-// volumeServices returns the names of the services whose tasks have the volume, and of the one whose task waits to come back to it; with idle, also while that
-// service is scaled down.
+// volumeServices returns the names of the services whose tasks use the volume, and of the service
+// whose task is waiting to return to it. With idle, it includes the latter even while that service
+// is scaled down.
 func volumeServices(v *store.View, volume *api.Volume, idle bool) []string {
 	var names []string
 	for _, t := range v.TasksByVolume(volume.Id) {

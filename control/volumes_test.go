@@ -39,7 +39,8 @@ func TestVolumes(t *testing.T) {
 		return strings.Join(out, " ")
 	}
 	do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: "b", Labels: map[string]string{"tier": "1"}})
-	do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: "b"}) // as in Docker, one that exists is as good
+	// as in Docker, one that exists is as good
+	do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: "b"})
 	do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "Other", Node: "b"})
 	for want, filters := range map[string][]string{
 		"a/data[db] b/Other[] b/data[]": nil, "b/data[]": {"label=tier=1"}, "a/data[db]": {"dangling=false"}, "b/Other[] b/data[]": {"dangling=true", "driver=local"}, "b/Other[]": {"node=b", "name=O"}, "": {"service=d"},
@@ -52,7 +53,8 @@ func TestVolumes(t *testing.T) {
 		_, err := call(t.Context(), w.Server, "RemoveVolume", r)
 		return err
 	}
-	_, err := w.As(&api.Actor{Kind: "uid", Name: "0", Via: w.self}).CreateVolume(t.Context(), &api.CreateVolumeRequest{Name: "x1"}) // on the manager, which is drained
+	// on the manager, which is drained
+	_, err := w.As(&api.Actor{Kind: "uid", Name: "0", Via: w.self}).CreateVolume(t.Context(), &api.CreateVolumeRequest{Name: "x1"})
 	wantError(t, "CreateVolume on a drained node", api.FromError(err), warden.CodeNoFit, "takes no tasks")
 	_, err = call(t.Context(), w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "/data", Node: "a"})
 	wantError(t, "CreateVolume of a path", err, warden.CodeInvalid, "/data")
@@ -132,5 +134,6 @@ func TestVolumeOfScaledDownService(t *testing.T) {
 		t.Errorf("the volumes without a service are %v, %v, want left, which db no longer names", lines, err)
 	}
 	w.cluster.liveness[a.Id] = api.Liveness_LIVENESS_READY
-	do[*api.ChangeReply](t, w.Server, "RemoveVolume", &api.RemoveVolumeRequest{Reference: "data"}) // who names it means it
+	// who names it means it
+	do[*api.ChangeReply](t, w.Server, "RemoveVolume", &api.RemoveVolumeRequest{Reference: "data"})
 }

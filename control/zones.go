@@ -48,7 +48,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	})
 }
 
-// updateZone changes what tasks of the zone may be, what they may do with the network of their nodes, and how long they go on without a manager. What the zone has already makes no new version.
+// updateZone changes a zone's task policy, its rules for the host network, and its offline limit.
+// An update that changes nothing creates no new version.
 func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.ChangeReply, error) {
 	op := "updating zone " + r.Reference
 	var warnings []string
@@ -119,12 +120,13 @@ func shutOut(v *store.View, now, next *api.Zone) []string {
 	return []string{"running tasks stay as they are, but these services cannot start new ones: " + some(names)}
 }
 
-// needsOffline refuses a limit that older managers would not pass on.
+// needsOffline returns the error for an offline limit, which older managers would not send to
+// nodes.
 func needsOffline(op string) error {
 	return upgradeFirst(op, "offline limits become available when all managers are upgraded")
 }
 
-// unlimited warns of the nodes of a zone with an offline limit that are too old to know it.
+// unlimited warns about the nodes that are too old to enforce their zone's offline limit.
 func unlimited(v *store.View, z *api.Zone) []string {
 	var names []string
 	for _, n := range v.Nodes() {
@@ -139,7 +141,7 @@ func unlimited(v *store.View, z *api.Zone) []string {
 	return []string{"these nodes ignore the offline limit until they are upgraded: " + some(names)}
 }
 
-// removeZone removes a zone that nothing names any more.
+// removeZone removes a zone that no object refers to.
 func (s *call) removeZone(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	return s.remove(ctx, api.Kind_KIND_ZONE, r.Reference)
 }

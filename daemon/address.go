@@ -23,13 +23,14 @@ import (
 	"warden/peers"
 )
 
-// addresses finds out where others reach this node. What it has to know after a restart is in the identity.
+// addresses determines the address at which other nodes reach this node. Data that must survive a
+// restart is stored with the node's identity.
 type addresses struct {
-	listen, advertise string // as in Config
+	listen, advertise string // Config.Listen and Config.Advertise
 	logger            *slog.Logger
 }
 
-// host returns what is known of where this node can be reached.
+// host returns this host's interfaces, and the address and port that the daemon listens on.
 func (a addresses) host() (advertise.Host, error) {
 	interfaces, err := advertise.Interfaces()
 	h := advertise.Host{Port: strconv.Itoa(warden.DefaultPort), Interfaces: interfaces}
@@ -42,7 +43,8 @@ func (a addresses) host() (advertise.Host, error) {
 	return h, err
 }
 
-// given returns what was said of this node's address: by the call, by the daemon's flag, or by a host name that it listens at.
+// given returns the address that the operator has specified, or "". It prefers the caller's
+// argument asked, then the flag --advertise, then --listen if that flag contains a host name.
 func (a addresses) given(asked string) string {
 	host, _, _ := net.SplitHostPort(a.listen)
 	if _, err := netip.ParseAddr(host); err == nil || host == "" {
@@ -51,7 +53,8 @@ func (a addresses) given(asked string) string {
 	return cmp.Or(asked, a.advertise, a.listen)
 }
 
-// first returns where others reach the first manager of a cluster. Errors: CodeInvalid where that is not plain, or would be wrong.
+// first returns the address that the first manager of a cluster advertises. It returns CodeInvalid
+// if the address is ambiguous or unusable.
 func (a addresses) first(ctx context.Context, asked string) (string, error) {
 	h, err := a.host()
 	if err != nil {
@@ -75,21 +78,22 @@ func (a addresses) first(ctx context.Context, asked string) (string, error) {
 	return address, a.comesBack(ctx, address)
 }
 
-// comesBackMax is how long a connection to this host's own port may take by way of whoever translates its address.
+// comesBackMax is the timeout for a connection to this host's own port through a NAT.
 const comesBackMax = 3 * time.Second
 
-// comesBack refuses an address that this host does not have, and that does not lead here by way of somebody who translates it either.
+// comesBack checks an address that no interface of this host has. It dials the address, and returns
+// an error unless the connection arrives back at this host, for example through a NAT.
 func (a addresses) comesBack(ctx context.Context, address string) error {
 	l, err := net.Listen("tcp", a.listen)
 	if err != nil {
-		return nil // whoever needs the port says so
+		return nil // The code that needs the port reports this error.
 	}
 	defer l.Close()
 	ctx, cancel := context.WithTimeout(ctx, comesBackMax)
 	defer cancel()
 	word := []byte(rand.Text())
 	heard := make(chan struct{})
-	go func() { // ends with l
+	go func() { // ends when l is closed
 		for {
 			c, err := l.Accept()
 			if err != nil {
@@ -120,7 +124,9 @@ func (a addresses) comesBack(ctx context.Context, address string) error {
 	return warden.Hint(err, warden.HintOf(err)+"; if only other hosts can use that address, give a host name that resolves to it")
 }
 
-// reported is what the node says of where it serves, or would serve, as a manager. i is nil where it belongs to no cluster.
+// reported returns the address that the node reports in its description. The node serves at this
+// address if it is a manager, or would after a promotion. i is nil if the node belongs to no
+// cluster.
 func (a addresses) reported(i *identity) string {
 	if i != nil {
 		if id, _ := i.now(); id.Role == ca.RoleManager {
@@ -140,8 +146,9 @@ func (a addresses) reported(i *identity) string {
 	return ":" + h.Port
 }
 
-// now returns where others reach this manager, whom they are told to dial at inForce. It is manager.Config.Address, and keeps what it
-// has to know after a restart.
+// now returns the address at which other nodes can currently reach this manager. inForce is the
+// address in the manager's record, which they dial so far. now also stores how the address was
+// chosen, for use after a restart. It implements manager.Config.Address.
 func (a addresses) now(i *identity, inForce string) string {
 	h, err := a.host()
 	if err != nil {
@@ -157,7 +164,7 @@ func (a addresses) now(i *identity, inForce string) string {
 		a.logger.Warn("cannot use --advertise: this manager keeps its address", "address", next, "error", err, "hint", warden.HintOf(err))
 	}
 	if err != nil || next != inForce {
-		return next // to be kept once it is in force
+		return next // A new address is stored only once the record has it.
 	}
 	if ip, ok := addressOf(inForce); ok && h.Has(ip) {
 		now.Own = inForce
@@ -174,7 +181,7 @@ func (a addresses) now(i *identity, inForce string) string {
 	return next
 }
 
-// addressOf returns the IP address in HOST:PORT, if there is one.
+// addressOf returns the host of HOST:PORT as an IP address, and reports whether the host is one.
 func addressOf(address string) (netip.Addr, bool) {
 	host, _, _ := net.SplitHostPort(address)
 	ip, err := netip.ParseAddr(host)
@@ -189,19 +196,22 @@ func writeKept(dir string, k advertise.Kept) error {
 	return durable.WriteFile(filepath.Join(dir, addressFile), append(b, '\n'), 0o600)
 }
 
-// keep has an address that was chosen now, in a call, outlive the flags that this daemon has.
+// keep stores the daemon's current address flags. An address that an init or a join has just chosen
+// then stays in force, although these flags may name another address.
 func (a addresses) keep(dir string) error {
 	if err := durable.MkdirPrivate(filepath.Join(dir, identityDir)); err != nil {
 		return err
 	}
 	k := advertise.Kept{Advertise: a.given(""), Listen: a.listen}
 	if h, err := a.host(); err == nil {
-		k.Own = h.All() // which one is in force shows when the manager runs
+		// Store all addresses, because the one in force is known only when the manager runs.
+		k.Own = h.All()
 	}
 	return writeKept(dir, k)
 }
 
-// readKept returns the zero value where there is no file that can be read: an address that the host does not have stays then.
+// readKept reads addressFile, and returns the zero value if the file is missing or unreadable. In
+// that case the manager keeps its address even if the host does not have that address.
 func readKept(dir string) (k advertise.Kept) {
 	if b, err := os.ReadFile(filepath.Join(dir, addressFile)); err == nil {
 		_ = json.Unmarshal(b, &k)
@@ -209,7 +219,8 @@ func readKept(dir string) (k advertise.Kept) {
 	return k
 }
 
-// self returns where this node dials the manager that it is itself, others at address: the way there needs no network, and no translation.
+// self returns the address at which this node dials its own manager, given the address that other
+// nodes use. The result is a local address, so it works without a network and without NAT.
 func (a addresses) self(address string) string {
 	h, err := a.host()
 	if ip, ok := addressOf(address); err != nil || ok && h.Has(ip) {
@@ -221,7 +232,8 @@ func (a addresses) self(address string) string {
 	return net.JoinHostPort("127.0.0.1", h.Port)
 }
 
-// portFree refuses early what would fail after the state is made.
+// portFree checks that the manager's port can be opened, so that an init fails before it creates
+// any state.
 func (a addresses) portFree() error {
 	l, err := a.openPort()
 	if err != nil {
@@ -238,14 +250,15 @@ func (a addresses) openPort() (net.Listener, error) {
 	return l, nil
 }
 
-// Reconnect tells this node where one of its managers is, where all have moved.
+// Reconnect gives this node the new address of one of its managers. It is needed when all managers
+// have changed their addresses.
 func (l *local) Reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
 	reply, err := l.d.reconnect(ctx, r)
 	return reply, api.Error(err)
 }
 
-// reconnect looks who answers at the address. It must be a manager that this node knows, by the key that is pinned for it; the rest comes
-// from that manager.
+// reconnect dials the address and stores it if a known manager answers there, identified by its
+// pinned key. The node later learns the other addresses from that manager.
 func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
 	const op = "reconnecting"
 	address, err := managerAt(r.GetAddress())
@@ -271,7 +284,7 @@ func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.R
 	}
 	through := warden.DoorNode
 	if m != nil {
-		through = warden.DoorRaft // the one that is open while the managers have no leader
+		through = warden.DoorRaft // Only this door is open while the managers have no leader.
 	}
 	conn, err := door.Dial(ctx, address, through, i.certificate(), peers.Expect(i.trust(known), all, stale))
 	if err != nil {
@@ -285,7 +298,7 @@ func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.R
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%s is this manager itself", address), "name another manager's address")
 	}
 	found := infoOf(known, id)
-	if found == nil { // its leaf is of this cluster, but none that this node has heard of
+	if found == nil { // The leaf belongs to this cluster, but not to a known manager.
 		return nil, warden.Errorf(warden.CodeDenied, op, "%s is node %s, which this node does not know as a manager", address, id)
 	}
 	found = api.Clone(found)
@@ -297,7 +310,8 @@ func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.R
 	return &api.ReconnectReply{ManagerId: id, Address: address}, nil
 }
 
-// managerAt completes where a user says that a manager is.
+// managerAt turns a manager's address as a user typed it into HOST:PORT. The defaults are loopback
+// and the default port.
 func managerAt(address string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {

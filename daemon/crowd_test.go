@@ -18,7 +18,8 @@ import (
 	"warden/tokens"
 )
 
-// TestJoinOutlastsACrowd: a manager that has too many attempts at hand is asked again, with the same key, until it has room.
+// TestJoinOutlastsACrowd: a manager that has too many attempts at hand is asked again, with the
+// same key, until it has room.
 func TestJoinOutlastsACrowd(t *testing.T) {
 	p := newPKI(t, warden.NewID())
 	token := must[tokens.Token](t)(tokens.Mint(p.authority.RootHash()))
@@ -30,7 +31,8 @@ func TestJoinOutlastsACrowd(t *testing.T) {
 			return token.Key(), tokens.Rule{Role: ca.RoleWorker, Zone: warden.DefaultZone, ExpiresAt: time.Now().Add(time.Hour)}, id == token.ID
 		},
 		Admit: func(_ context.Context, a join.Admission) (*api.JoinGrant, error) {
-			if asked = append(asked, a.KeyHash); len(asked) == 1 { // as a manager behind this one, or an older one, may say
+			// as a manager behind this one, or an older one, may say
+			if asked = append(asked, a.KeyHash); len(asked) == 1 {
 				return nil, warden.Errorf(warden.CodeLimited, "admitting", "too many at once")
 			}
 			id := warden.NewID()

@@ -1,9 +1,11 @@
-// Package daemon is the life of one node: uninitialised, told by init or join what it is, locked or running, promoted,
-// demoted, evicted, gone. It owns the state directory and the local socket, and wires the agent and, on a manager, the
-// manager together.
+// Package daemon manages the life cycle of one node. A node starts uninitialised, and gets its
+// identity from an init or a join. It is then locked or running, can be promoted and demoted, and
+// finally leaves or is evicted. The package owns the state directory and the local socket. It runs
+// the agent and, on a manager node, the manager.
 //
-// It trusts whoever may open the local socket (mode 0660, root and group warden), the files of its state directory only as
-// far as they authenticate, and of the network nothing that the doors and handshakes have not proved.
+// The daemon trusts every user who can open the local socket (mode 0660: root and the group
+// warden). It trusts the files of its state directory only as far as they can be authenticated.
+// From the network it trusts only what the doors and their handshakes have proved.
 package daemon
 
 import (
@@ -33,7 +35,7 @@ import (
 	"warden/manager"
 )
 
-// States of a daemon, as Info names them.
+// States of a daemon, as Info reports them.
 const (
 	StateUninitialized = "uninitialized"
 	StateLocked        = "locked"
@@ -41,28 +43,35 @@ const (
 	StateEvicted       = "evicted"
 )
 
-// Config is what `warden run` is told.
+// Config holds the settings of `warden run`.
 type Config struct {
 	StateDir     string
-	Listen       string // host:port of the manager's port
-	Advertise    string // where others reach it; empty: found out
+	Listen       string // host:port that a manager listens on
+	Advertise    string // address for other nodes to dial; detected if empty
 	Socket       string
-	Hostname     string // empty: the host's own, as it changes
+	Hostname     string // if empty, the host's current name is used
 	EngineLabels map[string]string
-	// GenericResources are how many things of each kind tasks of this node can reserve.
+	// GenericResources holds, for each kind of resource, the amount that tasks on this node can
+	// reserve.
 	GenericResources map[string]int64
 	Version          string
 	Executor         executor.Executor
-	Metrics          string // where metrics are shown, as plainhttp.Purpose.Address takes it; empty: nowhere
-	CRL              string // the same for revocation lists
-	Logger           *slog.Logger
+	// Metrics is the address that serves metrics, in the syntax of plainhttp.Purpose.Address. If it
+	// is empty, metrics are not served.
+	Metrics string
+	// CRL is the address that serves revocation lists, in the same syntax as Metrics.
+	CRL    string
+	Logger *slog.Logger
 
-	// Network starts what connects tasks, or finds it running, and keeps it running until ctx ends; then it is left as it is. nil: this node
-	// knows no networks. It is called for a node that belongs to a cluster, also while it is locked.
+	// Network starts the network process, or attaches to a running one, and keeps the process alive
+	// until ctx ends. The process is not stopped when ctx ends. The daemon calls Network if the
+	// node belongs to a cluster, even while the node is locked. If Network is nil, the node
+	// supports no networks.
 	Network func(ctx context.Context) (Network, error)
 }
 
-// hostname returns the name that the node goes by. A host's own name may be any bytes; messages carry text.
+// hostname returns the name that the node reports. It drops unprintable characters from the host's
+// name, because that name can contain any bytes and protobuf strings must be valid UTF-8.
 func (c Config) hostname() string {
 	if c.Hostname != "" {
 		return c.Hostname
@@ -83,31 +92,32 @@ func (c Config) hostname() string {
 type Daemon struct {
 	cfg    Config
 	logger *slog.Logger
-	ctx    context.Context // of Run
-	failed chan error      // what ends the daemon
+	ctx    context.Context // the context of Run
+	failed chan error      // receives the error that ends the daemon
 	counts counts
 
-	attempts attempts // to open a session
+	attempts attempts // results of recent attempts to open a session
 
 	dir       stateDir
 	addresses addresses
 
-	op     sync.Mutex       // serialises init, join, leave, unlock, and changes of role; held across their I/O
-	sealer *autolock.Sealer // what the running manager's state is sealed by; guarded by op
+	// op serialises init, join, leave, unlock and changes of role. It is held across their I/O.
+	op     sync.Mutex
+	sealer *autolock.Sealer // encrypts the running manager's state; guarded by op
 
 	mu       sync.Mutex // guards all below; never held across I/O
 	state    string
 	message  string
 	locked   *autolock.KeyFile
-	inbox    *courier.Inbox // where locked: for the unlock key
+	inbox    *courier.Inbox // receives the unlock key; set only while locked
 	identity *identity
 	manager  *manager.Manager
-	keeper   *lockKeeper // of manager
+	keeper   *lockKeeper // set while manager is set
 	agent    *agent.Agent
-	stop     func() // ends the agent and waits
+	stop     func() // stops the agent and waits for it
 
-	network      Network // nil: none
-	leaveNetwork func()  // ends its client
+	network      Network // nil if the node has no network
+	leaveNetwork func()  // stops the client of the network process
 }
 
 func newDaemon(ctx context.Context, cfg Config) *Daemon {
@@ -115,8 +125,9 @@ func newDaemon(ctx context.Context, cfg Config) *Daemon {
 		dir: stateDir{cfg.StateDir, cfg.Logger}, addresses: addresses{cfg.Listen, cfg.Advertise, cfg.Logger}}
 }
 
-// Run is the daemon until ctx ends. Tasks go on when it returns. Errors: those of the state directory (CodeCorrupt,
-// CodeForeign, CodePermissions: nothing was changed), of the socket and of the port.
+// Run runs the daemon until ctx ends. Tasks keep running after it returns. It fails if the state
+// directory, the socket or the port cannot be used. If the state directory causes CodeCorrupt,
+// CodeForeign or CodePermissions, nothing was changed.
 func Run(ctx context.Context, cfg Config) error {
 	d := newDaemon(ctx, cfg)
 	if err := durable.MkdirPrivate(cfg.StateDir); err != nil {
@@ -161,7 +172,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return err
 }
 
-// load finds out what this node is from its state directory.
+// load reads the state directory, and starts the node in the state that it finds there.
 func (d *Daemon) load() error {
 	path := d.dir.file(keyFile)
 	kf, err := autolock.ReadKeyFile(path)
@@ -170,7 +181,8 @@ func (d *Daemon) load() error {
 			return err
 		}
 		d.removeOrphanedNetwork()
-		return d.dir.wipe(d.cfg.Executor) // what an init, a leave or an eviction left half done
+		// Clean up after an interrupted init, leave or eviction.
+		return d.dir.wipe(d.cfg.Executor)
 	}
 	if err != nil {
 		return d.dir.advise(err)
@@ -181,7 +193,8 @@ func (d *Daemon) load() error {
 			return err
 		}
 	}
-	// A crash may have left the mark. If it stayed, a later loss of the key file would wipe the node.
+	// A crash may have left unfinishedFile behind. If that file stayed, a later loss of the key
+	// file would wipe the node.
 	if d.dir.has(unfinishedFile) {
 		if err := d.dir.unmark(); err != nil {
 			return err
@@ -193,7 +206,7 @@ func (d *Daemon) load() error {
 			return err
 		}
 		d.set(func() { d.state, d.locked, d.inbox = StateLocked, kf, inbox })
-		d.startNetwork() // tasks go on
+		d.startNetwork() // Tasks keep running while the manager is locked.
 		d.guardTasks(kf)
 		d.logger.Warn("locked: needs the unlock key", "unlock_key_id", kf.KeyID)
 		return nil
@@ -211,8 +224,8 @@ func (d *Daemon) set(f func()) {
 	f()
 }
 
-// start runs the node that the identity makes it, whose key file is sealed to the recipient. d.op is held, or the socket not served
-// yet.
+// start runs the node with the identity id. The key file is sealed to the recipient to, which is
+// nil without autolock. The caller holds d.op, unless the socket is not served yet.
 func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 	i, err := openIdentity(d.cfg.StateDir, id, to)
 	if err != nil {
@@ -232,7 +245,9 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 		d.set(func() { d.identity = nil })
 		return err
 	}
-	if err := writeCert(d.cfg.StateDir, id.Chain); err != nil { // a crash may have come between the key file and this one
+	// The daemon may have crashed after writing the key file and before writing the certificate
+	// file.
+	if err := writeCert(d.cfg.StateDir, id.Chain); err != nil {
 		d.logger.Warn("could not write the node's certificate for other programs", "error", err)
 	}
 	d.startNetwork()
@@ -255,7 +270,8 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 	}
 }
 
-// startManager opens the state and the port, and watches that the manager lives.
+// startManager opens the replicated state and the manager's port. If the manager fails later, the
+// daemon ends with that error.
 func (d *Daemon) startManager() error {
 	i := d.identity
 	_, d.sealer = i.sealed()
@@ -286,7 +302,7 @@ func (d *Daemon) fail(err error) {
 	}
 }
 
-// stopManager hands over and closes.
+// stopManager stops the manager, if one runs. A leader first hands its leadership over.
 func (d *Daemon) stopManager() {
 	d.mu.Lock()
 	m, k := d.manager, d.keeper
@@ -295,7 +311,7 @@ func (d *Daemon) stopManager() {
 	if m == nil {
 		return
 	}
-	defer k.end() // it may be writing the key file, which goes next
+	defer k.end() // The keeper may be writing the key file, which the caller may delete next.
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()
 	if err := m.Stop(ctx); err != nil {
@@ -303,7 +319,7 @@ func (d *Daemon) stopManager() {
 	}
 }
 
-// halt ends agent and manager; tasks go on.
+// halt stops the agent and the manager. Tasks keep running.
 func (d *Daemon) halt() {
 	d.mu.Lock()
 	stop := d.stop
@@ -317,7 +333,7 @@ func (d *Daemon) halt() {
 
 func (d *Daemon) startAgent() {
 	d.mu.Lock()
-	guard := d.stop // of a manager that was locked
+	guard := d.stop // set by guardTasks if the manager was locked
 	d.mu.Unlock()
 	if guard != nil {
 		guard()
@@ -352,7 +368,8 @@ func (d *Daemon) startAgent() {
 	})
 }
 
-// install stores a renewed leaf. A change of role is followed once the answer is out.
+// install stores a renewed leaf. If the leaf changes the node's role, the manager is started or
+// stopped in the background, so that the reply is not held up.
 func (d *Daemon) install(r *api.InstallRequest) error {
 	d.mu.Lock()
 	i := d.identity
@@ -379,7 +396,8 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 	return nil
 }
 
-// follow starts or ends the manager after a change of role. It goes by the role of now, since a later change may come first.
+// follow starts or stops the manager after a change of role. It reads the current role, because the
+// goroutine of a later change may have run first.
 func (d *Daemon) follow(i *identity) {
 	d.op.Lock()
 	defer d.op.Unlock()
@@ -391,13 +409,13 @@ func (d *Daemon) follow(i *identity) {
 	}
 	id, sealer := i.sealed()
 	if m != nil && sealer == d.sealer {
-		return // it was, and is, a manager
+		return // The node was a manager and still is.
 	}
 	if m != nil {
 		m.Demoted()
 		d.stopManager()
 	}
-	if err := d.dir.removeState(); err != nil { // under a key that is gone
+	if err := d.dir.removeState(); err != nil { // The key that encrypted this state is gone.
 		d.fail(warden.Wrap("removing the replicated state after a change of role", err))
 		return
 	}
@@ -410,7 +428,8 @@ func (d *Daemon) follow(i *identity) {
 	}
 }
 
-// evicted is the agent's word that the order to wipe came, after it stopped and wiped every task.
+// evicted is called by the agent after an eviction order, once the agent has stopped and wiped
+// every task.
 func (d *Daemon) evicted(r *api.EvictRequest) { go d.evict(r) }
 
 func (d *Daemon) evict(r *api.EvictRequest) {
@@ -420,10 +439,10 @@ func (d *Daemon) evict(r *api.EvictRequest) {
 	i := d.identity
 	d.mu.Unlock()
 	if i == nil {
-		return // it left meanwhile
+		return // The node has left the cluster meanwhile.
 	}
 	if id, _ := i.now(); id.NodeID != r.NodeId {
-		return // it left and joined again: the order is for who it was
+		return // The node has left and joined again, so the order is for its old identity.
 	}
 	d.halt()
 	d.endNetwork(true)
@@ -438,7 +457,7 @@ func (d *Daemon) evict(r *api.EvictRequest) {
 	d.logger.Warn("this node was removed from its cluster: deleted its identity, state, tasks and secrets", "node_id", r.NodeId)
 }
 
-// describe is what the node says of itself.
+// describe returns the description that the node sends to its manager.
 func (d *Daemon) describe() *api.NodeDescription {
 	d.mu.Lock()
 	i := d.identity

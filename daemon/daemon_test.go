@@ -139,7 +139,8 @@ func textOf(key autolock.UnlockKey) (text string) {
 
 func fails[T proto.Message](_ T, err error) error { return err }
 
-// A key file that can't be taken stops the start, with the file's name and a remedy, and stays as it is.
+// A key file that can't be taken stops the start, with the file's name and a remedy, and stays as
+// it is.
 func TestBadKeyFileStopsTheStart(t *testing.T) {
 	p := newPKI(t, warden.NewID())
 	self := warden.NewID()
@@ -256,7 +257,8 @@ func TestEvictionOfAnEarlierIdentity(t *testing.T) {
 	}
 }
 
-// A key file that is missing, as on a disk that was not mounted, costs nothing: neither state nor tasks are wiped for it.
+// A key file that is missing, as on a disk that was not mounted, costs nothing: neither state nor
+// tasks are wiped for it.
 func TestMissingKeyFileLosesNothing(t *testing.T) {
 	p := newPlace(t)
 	p.start()
@@ -291,7 +293,8 @@ func TestMissingKeyFileLosesNothing(t *testing.T) {
 	if err := os.RemoveAll(p.path(identityDir)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(p.path(unfinishedFile), nil, 0o600); err != nil { // as the hint says, or a crash in a leave
+	// as the hint says, or a crash in a leave
+	if err := os.WriteFile(p.path(unfinishedFile), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p.start()
@@ -300,7 +303,8 @@ func TestMissingKeyFileLosesNothing(t *testing.T) {
 	}
 }
 
-// Tasks of either executor are such: without their daemon's identity nobody ends them, and wiping loses their records.
+// Tasks of either executor are such: without their daemon's identity nobody ends them, and wiping
+// loses their records.
 func TestMissingKeyFileLosesNoTasks(t *testing.T) {
 	for _, dir := range []string{"tasks", "tasks/docker"} {
 		p := newPlace(t)

@@ -23,8 +23,8 @@ import (
 //   - A manager's log may be missing only while newManagerFile exists.
 //   - A worker's list of managers is written before its key file, so it may never be missing.
 
-// has reports whether the state directory has a file or folder. A file that cannot be looked up
-// counts as present: the code that reads the file reports the error.
+// has reports whether the named file or folder exists in the state directory. A file that cannot be
+// looked up counts as present, so that the code that reads the file reports the error.
 func (s stateDir) has(name string) bool {
 	_, err := os.Lstat(s.file(name))
 	return !errors.Is(err, fs.ErrNotExist)
@@ -55,8 +55,8 @@ func (s stateDir) orphaned() error {
 	return s.advise(warden.Errorf(warden.CodeCorrupt, "reading "+s.file(keyFile), "the file is missing, but %s", found))
 }
 
-// checkLog returns CodeCorrupt if the log of a manager is missing. A manager with an empty log in
-// its place would have forgotten its votes and the changes that it has acknowledged.
+// checkLog returns CodeCorrupt if the log of a manager is missing. If the manager started with an
+// empty log instead, it would forget its votes and the changes that it has acknowledged.
 func (s stateDir) checkLog() error {
 	if s.has(logFile) || s.has(newManagerFile) {
 		return nil

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -57,8 +56,9 @@ var (
 		"raft/snapshots/OLD/state": {survives, survives},
 	}
 	workerFates = map[string]fates{
-		"lock":                   {survives, survives},
-		"identity":               {forgets, forgets}, // Without tasks, nothing else is left of the node.
+		"lock": {survives, survives},
+		// Without tasks, nothing else is left of the node.
+		"identity":               {forgets, forgets},
 		"identity/node.key":      {stops, stops},
 		"identity/node.crt":      {survives, survives},
 		"identity/managers.json": {stops, stops},
@@ -174,7 +174,8 @@ func (p *place) fate(name string, works func()) fate {
 		t.Errorf("recovering with %s harmed = %v, want [corrupt]", name, err)
 	}
 	after := contents(t, p.cfg.StateDir)
-	delete(before, "raft/snapshots") // The daemon makes the folder before it finds that the folder was needed.
+	// The daemon makes the folder before it finds that the folder was needed.
+	delete(before, "raft/snapshots")
 	delete(after, "raft/snapshots")
 	if !maps.Equal(before, after) {
 		t.Errorf("the refusal of %s has changed the state directory", name)
@@ -409,13 +410,30 @@ func (p *place) restore(backup, name string) {
 	replace(p.t, p.path(name), filepath.Join(backup, name))
 }
 
+// replace copies a file or folder over path, with all modes and the times of the files. It starts
+// no process, because a new process briefly shares the locks and ports of the daemons of parallel
+// tests. A daemon that restarts at that moment finds its state directory locked.
 func replace(t testing.TB, path, with string) {
 	t.Helper()
 	if err := os.RemoveAll(path); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("cp", "-a", with, path).CombinedOutput(); err != nil {
-		t.Fatalf("cp -a %s %s: %v: %s", with, path, err, out)
+	err := filepath.Walk(with, func(from string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		to := path + strings.TrimPrefix(from, with)
+		if info.IsDir() {
+			return errors.Join(os.Mkdir(to, 0o700), os.Chmod(to, info.Mode()))
+		}
+		content, err := os.ReadFile(from)
+		if err != nil {
+			return err
+		}
+		return errors.Join(os.WriteFile(to, content, 0o600), os.Chmod(to, info.Mode()), os.Chtimes(to, time.Time{}, info.ModTime()))
+	})
+	if err != nil {
+		t.Fatalf("copying %s to %s: %v", with, path, err)
 	}
 }
 

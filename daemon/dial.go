@@ -14,10 +14,12 @@ import (
 	"warden/peers"
 )
 
-// ownTime is how long a manager's node waits for its own manager to catch up with a leader. An election takes about a second.
+// ownTime is how long a manager node waits for its own manager to catch up with a leader before it
+// dials that manager. An election takes about a second.
 const ownTime = 3 * time.Second
 
-// dial reaches the next manager's node door.
+// dial tries the node door of each known manager in turn. It returns the first connection and that
+// manager's node ID. silent is the ID of a manager that has stopped answering.
 func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, error) {
 	d.mu.Lock()
 	i, m := d.identity, d.manager
@@ -27,7 +29,9 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 	}
 	id, _ := i.now()
 	l, stale := i.known()
-	if m != nil && m.CaughtUpSince(time.Now().Add(-warden.PinStale)) { // one that is evicted while it is cut off never is again
+	// Use the replica's list of managers only if the replica is recent. A manager that is evicted
+	// while it is cut off never catches up again.
+	if m != nil && m.CaughtUpSince(time.Now().Add(-warden.PinStale)) {
 		if fresh := m.Managers(); len(fresh.Managers) > 0 {
 			l, stale = fresh, false
 		}
@@ -39,20 +43,29 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 			info = api.Clone(info)
 			info.Address = d.addresses.self(info.Address)
 		}
-		if m != nil && info.NodeId == id.NodeID && len(order) == 1 { // beside others it is the last resort
+		// Wait for the node's own manager only if there is no other. Otherwise it is the last
+		// resort.
+		if m != nil && info.NodeId == id.NodeID && len(order) == 1 {
 			ready, cancel := context.WithTimeout(ctx, ownTime)
-			m.AwaitReady(ready) // it refuses every node before
+			m.AwaitReady(ready) // A manager refuses every node until it is ready.
 			cancel()
 		}
 		want := peers.Expect(i.trust(l), info, stale)
-		want.AnyTime = m != nil // after a reset of the time, managers renew at managers whose leaves are not valid yet
+		// After a reset of the cluster's time, a manager may have to renew its leaf at a manager
+		// whose own leaf is not valid yet.
+		want.AnyTime = m != nil
 		conn, err := door.Dial(ctx, info.Address, warden.DoorNode, i.certificate(), want)
 		if err == nil {
-			if !stale { // A loose match does not count as contact with the cluster. The session counts: it brings a new list of managers.
+			// A stale list accepts keys that are not pinned, so such a handshake does not count as
+			// contact with the cluster. The session will count, because it brings a new list of
+			// managers.
+			if !stale {
 				i.heard()
 			}
 			session, err := awaitGreeting(ctx, conn, info.Address)
-			if err != nil { // The other managers have the same record, and would refuse, too.
+			// Do not try the other managers. They have the same record of this node, and would
+			// refuse it too.
+			if err != nil {
 				d.attempts.ended(err)
 				return nil, "", err
 			}
@@ -71,8 +84,9 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 	return nil, "", warden.Recode(warden.CodeOf(errs[0]), "dialling a manager", errors.Join(errs...))
 }
 
-// dialOrder shuffles the managers. One that fell silent comes after the others: if it still hangs, it costs warden.HandshakeTimeout.
-// This node's own comes last: it may be cut off, or not be a manager any more.
+// dialOrder returns the managers in random order, with two exceptions. The manager that stopped
+// answering comes after the others, because dialling it costs warden.HandshakeTimeout if it still
+// hangs. This node's own manager comes last, because it may be cut off or may have lost its role.
 func dialOrder(managers []*api.ManagerInfo, silent, own string) []*api.ManagerInfo {
 	order := slices.Clone(managers)
 	rand.Shuffle(len(order), func(a, b int) { order[a], order[b] = order[b], order[a] })

@@ -9,15 +9,15 @@ import (
 	"warden/internal/tally"
 )
 
-// counts is what a daemon counts itself; its parts count the rest.
+// counts holds the daemon's own counters. The agent and the manager have theirs.
 type counts struct {
-	installs tally.Pairs // "" and result
+	installs tally.Pairs // installed leaves, keyed by "" and the result
 }
 
 func (c *counts) installed(err error) { c.installs.Add("", tally.Result(string(warden.CodeOf(err)))) }
 
-// facts returns what this daemon counts and knows, in every state of it. Safe for concurrent use; no lock is held while its
-// parts are asked.
+// facts returns the daemon's counters and status. It works in every state of the daemon and is safe
+// for concurrent use. It holds no lock while it calls the agent and the manager.
 func (d *Daemon) facts() *api.Facts {
 	n := &api.NodeFacts{}
 	f := &api.Facts{TimeNs: time.Now().UnixNano(), Version: d.cfg.Version, Node: n}

@@ -66,7 +66,8 @@ func newPlace(t testing.TB) *place {
 // run starts the daemon and waits until it answers, or returns why it ended.
 func (p *place) run() error {
 	p.t.Helper()
-	// A client of its own for each run: an earlier one may still hold a connection to the daemon before.
+	// A client of its own for each run: an earlier one may still hold a connection to the daemon
+	// before.
 	cc := must[*grpc.ClientConn](p.t)(grpc.NewClient("unix:"+p.cfg.Socket, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1, MaxDelay: 10 * time.Millisecond}, MinConnectTimeout: time.Minute})))
 	p.t.Cleanup(func() { cc.Close() })

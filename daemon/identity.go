@@ -29,43 +29,56 @@ import (
 
 // Files of the state directory.
 const (
-	identityDir  = "identity"
-	keyFile      = "identity/node.key"      // key, chain and, for a manager, its DEK; the one file that makes a node
-	certFile     = "identity/node.crt"      // the chain once more, for people and tools
-	managersFile = "identity/managers.json" // where to dial, and the keys to expect there
-	addressFile  = "identity/address.json"  // how a manager came by its own address
-	offlineFile  = "identity/offline.json"  // how long tasks go on without a manager, and since when none was heard
+	identityDir = "identity"
+	// keyFile holds the node's key, its chain and, on a manager, the DEK. This file alone decides
+	// whether the host is a node.
+	keyFile      = "identity/node.key"
+	certFile     = "identity/node.crt"      // copy of the chain, for people and tools
+	managersFile = "identity/managers.json" // addresses and pinned keys of the managers
+	addressFile  = "identity/address.json"  // how this manager's address was chosen
+	offlineFile  = "identity/offline.json"  // offline limit and last contact with a manager
 	raftDir      = "raft"
 	logFile      = "raft/log.db"
 	tasksDir     = "tasks"
 	lockFile     = "lock"
-	roomFile     = "room" // while a join is under way: keeps room for what it will write
+	roomFile     = "room" // reserves disk space during a join
 
-	unfinishedFile = "unfinished"           // while it is there, what has no key file is wiped at the next start
-	newManagerFile = "identity/new-manager" // from a join or a promotion until the manager has a log
+	// If unfinishedFile exists and the key file does not, the next start wipes the state directory.
+	unfinishedFile = "unfinished"
+	// newManagerFile exists from a join or a promotion until the new manager has a log.
+	newManagerFile = "identity/new-manager"
 )
 
-// identity is who this node is: its key and chain in memory, and their files. Safe for concurrent use.
+// identity holds the node's key and certificate chain in memory, and maintains their files. Safe
+// for concurrent use.
 type identity struct {
 	dir string
 
-	mu        sync.Mutex // guards all below; held while files are written, so that memory and disk agree
-	id        autolock.Identity
-	recipient *autolock.Recipient // that the key file is sealed to; nil: it is in clear
-	sealer    *autolock.Sealer    // of the replicated state, with id's keyring; another one after each promotion, nil on workers
-	leaf      ca.Identity
-	root      *x509.Certificate
-	cert      *tls.Certificate
-	handovers [][]byte      // from the keys that this process had as a manager to the present one
-	pending   crypto.Signer // made by Renew, spent by Install
+	// mu guards all fields below. It is held while files are written, so that memory and disk
+	// agree.
+	mu sync.Mutex
+	id autolock.Identity
+	// recipient is the public key that the key file is sealed to, or nil if the file is not
+	// encrypted.
+	recipient *autolock.Recipient
+	// sealer encrypts the replicated state with id's keyring. Each promotion creates a new sealer.
+	// It is nil on workers.
+	sealer *autolock.Sealer
+	leaf   ca.Identity
+	root   *x509.Certificate
+	cert   *tls.Certificate
+	// handovers link the earlier keys that this process had as a manager to its current key.
+	handovers [][]byte
+	pending   crypto.Signer // the next key; created by renew, consumed by install
 	held      time.Time     // when id or recipient last changed
 	managers  *api.ManagerList
-	contact   time.Time // when a manager was last heard
+	contact   time.Time // time of the last contact with a manager
 	kept      advertise.Kept
-	refused   string // an --advertise that is no good, and was said to be
+	refused   string // an unusable --advertise value that has been logged already
 }
 
-// openIdentity takes over what a key file held, and what it is sealed to.
+// openIdentity builds an identity from the content of a key file and the recipient that the file is
+// sealed to.
 func openIdentity(dir string, id autolock.Identity, to *autolock.Recipient) (*identity, error) {
 	i := &identity{dir: dir, kept: readKept(dir)}
 	var key crypto.Signer
@@ -88,7 +101,8 @@ func openIdentity(dir string, id autolock.Identity, to *autolock.Recipient) (*id
 	return i, nil
 }
 
-// take sets what the rest of the daemon sees. i.mu is held, or i not shared yet.
+// take verifies the chain of id, and makes id and key the node's current identity. The caller holds
+// i.mu, unless i is not shared yet.
 func (i *identity) take(id autolock.Identity, to *autolock.Recipient, key crypto.Signer) error {
 	const op = "reading the node's chain"
 	chain := make([]*x509.Certificate, len(id.Chain))
@@ -104,7 +118,9 @@ func (i *identity) take(id autolock.Identity, to *autolock.Recipient, key crypto
 	}
 	root := chain[len(chain)-1]
 	now := time.Now()
-	for _, c := range chain { // a clock that is behind shows where it matters, at the handshake, and may be set right while this runs
+	// Tolerate a clock that is behind. Handshakes will report the problem, and the clock may be
+	// corrected while the daemon runs.
+	for _, c := range chain {
 		if c.NotBefore.After(now) {
 			now = c.NotBefore
 		}
@@ -122,7 +138,8 @@ func (i *identity) take(id autolock.Identity, to *autolock.Recipient, key crypto
 	return nil
 }
 
-// hold sets what the key file holds. i.mu is held, or i not shared yet.
+// hold records the content of the key file in memory and updates the sealer. The caller holds i.mu,
+// unless i is not shared yet.
 func (i *identity) hold(id autolock.Identity, to *autolock.Recipient) {
 	i.id, i.recipient, i.held = id, to, time.Now()
 	switch {
@@ -135,7 +152,8 @@ func (i *identity) hold(id autolock.Identity, to *autolock.Recipient) {
 	}
 }
 
-// writeIdentity makes the identity durable: the key file first, which alone counts.
+// writeIdentity writes the identity durably. It writes the key file first, because the certificate
+// file is only a copy.
 func writeIdentity(dir string, id autolock.Identity, recipient *autolock.Recipient) error {
 	if err := durable.MkdirPrivate(filepath.Join(dir, identityDir)); err != nil {
 		return err
@@ -146,7 +164,8 @@ func writeIdentity(dir string, id autolock.Identity, recipient *autolock.Recipie
 	return writeCert(dir, id.Chain)
 }
 
-// writeCert writes the chain for people and tools, unless it is there.
+// writeCert writes the chain to certFile for people and tools, unless the file has this content
+// already.
 func writeCert(dir string, chain [][]byte) error {
 	var b bytes.Buffer
 	for _, der := range chain {
@@ -166,7 +185,8 @@ func (i *identity) certificate() *tls.Certificate {
 	return i.cert
 }
 
-// trust returns what this node judges managers by, with this list of them.
+// trust returns the CAs that this node verifies managers against, according to its own root and the
+// list l.
 func (i *identity) trust(l *api.ManagerList) ca.Trust {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -191,7 +211,8 @@ func (i *identity) now() (autolock.Identity, ca.Identity) {
 	return i.id, i.leaf
 }
 
-// renew makes the key that a coming Install will be for. It exists in memory only until then.
+// renew creates the node's next key and returns a CSR for it. The key exists only in memory until
+// install stores it.
 func (i *identity) renew() ([]byte, error) {
 	key, err := ca.NewKey()
 	if err != nil {
@@ -207,10 +228,13 @@ func (i *identity) renew() ([]byte, error) {
 	return csr, nil
 }
 
-// install takes a leaf for the pending key over: durable when it returns. A new manager's key file is sealed as the lock state
-// that came along says, before it holds anything (I9). One that is a manager already follows a newer lock state with the same write, so that no
-// new key is ever sealed under what the cluster has replaced, and never an older one. The old key is forgotten.
-// promoted: the role became manager; demoted: it ceased to be.
+// install stores a leaf for the pending key and wipes the old key. The leaf is durable when install
+// returns. The results report whether the node has become a manager or has stopped being one.
+//
+// The request carries the cluster's lock state. A new manager's key file is sealed according to
+// that state from its first write (I9). An existing manager applies a newer lock state in the same
+// write, so that a new key is never sealed to an unlock key that the cluster has replaced. An older
+// lock state is ignored.
 func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err error) {
 	const op = "installing a leaf"
 	i.mu.Lock()
@@ -281,7 +305,9 @@ func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err e
 		}
 		handovers = slices.Concat(i.handovers[max(0, len(i.handovers)+1-warden.HandoversMax):], [][]byte{h})
 	}
-	if !root.Equal(i.root) { // first the list: without it, a node under the new root would not know the old one, which managers may still be under
+	// If the root changes, store the list of managers first. Without the list, a node under the new
+	// root would not know the old root, which some managers may still use.
+	if !root.Equal(i.root) {
 		if err := i.keepManagers(r.Managers); err != nil {
 			return false, false, warden.Wrap(op, err)
 		}
@@ -308,8 +334,9 @@ func keyBytes(key crypto.Signer) (sensitive.Bytes, error) {
 	return sensitive.New(der), err
 }
 
-// recipientOf returns what to seal to: nil where autolock is off. Errors: CodeInvalid for a state that says on and names no
-// recipient, or one that protects nothing: a manager's key is never written in clear then.
+// recipientOf returns the recipient to seal the key file to, or nil if autolock is off. It returns
+// CodeInvalid if autolock is on and the recipient is missing or would protect nothing, so that a
+// manager's key is never written unencrypted in that case.
 func recipientOf(l *api.LockState) (*autolock.Recipient, error) {
 	if l == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, "reading the lock state", "it is missing")
@@ -324,8 +351,9 @@ func recipientOf(l *api.LockState) (*autolock.Recipient, error) {
 	return &r, nil
 }
 
-// setManagers stores where to dial, where it differs from before. The last word counts, whatever its index: a manager that
-// claimed a huge one could freeze the list for ever.
+// setManagers stores the list of managers if the list has changed. The most recently received list
+// wins, whatever its index. Otherwise a manager could freeze the list for ever by claiming a huge
+// index.
 func (i *identity) setManagers(l *api.ManagerList) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -333,14 +361,15 @@ func (i *identity) setManagers(l *api.ManagerList) error {
 	if l == nil || len(l.Managers) == 0 || proto.Equal(l, i.managers) {
 		return nil
 	}
-	if i.managers.HasRoot(i.root.Raw) && !l.HasRoot(i.root.Raw) { // of a manager that has yet to hear of the rotation
+	// Ignore the list of a manager that has not learned of the root rotation yet.
+	if i.managers.HasRoot(i.root.Raw) && !l.HasRoot(i.root.Raw) {
 		return nil
 	}
 	i.managers = l
 	return writeManagers(i.dir, l)
 }
 
-// readManagers returns the stored list of managers. With an error, the list is empty.
+// readManagers returns the stored list of managers. On error it returns an empty list, not nil.
 func readManagers(dir string) (*api.ManagerList, error) {
 	l := &api.ManagerList{}
 	b, err := os.ReadFile(filepath.Join(dir, managersFile))
@@ -364,7 +393,7 @@ func writeManagers(dir string, l *api.ManagerList) error {
 	return durable.WriteFile(filepath.Join(dir, managersFile), b, 0o600)
 }
 
-// manager returns what is known of a manager, nil where nothing is.
+// manager returns the entry for the manager id in the stored list, or nil.
 func (i *identity) manager(id string) *api.ManagerInfo {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -378,7 +407,7 @@ func infoOf(l *api.ManagerList, id string) *api.ManagerInfo {
 	return nil
 }
 
-// moved stores that a manager is at this address, until a manager says where it is.
+// moved stores a new address for one manager. The address holds until a manager sends a new list.
 func (i *identity) moved(to *api.ManagerInfo) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -387,7 +416,7 @@ func (i *identity) moved(to *api.ManagerInfo) error {
 	return i.keepManagers(next)
 }
 
-// keepManagers stores the list, and then goes by it. i.mu is held.
+// keepManagers writes the list to disk, and then makes it the current list. i.mu is held.
 func (i *identity) keepManagers(l *api.ManagerList) error {
 	if err := writeManagers(i.dir, l); err != nil {
 		return err
@@ -396,14 +425,15 @@ func (i *identity) keepManagers(l *api.ManagerList) error {
 	return nil
 }
 
-// known returns the list of managers, and whether the last contact is so long ago that their keys may all have changed.
+// known returns the list of managers. stale reports whether the last contact was so long ago that
+// all their keys may have changed.
 func (i *identity) known() (l *api.ManagerList, stale bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.managers, time.Since(i.contact).Abs() > warden.PinStale
 }
 
-// heard notes that a manager whose key is pinned is connected.
+// heard records a contact with a manager whose key is pinned.
 func (i *identity) heard() {
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -109,7 +109,8 @@ func TestCrashDuringAJoin(t *testing.T) {
 	}
 }
 
-// A demotion that a crash cut short leaves no replicated state, which a later promotion could not open.
+// A demotion that a crash cut short leaves no replicated state, which a later promotion could not
+// open.
 func TestWorkerKeepsNoReplicatedState(t *testing.T) {
 	at := newPlace(t)
 	if err := os.MkdirAll(at.path(raftDir), 0o700); err != nil {
@@ -125,7 +126,8 @@ func TestWorkerKeepsNoReplicatedState(t *testing.T) {
 	}
 }
 
-// A renewal and a rotation cross: what a leaf comes with is followed where it is newer, never where it is older, and never into the clear.
+// A renewal and a rotation cross: what a leaf comes with is followed where it is newer, never where
+// it is older, and never into the clear.
 func TestInstallFollowsNewerLocksOnly(t *testing.T) {
 	p := newPKI(t, warden.NewID())
 	dir := t.TempDir()
@@ -177,8 +179,8 @@ func TestInstallFollowsNewerLocksOnly(t *testing.T) {
 	}
 }
 
-// What a peer or an earlier lie left in the key file is put right by the replica's own record, whatever generation it claimed, with a DEK
-// that was never sealed to anybody else.
+// What a peer or an earlier lie left in the key file is put right by the replica's own record,
+// whatever generation it claimed, with a DEK that was never sealed to anybody else.
 func TestLockMisses(t *testing.T) {
 	a, b := autolock.Recipient{1}, autolock.Recipient{2}
 	for _, c := range []struct {
@@ -204,7 +206,8 @@ func TestLockMisses(t *testing.T) {
 	}
 }
 
-// TestPinsFollowAManager: a node that has pinned one of a manager's last keys accepts its present one.
+// TestPinsFollowAManager: a node that has pinned one of a manager's last keys accepts its present
+// one.
 func TestPinsFollowAManager(t *testing.T) {
 	p, self := newPKI(t, warden.NewID()), warden.NewID()
 	i := must[*identity](t)(openIdentity(t.TempDir(), p.node(t, self, ca.RoleWorker), nil))
@@ -218,7 +221,8 @@ func TestPinsFollowAManager(t *testing.T) {
 	l := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	s := door.New(door.Config{
 		Certificate: i.certificate, Handovers: i.keyHandovers, Trust: func() ca.Trust { return i.trust(nil) },
-		Handlers: map[string]func(context.Context, *door.Conn){warden.DoorNode: nil}, // a client without a certificate never gets there
+		// a client without a certificate never gets there
+		Handlers: map[string]func(context.Context, *door.Conn){warden.DoorNode: nil},
 	})
 	var serving sync.WaitGroup
 	serving.Go(func() { s.Serve(t.Context(), l) })

@@ -14,8 +14,9 @@ import (
 	"warden/manager"
 )
 
-// Init makes a cluster with this node as its first manager. The key file is written last: a crash before leaves nothing
-// that counts. Of the unlock key, which the caller made, only the public half comes here (I9).
+// Init creates a cluster with this node as its first manager. The key file is written last, so an
+// earlier crash leaves the node uninitialised. The caller creates the unlock key and sends only its
+// public half (I9).
 func (l *local) Init(ctx context.Context, r *api.InitRequest) (*api.InitReply, error) {
 	reply, err := l.d.init(ctx, r)
 	return reply, api.Error(err)
@@ -111,6 +112,10 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	// Write the list of managers before the agent starts, because the agent dials at once.
+	if err := writeManagers(d.cfg.StateDir, &api.ManagerList{Managers: []*api.ManagerInfo{{NodeId: node.Id, Address: address, KeyHashes: [][]byte{node.KeyHash}}}}); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	if err := d.addresses.keep(d.cfg.StateDir); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -121,22 +126,24 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 		return nil, err
 	}
 	if err := d.start(id, recipient); err != nil {
-		if werr := d.dir.wipe(d.cfg.Executor); werr != nil { // the caller drops the unlock key: what is sealed under it is of no use
+		// The caller discards the unlock key after an error, so the files sealed to that key are
+		// useless.
+		if werr := d.dir.wipe(d.cfg.Executor); werr != nil {
 			d.logger.Error("failed to clean up after a failed init", "error", werr)
 		}
 		return nil, warden.Wrap(op, err)
 	}
-	if err := d.identity.setManagers(&api.ManagerList{Managers: []*api.ManagerInfo{{NodeId: node.Id, Address: address, KeyHashes: [][]byte{node.KeyHash}}}}); err != nil {
-		return nil, err
-	}
 	d.logger.Info("initialised a cluster", "cluster_id", id.ClusterID, "node_id", id.NodeID, "autolock", r.Autolock, "address", address)
-	if err := d.awaitReady(ctx); err != nil { // the cluster is there: an error would have the caller drop its unlock key
+	// Only log this error. The cluster exists, and an error would make the caller discard its
+	// unlock key.
+	if err := d.awaitReady(ctx); err != nil {
 		d.logger.Warn("the manager is not ready yet", "error", err)
 	}
 	return reply, nil
 }
 
-// firstLeaf makes this node's key and has the new authority issue for it.
+// firstLeaf creates this node's key, issues a leaf for the key with the new CA, and records the
+// leaf in node.
 func firstLeaf(authority *ca.Authority, node *api.Node, ttl time.Duration, now time.Time) (autolock.Identity, error) {
 	key, err := ca.NewKey()
 	if err != nil {

@@ -15,7 +15,8 @@ import (
 	"warden/tokens"
 )
 
-// Join makes this node a member by a token. Nothing is written before the grant is verified.
+// Join joins this node to a cluster with a token. No identity is written before the manager's grant
+// is verified.
 func (l *local) Join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJoinReply, error) {
 	reply, err := l.d.join(ctx, r)
 	return reply, api.Error(err)
@@ -70,7 +71,8 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	return &api.LocalJoinReply{ClusterId: grant.ClusterId, NodeId: grant.NodeId, Role: grant.Role, Zone: grant.Zone}, nil
 }
 
-// comeBack has a token approve this node, which waits for that. Its session renews the certificate then. d.op is held.
+// comeBack uses a token to approve this node, which is waiting for an approval. The node's session
+// then renews the certificate. d.op is held.
 func (d *Daemon) comeBack(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token) (*api.LocalJoinReply, error) {
 	key := d.identity.certificate().PrivateKey.(crypto.Signer)
 	grant, err := d.askToJoin(ctx, r, token, join.Request{Key: key, Hostname: d.cfg.hostname(), Version: d.cfg.Version, Approve: true})
@@ -80,8 +82,9 @@ func (d *Daemon) comeBack(ctx context.Context, r *api.LocalJoinRequest, token to
 	return &api.LocalJoinReply{ClusterId: grant.ClusterId, NodeId: grant.NodeId, Role: grant.Role, Zone: grant.Zone, Approved: true}, nil
 }
 
-// askReady asks to join once all is ready that the node will need: what fails here leaves nothing behind in the cluster. Only the grant
-// tells whether it becomes a manager, so its port may be taken where it does not.
+// askReady reserves disk space and opens the port, and only then asks to join, so that a local
+// failure leaves no record in the cluster. A port that is in use is an error only for a manager,
+// and the node learns its role only from the grant.
 func (d *Daemon) askReady(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token, request join.Request) (*api.JoinGrant, error) {
 	const op = "joining"
 	if err := d.dir.wipe(d.cfg.Executor); err != nil {
@@ -101,15 +104,18 @@ func (d *Daemon) askReady(ctx context.Context, r *api.LocalJoinRequest, token to
 	}
 	grant, err := d.askToJoin(ctx, r, token, request)
 	switch {
-	case taken != nil && warden.CodeOf(err) == warden.CodeUnsupported: // the manager looked there
+	// The manager tried to reach this node at the port and failed.
+	case taken != nil && warden.CodeOf(err) == warden.CodeUnsupported:
 		return nil, warden.Wrap(op, taken)
-	case taken != nil && grant.GetRole() == api.Role_ROLE_MANAGER: // one of an earlier version, which does not look
+	// A manager of an earlier version does not check the port.
+	case taken != nil && grant.GetRole() == api.Role_ROLE_MANAGER:
 		return nil, d.withdraw(ctx, r, token, request, grant.NodeId, warden.Wrap(op, taken))
 	}
 	return grant, err
 }
 
-// enter makes this node what the grant says, or leaves nothing.
+// enter stores the identity from the grant and starts the node. If it fails, it wipes everything
+// that it wrote.
 func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer) (err error) {
 	id := autolock.Identity{ClusterID: grant.ClusterId, NodeID: grant.NodeId, Role: grant.Role.Word(), Chain: grant.Chain}
 	if id.Key, err = keyBytes(key); err != nil {
@@ -136,7 +142,7 @@ func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer) (err error) {
 		}
 		id.LockGeneration, id.DEKGeneration = grant.Lock.GetGeneration(), grant.Lock.GetDekGeneration()
 	}
-	// Where to dial comes first: a key file without it would be a node that reaches nobody.
+	// Write the list of managers first. A node with a key file but no list could reach nobody.
 	if err := writeManagers(d.cfg.StateDir, grant.Managers); err != nil {
 		return err
 	}
@@ -154,10 +160,11 @@ func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer) (err error) {
 	return d.start(id, recipient)
 }
 
-// withdrawMax is how long a node that could not finish its join asks for it to be taken back.
+// withdrawMax is how long a node tries to cancel a join that it could not finish.
 const withdrawMax = 15 * time.Second
 
-// withdraw takes back the join that could not be finished because of why, and returns why with what is left to do.
+// withdraw asks the managers to cancel a join that failed with the error why, and returns that
+// error. If no manager cancels the join, it adds a hint on how to remove the node's record.
 func (d *Daemon) withdraw(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token, request join.Request, nodeID string, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawMax)
 	defer cancel()
@@ -179,8 +186,9 @@ func (d *Daemon) withdraw(ctx context.Context, r *api.LocalJoinRequest, token to
 	return warden.Hint(why, left)
 }
 
-// How long a joiner goes on asking managers that do not answer (one may just have started itself), or that have too many
-// joins at hand (a whole rack may just have started), and how long it waits in between, at most at first and at most.
+// Retry times of a join. A node retries for joinPatience if no manager answers, since a manager may
+// just have started. It retries for crowdPatience if the managers have too many joins, since a
+// whole rack may just have started. The backoff grows from joinRetryMin to joinRetryMax.
 const (
 	joinPatience  = 5 * time.Second
 	crowdPatience = time.Minute
@@ -188,8 +196,9 @@ const (
 	joinRetryMax  = 2 * time.Second
 )
 
-// askToJoin tries the addresses in turn, with one key: a repeat of a join is the same join. A refusal that every manager
-// would give ends it at once; managers that don't answer are asked again for joinPatience, those that limit for crowdPatience.
+// askToJoin tries the addresses in turn. All attempts use the same key, which makes the join
+// idempotent. It returns at once after a refusal that every manager would repeat. It retries for
+// joinPatience if no manager answers, and for crowdPatience after CodeLimited.
 func (d *Daemon) askToJoin(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token, req join.Request) (*api.JoinGrant, error) {
 	var last error
 	wait := joinRetryMin
@@ -222,7 +231,8 @@ func (d *Daemon) askToJoin(ctx context.Context, r *api.LocalJoinRequest, token t
 		if time.Since(began) > patience {
 			return nil, last
 		}
-		if !warden.Sleep(ctx, wait/2+rand.N(wait/2)) { // not all of the rack at once
+		// Jitter keeps the nodes of a rack from retrying all at once.
+		if !warden.Sleep(ctx, wait/2+rand.N(wait/2)) {
 			return nil, last
 		}
 	}

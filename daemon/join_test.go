@@ -102,7 +102,8 @@ func TestJoinWithAFullDisk(t *testing.T) {
 	}
 }
 
-// A joiner that could not finish takes its join back. One that had a session cannot: what it was sent is on record.
+// A joiner that could not finish takes its join back. One that had a session cannot: what it was
+// sent is on record.
 func TestWithdrawnJoin(t *testing.T) {
 	first, other := newPlace(t), newPlace(t)
 	first.start()

@@ -9,7 +9,8 @@ import (
 	"warden/api"
 )
 
-// A node that leaves is down for the cluster when its leave returns, and its record can be removed without force.
+// A node that leaves is down for the cluster when its leave returns, and its record can be removed
+// without force.
 func TestLeaveIsAGoodbye(t *testing.T) {
 	first, worker := newPlace(t), newPlace(t)
 	first.start()

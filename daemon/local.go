@@ -14,13 +14,14 @@ import (
 	"warden/manager"
 )
 
-// local is the Local service: what a daemon does for itself, whatever its state.
+// local implements the Local service, whose calls concern this daemon and are served in every
+// state.
 type local struct {
 	api.UnimplementedLocalServer
 	d *Daemon
 }
 
-// fresh refuses where this node belongs to a cluster already. d.op is held.
+// fresh returns CodeInitialized if this node already belongs to a cluster. d.op is held.
 func (d *Daemon) fresh(op string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -31,7 +32,7 @@ func (d *Daemon) fresh(op string) error {
 	return nil
 }
 
-// awaitReady waits until the manager serves.
+// awaitReady waits up to 30 seconds until the manager is ready.
 func (d *Daemon) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -52,7 +53,7 @@ func (d *Daemon) awaitReady(ctx context.Context) error {
 	}
 }
 
-// Unlock opens a locked manager with the unlock key, which is forgotten again.
+// Unlock starts a locked manager with the unlock key, and then wipes that key from memory.
 func (l *local) Unlock(_ context.Context, r *api.UnlockRequest) (*api.UnlockReply, error) {
 	reply, err := l.d.unlock(r)
 	return reply, api.Error(err)
@@ -91,7 +92,9 @@ func (d *Daemon) unlock(r *api.UnlockRequest) (*api.UnlockReply, error) {
 	recipient := key.Recipient()
 	if err := d.start(id, &recipient); err != nil {
 		if now, rerr := autolock.ReadKeyFile(d.dir.file(keyFile)); rerr == nil && now.Locked {
-			d.set(func() { d.locked = now }) // another manager may have had it sealed to another key meanwhile
+			// The failed start may have resealed the key file to a newer unlock key that another
+			// manager reported.
+			d.set(func() { d.locked = now })
 		}
 		return nil, warden.Wrap(op, err)
 	}
@@ -99,7 +102,8 @@ func (d *Daemon) unlock(r *api.UnlockRequest) (*api.UnlockReply, error) {
 	return &api.UnlockReply{NodeId: id.NodeID}, nil
 }
 
-// Leave stops and wipes everything, and tells the cluster so. A manager is demoted first, unless forced.
+// Leave tells the cluster that this node leaves, stops its tasks and wipes its state. Without
+// Force, it refuses to do so on a manager, which must be demoted first.
 func (l *local) Leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveReply, error) {
 	reply, err := l.d.leave(ctx, r)
 	return reply, api.Error(err)
@@ -140,7 +144,7 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 	return reply, nil
 }
 
-// inForce returns where others are told to dial this manager. d.mu is held.
+// inForce returns the address at which other nodes are told to dial this manager. d.mu is held.
 func (d *Daemon) inForce(id string) string {
 	if d.manager != nil {
 		if n := d.manager.Store().View().Node(id); n != nil {
@@ -150,8 +154,9 @@ func (d *Daemon) inForce(id string) string {
 	return d.identity.manager(id).GetAddress()
 }
 
-// afterLeaving says what is left to do about a node that leaves: i where it is open, kf where it is locked, m where it is a running manager.
-// told: the leader knows.
+// afterLeaving returns warnings that tell the operator what remains to be done after this node has
+// left. i is set if the node is unlocked, kf if it is locked, and m if it runs a manager. told
+// reports whether the leader knows that the node has left.
 func afterLeaving(i *identity, kf *autolock.KeyFile, m *manager.Manager, told bool) []string {
 	if m != nil && len(m.Managers().GetManagers()) == 1 {
 		return []string{"this was the only manager, so the cluster no longer exists: run `wardenctl swarm leave` on each of its workers"}
@@ -167,7 +172,7 @@ func afterLeaving(i *identity, kf *autolock.KeyFile, m *manager.Manager, told bo
 	return []string{fmt.Sprintf("no manager has confirmed that this node left: the cluster lists it as down %s after its last heartbeat. Then %s", warden.NodeDownAfter, remove)}
 }
 
-// Info says what the daemon is. It never fails.
+// Info returns the daemon's state and identity. It never fails.
 func (l *local) Info(_ context.Context, r *api.InfoRequest) (*api.InfoReply, error) {
 	info := l.d.info()
 	for _, err := range l.d.troubles() {

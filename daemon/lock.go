@@ -17,44 +17,52 @@ import (
 	"warden/manager"
 )
 
-// How a manager's keys follow the cluster's lock:
+// A manager applies a change of the cluster's lock settings in five steps:
 //
-//	key file with a fresh DEK beside the old one, sealed to the cluster's recipient → the state's sealer uses the fresh one → all
-//	that is on disk is sealed anew, and scanned → key file with the fresh DEK alone → the sealer forgets the old one.
+//  1. It writes a key file with a new DEK and the old DEK, sealed to the cluster's recipient.
+//  2. The sealer of the state starts to use the new DEK.
+//  3. All state on disk is encrypted again, and scanned for records under the old DEK.
+//  4. It writes a key file with only the new DEK.
+//  5. The sealer forgets the old DEK.
 //
-// The key file is replaced in one step each time, and always opens all that is on disk: killed anywhere, the next start finds the
-// old recipient or the new, and goes on. A keyring of more than one key means: not finished.
+// The key file is replaced atomically, and can always decrypt everything on disk. After a crash at
+// any point, the next start finds the old or the new recipient and continues. A keyring with more
+// than one key means that the rotation is not finished.
 
-// lock is how a key file should be sealed.
+// lock describes how a key file should be sealed.
 type lock struct {
-	to              *autolock.Recipient // nil: in clear
+	to              *autolock.Recipient // nil if the file is not to be encrypted
 	generation, dek uint64
 }
 
-// lockOf reads a lock state. Errors: CodeInvalid as recipientOf.
+// lockOf converts a lock state to a lock. It returns CodeInvalid in the same cases as recipientOf.
 func lockOf(l *api.LockState) (lock, error) {
 	to, err := recipientOf(l)
 	return lock{to, l.GetGeneration(), l.GetDekGeneration()}, err
 }
 
-// ahead reports whether the lock is newer than what a key file has followed. One without autolock never is where the file is
-// sealed: nothing but the replica's own record has a sealed file written in clear.
+// ahead reports whether l is newer than the lock of the key file that holds id and is sealed to the
+// recipient to. A lock without autolock never counts as newer than a sealed file, because only the
+// cluster's record in this manager's own replica may turn encryption off.
 func (l lock) ahead(id autolock.Identity, to *autolock.Recipient) bool {
 	return (l.generation > id.LockGeneration || l.dek > id.DEKGeneration) && (l.to != nil || to == nil)
 }
 
-// misses reports what a key file lacks of the lock: whether it is to be written anew, and whether with a fresh DEK. A DEK
-// that was sealed to another recipient, or was in clear, is not good enough for this one. Pure.
+// misses compares a key file with l. file reports whether the file must be rewritten, and dek
+// whether the file also needs a new DEK. A new recipient always requires a new DEK, because the old
+// DEK was unencrypted or readable with another unlock key. Pure.
 func (l lock) misses(id autolock.Identity, to *autolock.Recipient) (file, dek bool) {
 	same := (l.to == nil) == (to == nil) && (to == nil || *l.to == *to)
 	dek = id.DEKGeneration != l.dek || !same && l.to != nil
 	return dek || !same || id.LockGeneration != l.generation, dek
 }
 
-// keysMax is how many DEKs a manager keeps while it can't finish a rotation, on a full disk say.
+// keysMax is how many DEKs a manager accumulates while it cannot finish a rotation, for example on
+// a full disk.
 const keysMax = 16
 
-// relocked returns the identity as its key file under the lock will hold it. Errors: CodeTooLarge where it has keysMax DEKs.
+// relocked returns id as the key file will hold it under the lock want, with a new DEK if one is
+// needed. It returns CodeTooLarge if the keyring has keysMax DEKs already.
 func relocked(id autolock.Identity, to *autolock.Recipient, want lock) (autolock.Identity, error) {
 	if _, dek := want.misses(id, to); dek {
 		if n := id.Keyring.Keys(); n >= keysMax {
@@ -69,26 +77,29 @@ func relocked(id autolock.Identity, to *autolock.Recipient, want lock) (autolock
 	return id, nil
 }
 
-// errReplaced says that the node was demoted meanwhile: the keys are another manager's than the caller's.
+// errReplaced means that the node was demoted meanwhile, so its keys do not belong to the caller's
+// manager any more.
 var errReplaced = errors.New("the node's keys were replaced")
 
-// sealed returns the identity and what its state is sealed by.
+// sealed returns the identity and the sealer that encrypts the replicated state.
 func (i *identity) sealed() (autolock.Identity, *autolock.Sealer) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.id, i.sealer
 }
 
-// changed returns when the keys, or what they are sealed to, last changed.
+// changed returns when the keys or their recipient last changed.
 func (i *identity) changed() time.Time {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.held
 }
 
-// relock seals the key file as want says: durable when it returns, and the sealer uses what it holds. It reports whether there was
-// anything to do. Where want is older than what the file has followed, it is done only if the file last changed at asOf, or before:
-// up to then want is known to be the newer word.
+// relock rewrites the key file according to want, and reports whether that was necessary. When it
+// returns, the file is durable and the sealer uses the file's keys.
+//
+// The caller knows that want was current at the time asOf. If want has a lower generation than the
+// file, relock therefore applies it only if the file has not changed since asOf.
 func (i *identity) relock(s *autolock.Sealer, want lock, asOf time.Time) (bool, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -108,7 +119,9 @@ func (i *identity) relock(s *autolock.Sealer, want lock, asOf time.Time) (bool, 
 	return true, i.rewrite("sealed", next, want.to)
 }
 
-// dropKeys leaves the primary of the keyring alone, which the caller found to be enough. again: it was rotated meanwhile.
+// dropKeys removes all DEKs but the primary from the key file. The caller has checked that the
+// primary of the keyring named of decrypts everything on disk. If the keyring was rotated
+// meanwhile, dropKeys changes nothing and returns again = true.
 func (i *identity) dropKeys(s *autolock.Sealer, of *autolock.Keyring) (again bool, err error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -125,7 +138,7 @@ func (i *identity) dropKeys(s *autolock.Sealer, of *autolock.Keyring) (again boo
 	return false, i.rewrite("cleaned", next, i.recipient)
 }
 
-// rewrite writes the key file, then lets the sealer use what it holds. i.mu is held.
+// rewrite writes the key file, and then gives the file's keys to the sealer. i.mu is held.
 func (i *identity) rewrite(what string, next autolock.Identity, to *autolock.Recipient) error {
 	if err := autolock.WriteKeyFile(filepath.Join(i.dir, keyFile), next, to); err != nil {
 		return err
@@ -136,7 +149,7 @@ func (i *identity) rewrite(what string, next autolock.Identity, to *autolock.Rec
 	return nil
 }
 
-// step is for tests: it is called between the steps of a rotation.
+// step is a test hook that is called between the steps of a rotation.
 var step func(name string)
 
 func at(name string) {
@@ -145,12 +158,15 @@ func at(name string) {
 	}
 }
 
-// askLock asks the other managers, before this one starts, how its key file must be sealed by now (I9). Where nobody answers it
-// stays as it is until the replica says.
+// askLock asks the other managers for the current lock state before this manager starts, and
+// reseals the key file if that state is newer (I9). If nobody answers, the file stays as it is
+// until the replica has caught up.
 func (d *Daemon) askLock(i *identity) {
 	known, stale := i.known()
 	if id, _ := i.now(); !slices.ContainsFunc(known.GetManagers(), func(m *api.ManagerInfo) bool { return m.NodeId == id.NodeID }) {
-		return // it has joined just now, and the grant said it: others don't let it ask before they have had a session with it
+		// The node has just joined and got the lock state with its grant. The other managers would
+		// refuse the request, because the node has not had a session yet.
+		return
 	}
 	state := manager.AskLock(d.ctx, d.managerConfig(i), stale)
 	if state == nil {
@@ -170,7 +186,8 @@ func (d *Daemon) askLock(i *identity) {
 	}
 }
 
-// lockStatus says how this manager's keys are sealed, against what its replica says of the cluster.
+// lockStatus reports how this manager's keys are sealed, compared with the cluster's lock settings
+// in its replica.
 func (d *Daemon) lockStatus(i *identity) *api.ManagerLock {
 	d.mu.Lock()
 	m := d.manager
@@ -202,14 +219,15 @@ func (d *Daemon) lockStatus(i *identity) *api.ManagerLock {
 	return s
 }
 
-// Times of a lockKeeper.
+// Intervals of a lockKeeper.
 const (
-	keeperLook       = 200 * time.Millisecond // until the replica has caught up with what the key file has followed
+	// keeperLook is the polling interval until the replica is at least as new as the key file.
+	keeperLook       = 200 * time.Millisecond
 	keeperBackoffMin = time.Second
 	keeperBackoffMax = time.Minute
 )
 
-// lockKeeper keeps the keys of one running manager as the cluster's record says.
+// lockKeeper applies the lock settings in the cluster's record to the keys of one running manager.
 type lockKeeper struct {
 	d      *Daemon
 	m      *manager.Manager
@@ -224,7 +242,7 @@ type lockKeeper struct {
 	done chan struct{} // closed when run has returned
 
 	mu  sync.Mutex // guards err
-	err error      // of the last attempt
+	err error      // result of the last attempt
 }
 
 func newLockKeeper(d *Daemon, m *manager.Manager, i *identity, s *autolock.Sealer) *lockKeeper {
@@ -233,7 +251,7 @@ func newLockKeeper(d *Daemon, m *manager.Manager, i *identity, s *autolock.Seale
 	return k
 }
 
-// kick has run look again.
+// kick wakes run, which then checks the lock settings again.
 func (k *lockKeeper) kick() {
 	select {
 	case k.wake <- struct{}{}:
@@ -241,13 +259,13 @@ func (k *lockKeeper) kick() {
 	}
 }
 
-// end ends run and waits for it.
+// end stops run and waits until it has returned.
 func (k *lockKeeper) end() {
 	k.cancel()
 	<-k.done
 }
 
-// trouble says what keeps the keys from following, "" where nothing does.
+// trouble returns why the last attempt to apply the lock settings failed, or "" if it succeeded.
 func (k *lockKeeper) trouble() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -257,8 +275,8 @@ func (k *lockKeeper) trouble() string {
 	return "this manager could not apply the cluster's lock settings and tries again: " + k.err.Error()
 }
 
-// run follows every change of the cluster's record until end, or until the manager ends. What fails is tried again with back-off, and
-// leaves the keys as they are.
+// run applies every change of the cluster's record until end is called or the manager stops. A
+// failed attempt leaves the keys as they are, and is retried with backoff.
 func (k *lockKeeper) run() {
 	defer close(k.done)
 	w := k.m.Store().Watch(api.Kind_KIND_CLUSTER)
@@ -309,15 +327,19 @@ func (k *lockKeeper) run() {
 	}
 }
 
-// follow takes the keys to where the cluster's record wants them, in as many rounds as rotations come meanwhile. ready: the replica
-// has all that the leader had committed at its start, so that its record counts; even where it looks older than what the key file has followed,
-// if the replica has caught up since: a renewal may bring a newer lock state before the replica has it.
+// follow applies the lock settings in the cluster's record to the keys, and repeats if another
+// rotation happens meanwhile.
+//
+// It uses the record only if ready is set, which means that the replica has caught up with a leader
+// since it started. The record may look older than the key file, because a renewal can deliver a
+// lock state before the replica has it. Such a record is applied only if the replica has caught up
+// since the key file last changed.
 func (k *lockKeeper) follow(ready bool) error {
 	for again := true; again && k.ctx.Err() == nil; {
 		again = false
 		id, _ := k.i.sealed()
 		var asOf time.Time
-		if since := k.i.changed(); k.caughtUp(since) { // before the record is read
+		if since := k.i.changed(); k.caughtUp(since) { // Check this before reading the record.
 			asOf = since
 		}
 		if c := k.m.Store().View().Cluster(); ready && c != nil && (id.Keyring == nil || id.Keyring.Keys() < keysMax) {
@@ -346,13 +368,14 @@ func (k *lockKeeper) follow(ready bool) error {
 		at("before the state is resealed")
 		if err := k.m.Store().Reseal(k.ctx); err != nil {
 			if now, _ := k.i.sealed(); now.Keyring != id.Keyring && warden.CodeOf(err) == warden.CodeConflict {
-				again = true // a renewal that came with a newer lock state rotated the DEK meanwhile
+				again = true // A renewal with a newer lock state has rotated the DEK meanwhile.
 				continue
 			}
 			return err
 		}
 		at("after the state is resealed")
-		if n, err := k.m.Store().Stale(); err != nil || n > 0 { // Reseal has scanned: this is for stores that can't
+		// Reseal normally scans the disk itself. This check covers stores where it cannot.
+		if n, err := k.m.Store().Stale(); err != nil || n > 0 {
 			return warden.Recode(warden.CodeConflict, "resealing the state", errors.Join(err, warden.Errorf(warden.CodeConflict, "", "%d records are still encrypted with an older data key", n)))
 		}
 		var err error
@@ -361,7 +384,7 @@ func (k *lockKeeper) follow(ready bool) error {
 		}
 		if !again {
 			k.d.logger.Info("encrypted the state with the new data key", "dek_generation", id.DEKGeneration, "took", time.Since(start))
-			again = ready // the record may have changed meanwhile
+			again = ready // The record may have changed meanwhile.
 		}
 	}
 	return nil

@@ -9,13 +9,14 @@ import (
 	"warden/clusterkeys"
 )
 
-// BenchmarkRotateDEK is the time from the order to a manager of 10,000 log entries that has nothing under an older DEK, as its leader sees it:
-// key file, log and snapshots resealed, scan, key file.
+// BenchmarkRotateDEK is the time from the order to a manager of 10,000 log entries that has nothing
+// under an older DEK, as its leader sees it: key file, log and snapshots resealed, scan, key file.
 func BenchmarkRotateDEK(b *testing.B) {
 	p := newPlace(b)
 	p.start()
 	must[*api.InitReply](b)(p.local.Init(b.Context(), &api.InitRequest{Advertise: p.cfg.Listen}))
-	for i := range 10_000 { // a snapshot is taken at the same number of entries, and keeps as many behind it
+	// a snapshot is taken at the same number of entries, and keeps as many behind it
+	for i := range 10_000 {
 		must[*api.ChangeReply](b)(p.ctl.UpdateNode(b.Context(), &api.UpdateNodeRequest{Reference: "h", LabelsAdd: map[string]string{"k": fmt.Sprint(i)}}))
 	}
 	dek := uint64(1)
@@ -33,7 +34,8 @@ func BenchmarkRotateDEK(b *testing.B) {
 	}
 }
 
-// BenchmarkUnlock is from the unlock key until a sole manager with 500 tasks has committed a change.
+// BenchmarkUnlock is from the unlock key until a sole manager with 500 tasks has committed a
+// change.
 func BenchmarkUnlock(b *testing.B) {
 	const tasks = 500
 	p, key, _ := newAutolocked(b)

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -31,11 +32,13 @@ import (
 	"warden/test/leaktest"
 )
 
-// child is what a daemon in a process of its own is told, so that a test can kill it between two writes.
+// child is what a daemon in a process of its own is told, so that a test can kill it between two
+// writes.
 type child struct {
 	StateDir, Listen, Socket string
 	Points                   string // file: exists while points count, and takes their names
-	KillAt                   int    // the process kills itself at this point, counted from 1; 0: never
+	// the process kills itself at this point, counted from 1; 0: never
+	KillAt int
 }
 
 const childEnv = "WARDEN_TEST_CHILD"
@@ -69,7 +72,8 @@ func (c child) run() {
 		return nil
 	}
 	durable.SetFault(func(name string) error {
-		if name == "before rename" || name == "after rename" { // nothing else of a write leaves another state behind
+		// nothing else of a write leaves another state behind
+		if name == "before rename" || name == "after rename" {
 			return point(name)
 		}
 		return nil
@@ -78,6 +82,11 @@ func (c child) run() {
 	err := Run(context.Background(), Config{StateDir: c.StateDir, Listen: c.Listen, Socket: c.Socket, Hostname: "h", Version: "test", Executor: idle{}, Logger: slog.New(slog.DiscardHandler)})
 	panic(err)
 }
+
+// spawning lets only one process start at a time. Until its exec, a child shares the lock and the
+// port of a daemon that a parallel test has just stopped. That test must not start its own child
+// until then.
+var spawning sync.Mutex
 
 // spawn runs the place's daemon in a process of its own. ended is closed when it has ended.
 func (p *place) spawn(killAt int) (ended <-chan struct{}, kill func()) {
@@ -88,7 +97,10 @@ func (p *place) spawn(killAt int) (ended <-chan struct{}, kill func()) {
 	}
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), childEnv+"="+string(told))
-	if err := cmd.Start(); err != nil {
+	spawning.Lock()
+	err = cmd.Start()
+	spawning.Unlock()
+	if err != nil {
 		p.t.Fatal(err)
 	}
 	done := make(chan struct{})
@@ -221,8 +233,9 @@ func newAutolocked(t testing.TB) (*place, autolock.UnlockKey, string) {
 	return p, key, made.UnlockKeyId
 }
 
-// I9: killed at any point of a rotation, the key file opens with the old key or the new, and the next start goes on to where nothing is
-// sealed under older keys and the old unlock key opens nothing.
+// I9: killed at any point of a rotation, the key file opens with the old key or the new, and the
+// next start goes on to where nothing is sealed under older keys and the old unlock key opens
+// nothing.
 func TestI9KilledInARotation(t *testing.T) {
 	var points []string
 	for n := 0; n == 0 || n <= len(points); n++ {
@@ -256,7 +269,8 @@ func TestI9KilledInARotation(t *testing.T) {
 					t.Fatalf("%d points %q, want one %q", len(points), points, want)
 				}
 			}
-			poll(t, "the process has killed itself, or come to the end", func() bool { // a renewal may take a point more or less
+			// a renewal may take a point more or less
+			poll(t, "the process has killed itself, or come to the end", func() bool {
 				select {
 				case <-ended:
 					return true
@@ -282,7 +296,8 @@ func TestI9KilledInARotation(t *testing.T) {
 			if err := p.unlock(right); err != nil {
 				t.Fatal(err)
 			}
-			if err != nil && !p.isRotated(newID) { // killed before it was committed, as the manager wrote something else: asked for again
+			// killed before it was committed, as the manager wrote something else: asked for again
+			if err != nil && !p.isRotated(newID) {
 				must[*api.ChangeReply](t)(p.ctl.RotateUnlockKey(t.Context(), &api.RotateUnlockKeyRequest{UnlockRecipient: to}))
 			}
 			p.awaitLock(newID, 2)
@@ -298,7 +313,8 @@ func TestI9KilledInARotation(t *testing.T) {
 	}
 }
 
-// closedTo wants the disk to say nothing to who has the old unlock key and all that it opened before.
+// closedTo wants the disk to say nothing to who has the old unlock key and all that it opened
+// before.
 func (p *place) closedTo(t *testing.T, old autolock.UnlockKey, before autolock.Identity, now autolock.UnlockKey) {
 	t.Helper()
 	if _, err := p.read(old); warden.CodeOf(err) != warden.CodeWrongUnlock {
@@ -325,7 +341,8 @@ func (p *place) closedTo(t *testing.T, old autolock.UnlockKey, before autolock.I
 	log.Close()
 }
 
-// Autolock on, off and on again on a running manager, and many rotations at once: what the file is sealed under is what the cluster says last.
+// Autolock on, off and on again on a running manager, and many rotations at once: what the file is
+// sealed under is what the cluster says last.
 func TestLockFollowsALiveCluster(t *testing.T) {
 	p := newPlace(t)
 	p.start()
@@ -354,7 +371,8 @@ func TestLockFollowsALiveCluster(t *testing.T) {
 	}
 }
 
-// A disk that is full in the middle leaves the old file and says so; the rotation goes on when there is room again.
+// A disk that is full in the middle leaves the old file and says so; the rotation goes on when
+// there is room again.
 func TestRotationOnAFullDisk(t *testing.T) {
 	p := newPlace(t)
 	p.start()
@@ -381,8 +399,9 @@ func TestRotationOnAFullDisk(t *testing.T) {
 	poll(t, "the trouble is over", func() bool { return p.info().Message == "" })
 }
 
-// A renewal may bring a newer lock than the replica's record has as yet: what it sealed is not sealed back, here even into the clear,
-// unless the replica has caught up since and still says otherwise.
+// A renewal may bring a newer lock than the replica's record has as yet: what it sealed is not
+// sealed back, here even into the clear, unless the replica has caught up since and still says
+// otherwise.
 func TestRenewalAheadOfTheReplica(t *testing.T) {
 	p := newPlace(t)
 	p.start()
@@ -428,7 +447,8 @@ func TestRenewalAheadOfTheReplica(t *testing.T) {
 	})
 }
 
-// Where an unlocked manager fails to start after its key file was sealed to another key, as a peer said, the other key is asked for.
+// Where an unlocked manager fails to start after its key file was sealed to another key, as a peer
+// said, the other key is asked for.
 func TestUnlockOfAFileThatWasSealedMeanwhile(t *testing.T) {
 	p, old, oldID := newAutolocked(t)
 	p.start()

@@ -8,18 +8,20 @@ import (
 	"warden/agent"
 )
 
-// Network connects the tasks of the node. The client of the network process implements it (package network/plane).
+// Network connects the tasks of the node. The client of the network process implements it (package
+// network/plane).
 type Network interface {
 	agent.Network
-	// Remove removes all changes to the network of this host, and ends the network process.
+	// Remove undoes all changes to the network of this host, and ends the network process.
 	Remove(ctx context.Context) error
 }
 
 // removeTime is how long the removal of a node's network may take.
 const removeTime = time.Minute
 
-// startNetwork starts the client of the network process, unless there is one. Without it, the node takes no tasks that need a network. d.op is held, or
-// the socket is not served yet.
+// startNetwork starts the client of the network process, unless the client is running already. If
+// that fails, the node accepts no tasks that need a network. The caller holds d.op, unless the
+// socket is not served yet.
 func (d *Daemon) startNetwork() {
 	d.mu.Lock()
 	there := d.network != nil
@@ -37,8 +39,8 @@ func (d *Daemon) startNetwork() {
 	d.set(func() { d.network, d.leaveNetwork = n, cancel })
 }
 
-// networkSocket is in the state directory for as long as a network process runs, and after one
-// was killed.
+// networkSocket exists in the state directory while a network process runs. It stays behind if the
+// process is killed.
 const networkSocket = "network/socket"
 
 // removeOrphanedNetwork removes the network of a node that has lost its identity. The network's
@@ -50,8 +52,9 @@ func (d *Daemon) removeOrphanedNetwork() {
 	}
 }
 
-// endNetwork ends the client of the network process. With remove, it also removes the network of this host; otherwise all of it stays. d.op is held,
-// and the agent has ended.
+// endNetwork stops the client of the network process. If remove is set, it also removes Warden's
+// network from this host. Otherwise the network keeps working. The caller holds d.op and has
+// stopped the agent.
 func (d *Daemon) endNetwork(remove bool) {
 	d.mu.Lock()
 	n, leave := d.network, d.leaveNetwork

@@ -58,7 +58,8 @@ func (w *wires) Remove(context.Context) error {
 	return nil
 }
 
-// The network is there for as long as the node belongs to a cluster, outlives the daemon, and goes with the membership.
+// The network is there for as long as the node belongs to a cluster, outlives the daemon, and goes
+// with the membership.
 func TestNetworkLivesWithTheMembership(t *testing.T) {
 	first, worker := newPlace(t), newPlace(t)
 	var own, its wires
@@ -96,6 +97,7 @@ func TestNetworkOfALockedManager(t *testing.T) {
 	_, to := p.newKey()
 	must[*api.InitReply](t)(p.local.Init(t.Context(), &api.InitRequest{Advertise: p.cfg.Listen, Autolock: true, UnlockRecipient: to}))
 	p.stop()
+	await(t, "the client to end", func() bool { return w.all() == "start end" })
 	p.start()
 	if state := p.info().State; state != StateLocked {
 		t.Fatalf("the daemon is %s, want it locked", state)

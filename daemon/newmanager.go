@@ -18,8 +18,9 @@ func markNewManager(dir string) error {
 	return durable.WriteFile(filepath.Join(dir, newManagerFile), nil, 0o600)
 }
 
-// unmarkNewManager notes that the log under this sealer exists. The mark stays if the node was
-// demoted meanwhile: a later promotion may have written the mark again.
+// unmarkNewManager deletes newManagerFile once the manager that uses the sealer s has a log. The
+// file stays if the node was demoted meanwhile, because a later promotion may have written it
+// again.
 func (i *identity) unmarkNewManager(s *autolock.Sealer) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()

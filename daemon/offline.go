@@ -19,15 +19,15 @@ import (
 	"warden/internal/durable"
 )
 
-// offlineLook is how often it is looked at the latest how long no manager was heard: timers stand still while the host sleeps, and its clock
-// does not.
+// offlineLook is the longest interval between two checks of the offline limit. A single long timer
+// would fire too late, because timers stop while the host is suspended.
 const offlineLook = 10 * time.Second
 
-// instant is a moment by the clocks of the host.
+// instant is a point in time, as read from the host's clocks.
 type instant struct {
-	Boot string        // ID of this run of the kernel
-	Up   time.Duration // since its start, with the time that the host slept
-	Wall time.Time     // it may be set, and counts only where the kernel was started anew
+	Boot string        // the kernel's boot ID
+	Up   time.Duration // time since boot, including time spent suspended
+	Wall time.Time     // used only across reboots, because the wall clock can be set
 }
 
 var bootID = sync.OnceValue(func() string {
@@ -35,14 +35,16 @@ var bootID = sync.OnceValue(func() string {
 	return strings.TrimSpace(string(b))
 })
 
-// hostClock reads the clocks. CLOCK_BOOTTIME goes on while the host sleeps; CLOCK_MONOTONIC, which Go's own times and timers follow, does not.
+// hostClock returns the current instant. It reads CLOCK_BOOTTIME, which keeps counting while the
+// host is suspended. Go's times and timers use CLOCK_MONOTONIC, which does not.
 func hostClock() instant {
 	var up unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &up) // every kernel that Warden runs on has it
+	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &up) // Every supported kernel has this clock.
 	return instant{bootID(), time.Duration(up.Nano()), time.Now().UTC().Round(0)}
 }
 
-// since returns the time from then to i. After a restart of the kernel it is the longer of its own time and what the wall clock says.
+// since returns the time that has passed between then and i. If the host has rebooted in between,
+// it returns the uptime or the difference of the wall clocks, whichever is longer.
 func (i instant) since(then instant) time.Duration {
 	if i.Boot == then.Boot {
 		return i.Up - then.Up
@@ -50,11 +52,15 @@ func (i instant) since(then instant) time.Duration {
 	return max(i.Up, i.Wall.Sub(then.Wall))
 }
 
-// absence is what the file holds.
+// absence is the content of offlineFile.
 type absence struct {
-	Limit time.Duration // in nanoseconds; 0: none
-	Heard instant       // when a manager was last heard
-	Cut   time.Time     `json:",omitzero"` // when the tasks had to end; zero: they go on
+	// Limit is how long tasks may run without contact with a manager, in nanoseconds. 0 means no
+	// limit.
+	Limit time.Duration
+	// Heard is the time of the last contact with a manager.
+	Heard instant
+	// Cut is when the limit ran out and the tasks had to end. It is zero while they may run.
+	Cut time.Time `json:",omitzero"`
 }
 
 // offline implements agent.Offline.
@@ -68,15 +74,15 @@ type offline struct {
 	mu      sync.Mutex // guards what follows; never held across I/O
 	absence absence
 	saved   absence
-	cut     *agent.Cut    // nil: a manager was heard, or there is time left
-	changed chan struct{} // closed and replaced when Await has to look again
+	cut     *agent.Cut    // nil unless the limit has run out since the last contact
+	changed chan struct{} // closed and replaced to wake Await
 }
 
 func (d *Daemon) openOffline() *offline {
 	return newOffline(d.dir.file(offlineFile), hostClock, d.logger)
 }
 
-// newOffline takes over what an earlier daemon has left at path.
+// newOffline restores the state that an earlier daemon stored at path.
 func newOffline(path string, clock func() instant, logger *slog.Logger) *offline {
 	o := &offline{path: path, clock: clock, logger: logger, changed: make(chan struct{})}
 	b, err := os.ReadFile(path)
@@ -94,7 +100,7 @@ func newOffline(path string, clock func() instant, logger *slog.Logger) *offline
 	return o
 }
 
-// Heard notes a word of a manager.
+// Heard records a contact with a manager.
 func (o *offline) Heard() {
 	now := o.clock()
 	o.mu.Lock()
@@ -106,7 +112,7 @@ func (o *offline) Heard() {
 	}
 }
 
-// SetLimit takes over the limit of the zone.
+// SetLimit sets the offline limit, which comes from the node's zone.
 func (o *offline) SetLimit(limit time.Duration) {
 	now := o.clock()
 	o.mu.Lock()
@@ -122,13 +128,15 @@ func (o *offline) SetLimit(limit time.Duration) {
 	}
 }
 
-// wake has Await look again. Called with mu held.
+// wake makes Await check the limit again. The caller holds mu.
 func (o *offline) wake() {
 	close(o.changed)
 	o.changed = make(chan struct{})
 }
 
-// Await returns the next cut after last. Meanwhile it keeps the file up to date, so that a daemon that dies loses a tenth of the limit at most.
+// Await waits until the offline limit runs out, and returns a Cut other than last. It returns nil
+// when ctx ends. While it waits it keeps the file up to date, so that the stored time of the last
+// contact is behind by at most a tenth of the limit.
 func (o *offline) Await(ctx context.Context, last *agent.Cut) *agent.Cut {
 	for {
 		now := o.clock()
@@ -142,12 +150,13 @@ func (o *offline) Await(ctx context.Context, last *agent.Cut) *agent.Cut {
 		behind := !o.absence.Cut.Equal(o.saved.Cut) || o.absence.Heard.since(o.saved.Heard) >= limit/10
 		o.mu.Unlock()
 		if cut != nil && cut != last {
-			return cut // before it is stored: a disk that hangs must not keep tasks running
+			// Return before saving, so that a hanging disk cannot keep tasks running.
+			return cut
 		}
 		if limit > 0 && behind {
 			o.save()
 		}
-		var look <-chan time.Time // without a limit, only a new one matters
+		var look <-chan time.Time // Without a limit, no polling is needed.
 		if limit > 0 {
 			wait := min(limit/10, offlineLook)
 			if left > 0 {
@@ -164,7 +173,7 @@ func (o *offline) Await(ctx context.Context, last *agent.Cut) *agent.Cut {
 	}
 }
 
-// save writes the file; without a limit there is none.
+// save writes the file if its content has changed. Without a limit, it deletes the file.
 func (o *offline) save() {
 	o.writing.Lock()
 	defer o.writing.Unlock()
@@ -191,7 +200,8 @@ func (o *offline) save() {
 	o.mu.Unlock()
 }
 
-// guardTasks ends the tasks of a locked manager once it is cut off for too long. They have no agent before, so that nothing else happens to them.
+// guardTasks ends the tasks of a locked manager when the offline limit runs out. It starts an agent
+// only at that moment, so that nothing touches the tasks before.
 func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -202,7 +212,8 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	offline := d.openOffline()
 	a := agent.New(agent.Config{
 		NodeID: kf.NodeID, ClusterID: kf.ClusterID, Executor: d.cfg.Executor, Network: network, Offline: offline, Logger: d.logger.With("part", "agent"),
-		Dial: func(ctx context.Context, _ string) (net.Conn, string, error) { // it has no key to do so
+		// A locked manager has no key to dial with.
+		Dial: func(ctx context.Context, _ string) (net.Conn, string, error) {
 			<-ctx.Done()
 			return nil, "", ctx.Err()
 		},

@@ -62,7 +62,8 @@ func ends(t *testing.T, what string, got <-chan *agent.Cut) *agent.Cut {
 	}
 }
 
-// TestOffline: the time without a manager counts by a clock that nobody sets and that goes on while the host sleeps, over restarts of the daemon.
+// TestOffline: the time without a manager counts by a clock that nobody sets and that goes on while
+// the host sleeps, over restarts of the daemon.
 func TestOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "offline.json")
@@ -158,7 +159,8 @@ func TestOfflineOverABoot(t *testing.T) {
 	}
 }
 
-// TestHostClock: it is the clock that goes on while the host sleeps, which is never behind the one that does not.
+// TestHostClock: it is the clock that goes on while the host sleeps, which is never behind the one
+// that does not.
 func TestHostClock(t *testing.T) {
 	var awake unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &awake); err != nil {
@@ -170,7 +172,8 @@ func TestHostClock(t *testing.T) {
 	}
 }
 
-// TestOfflineDamaged: a file that cannot be read does not keep the node from starting, or its tasks from running.
+// TestOfflineDamaged: a file that cannot be read does not keep the node from starting, or its tasks
+// from running.
 func TestOfflineDamaged(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "offline.json")
 	if err := os.WriteFile(path, []byte(`{"Limit": 5, "Heard": `), 0o600); err != nil {

@@ -12,10 +12,11 @@ import (
 	"warden/metrics"
 )
 
-// lists is where revocation lists are for.
+// lists describes the HTTP endpoint that serves revocation lists.
 var lists = plainhttp.Purpose{Name: "revocation lists", Flag: "--crl", Shows: "the serial numbers of the certificates of removed nodes"}
 
-// showOutside serves what the configuration has shown to programs outside the cluster, until stop is called. Errors: CodeUsage, CodeUnavailable.
+// showOutside serves metrics and revocation lists to programs outside the cluster, at the
+// configured addresses, until stop is called. Errors: CodeUsage, CodeUnavailable.
 func (d *Daemon) showOutside(ctx context.Context) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
@@ -46,10 +47,11 @@ func (d *Daemon) showOutside(ctx context.Context) (stop func(), err error) {
 	return stop, nil
 }
 
-// listAge is how old a revocation list may be that is served again.
+// listAge is how long a revocation list is cached.
 const listAge = 10 * time.Second
 
-// revocationLists answers GET /issuing.crl and GET /root.crl in DER. Only a manager that is unlocked can.
+// revocationLists returns the handler for GET /issuing.crl and GET /root.crl, which serves the
+// lists in DER. The requests succeed only on an unlocked manager.
 func (d *Daemon) revocationLists() http.Handler {
 	mux := http.NewServeMux()
 	for path, root := range map[string]bool{"GET /issuing.crl": false, "GET /root.crl": true} {
@@ -67,20 +69,21 @@ func (d *Daemon) revocationLists() http.Handler {
 	return mux
 }
 
-// revocationList is the last list that was served.
+// revocationList caches one revocation list.
 type revocationList struct {
 	d    *Daemon
 	root bool
 
-	mu     sync.Mutex // guards the rest, and is held while a list is made: others wait for it
+	mu     sync.Mutex // guards the fields below; held while a list is signed
 	der    []byte
 	err    error
 	made   time.Time
-	denied []byte // the sealed URI of an HSM that has refused its PIN
+	denied []byte // sealed URI of the HSM that has rejected its PIN, if any
 }
 
-// get returns the list, made anew where it is older than listAge. Anybody can ask, so the failure of an HSM lasts as long, and a PIN that it has refused is not
-// tried again: that would lock the HSM.
+// get returns the list, and signs a new one if the cached list is older than listAge. Anybody can
+// request the list, so a failure of the HSM is cached for listAge too. A PIN that the HSM has
+// rejected is never retried, because retries would lock the HSM.
 func (l *revocationList) get() ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,7 +101,7 @@ func (l *revocationList) get() ([]byte, error) {
 		return nil, l.err
 	}
 	der, err := m.Keys().RevocationList(l.d.ctx, l.root)
-	if err != nil && (!l.root || len(uri) == 0) { // no HSM was asked
+	if err != nil && (!l.root || len(uri) == 0) { // No HSM was involved, so do not cache the error.
 		return nil, err
 	}
 	if l.der, l.err, l.made = der, nil, time.Now(); err != nil {

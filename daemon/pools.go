@@ -5,16 +5,21 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"warden/internal/netdump"
 )
 
-// usualPools has the address pools for a cluster whose operator names none. It gets the first pool that overlaps no route of the first manager.
-// store must accept each of them.
+// usualPools lists the default address pools. If the operator names no pool, the cluster gets the
+// first of these that overlaps no route of the first manager. Package store must accept each of
+// them.
 var usualPools = []string{"10.192.0.0/12", "10.64.0.0/12", "10.128.0.0/12", "198.18.0.0/15"}
 
-// widestRoute is the shortest prefix length of the routes that count. Shorter ones are parts of a default route.
+// widestRoute is the shortest prefix length that freePool considers. Routes with shorter prefixes
+// are parts of a default route.
 const widestRoute = 8
 
-// poolsFor returns the pools that the operator asks for, or else one that is free on this host. It returns nil if none is free; then store chooses.
+// poolsFor returns the pools that the operator asked for, or else a default pool that is free on
+// this host. If none is free, it returns nil, and package store chooses a pool.
 func poolsFor(asked []string) []string {
 	if len(asked) > 0 {
 		return asked
@@ -25,7 +30,8 @@ func poolsFor(asked []string) []string {
 	return nil
 }
 
-// freePool returns the first of the pools that overlaps none of the routes; "" if there is none. Pure.
+// freePool returns the first of the pools that overlaps none of the routes; "" if there is none.
+// Pure.
 func freePool(pools []string, routes []netip.Prefix) string {
 next:
 	for _, text := range pools {
@@ -40,9 +46,12 @@ next:
 	return ""
 }
 
-// routes returns the destinations of the IPv4 routes in all tables of this host, or nil if they cannot be read.
+// routes returns the destinations of the IPv4 routes in all tables of this host, or nil if they
+// cannot be read.
 func routes() (all []netip.Prefix) {
-	found, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+	found, err := netdump.Whole(func() ([]netlink.Route, error) {
+		return netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+	})
 	if err != nil {
 		return nil
 	}

@@ -15,27 +15,34 @@ import (
 	"warden/manager"
 )
 
-// Recovery is what `warden recover` is told.
+// Recovery holds the settings of `warden recover`.
 type Recovery struct {
-	StateDir  string
-	DryRun    bool                                                             // look, and change nothing
-	UnlockKey func(ctx context.Context, keyID string) (sensitive.Bytes, error) // asked where the manager is locked
+	StateDir string
+	// DryRun makes Recover report what it would do, and change nothing.
+	DryRun bool
+	// UnlockKey is called for the unlock key if the manager is locked.
+	UnlockKey func(ctx context.Context, keyID string) (sensitive.Bytes, error)
 	Logger    *slog.Logger
 }
 
-// Recovered is what it found and did.
+// Recovered describes what a recovery found and did.
 type Recovered = manager.Recovered
 
 // errDryRun ends a recovery before it changes anything.
 var errDryRun = errors.New("this is a dry run")
 
-// Recover makes the stopped manager in the state directory the only one of its cluster. See manager.Recover. Errors: CodeInUse where its
-// daemon runs, or another manager; CodeUninitialized and CodeNotManager where there is no manager; those of the key file and of the state.
+// Recover makes the stopped manager in the state directory the only manager of its cluster. See
+// manager.Recover.
+//
+// It returns CodeInUse if this manager's daemon or another manager is running, and
+// CodeUninitialized or CodeNotManager if the directory does not belong to a manager. It also fails
+// if the key file or the state cannot be read.
 func Recover(ctx context.Context, r Recovery) (Recovered, error) {
 	const op = "recovering the cluster"
 	var none Recovered
 	path := filepath.Join(r.StateDir, keyFile)
-	kf, err := autolock.ReadKeyFile(path) // before the lock, whose file would be made in a place that is none
+	// Read the key file before locking, so that no lock file is created in a wrong directory.
+	kf, err := autolock.ReadKeyFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return none, warden.Hint(warden.Errorf(warden.CodeUninitialized, op, "%s belongs to no cluster", r.StateDir), "name the manager's state directory with --state-dir")
 	}
@@ -51,7 +58,8 @@ func Recover(ctx context.Context, r Recovery) (Recovered, error) {
 		return none, warden.Wrap(op, err)
 	}
 	defer unlock()
-	if kf, err = autolock.ReadKeyFile(path); err != nil { // the daemon may have written it until now
+	// Read the file again, because the daemon may have changed it before the lock was taken.
+	if kf, err = autolock.ReadKeyFile(path); err != nil {
 		return none, err
 	}
 	if err := dir.checkLog(); err != nil {
@@ -72,7 +80,8 @@ func Recover(ctx context.Context, r Recovery) (Recovered, error) {
 		if r.DryRun {
 			return errDryRun
 		}
-		// First: of the old managers the next start must not ask even one how to seal its keys.
+		// Replace the list of managers before the state changes, so that the next start never asks
+		// a removed manager how to seal its keys.
 		return writeManagers(r.StateDir, &api.ManagerList{Index: found.Index, Managers: []*api.ManagerInfo{found.Self}})
 	})
 	if errors.Is(err, errDryRun) {
@@ -81,7 +90,7 @@ func Recover(ctx context.Context, r Recovery) (Recovered, error) {
 	return done, warden.Wrap(op, dir.advise(err))
 }
 
-// open returns what the key file holds.
+// open returns the identity in the key file, and asks for the unlock key if the file is locked.
 func (r Recovery) open(ctx context.Context, kf *autolock.KeyFile) (autolock.Identity, error) {
 	if !kf.Locked {
 		return kf.Identity()

@@ -15,8 +15,8 @@ import (
 	"warden/ca"
 )
 
-// greetingMax is how long a node waits for the first byte of a manager. A manager that refuses
-// the node may first catch up with the leader for a second.
+// greetingMax is how long a node waits for the first byte from a manager. Before a manager refuses
+// a node, it may spend a second catching up with the leader.
 const greetingMax = 3 * time.Second
 
 // refusal is the error for a manager that has proved its identity and then closed the connection.
@@ -43,9 +43,10 @@ type greeted struct {
 
 func (c greeted) Read(p []byte) (int, error) { return c.from.Read(p) }
 
-// awaitGreeting returns the connection once the manager has let this node in. In TLS 1.3 a client
-// learns of a refusal only from its first read. If the manager sends nothing for greetingMax, the
-// connection is returned, too. Errors: a refusal; conn is closed then.
+// awaitGreeting waits until the manager has accepted this node, and returns the connection. It
+// reads one byte ahead, because a TLS 1.3 client learns of a refusal only from its first read. If
+// the manager sends nothing for greetingMax, the connection counts as accepted. After a refusal,
+// awaitGreeting closes conn and returns an error that wraps the refusal.
 func awaitGreeting(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, greetingMax)
 	interrupted := make(chan struct{})
@@ -68,11 +69,11 @@ func isAlert(err error) bool {
 	return ok && op.Op == "remote error"
 }
 
-// attempts remembers how this node's last attempts to open a session ended. Its zero value is
-// ready. Safe for concurrent use.
+// attempts remembers how this node's last attempts to open a session ended. The zero value is ready
+// to use. Safe for concurrent use.
 type attempts struct {
 	mu       sync.Mutex // guards the rest
-	failures []error    // of the last attempt, one for each manager that was dialled
+	failures []error    // one for each manager that the last attempt dialled
 	refusals int        // consecutive attempts that ended in a refusal
 }
 

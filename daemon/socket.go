@@ -20,16 +20,17 @@ import (
 	"warden/policy"
 )
 
-// socketGroup is the group whose members may use the local socket, where it exists.
+// socketGroup is the group whose members may use the local socket, if the host has such a group.
 const socketGroup = "warden"
 
-// socketWindow is how much a caller may send ahead of what is read.
+// socketWindow is gRPC's flow-control window for one stream on the local socket, in bytes.
 const socketWindow = 1 << 20
 
-// groupHint is what the daemon says where there is no such group.
+// groupHint is the hint that the daemon logs if socketGroup does not exist.
 const groupHint = "to let other users use it, run `groupadd --system " + socketGroup + "` and `usermod -aG " + socketGroup + " USER`, and restart the daemon"
 
-// listenSocket opens the local socket, 0660, of socketGroup. A socket that nobody answers at is replaced.
+// listenSocket opens the local socket with mode 0660 and the group socketGroup. It replaces a stale
+// socket that no process listens on.
 func listenSocket(path string, logger *slog.Logger) (net.Listener, error) {
 	op := "opening the socket " + path
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -39,7 +40,9 @@ func listenSocket(path string, logger *slog.Logger) (net.Listener, error) {
 		c.Close()
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "another daemon uses it"), "stop it, or choose another with --socket")
 	} else if fi, serr := os.Lstat(path); serr == nil && errors.Is(err, unix.ECONNREFUSED) && fi.Mode().Type() == os.ModeSocket {
-		os.Remove(path) // any other file gives that error, too, and is not ours to remove
+		// The file type is checked because dialling any other file also gives ECONNREFUSED, and
+		// such a file must stay.
+		os.Remove(path)
 	}
 	old := unix.Umask(0o117)
 	l, err := net.Listen("unix", path)
@@ -53,12 +56,13 @@ func listenSocket(path string, logger *slog.Logger) (net.Listener, error) {
 		return l, nil
 	}
 	if gid, err := strconv.Atoi(g.Gid); err == nil {
-		os.Chown(path, -1, gid) // only who may open the socket depends on it: root alone where it fails
+		os.Chown(path, -1, gid) // If this fails, only root can open the socket.
 	}
 	return l, nil
 }
 
-// peerCredentials are gRPC transport credentials for a Unix socket: the kernel says who calls (SO_PEERCRED).
+// peerCredentials are gRPC transport credentials for a Unix socket. They get the caller's user ID
+// from the kernel (SO_PEERCRED).
 type peerCredentials struct{}
 
 type socketCaller struct {
@@ -98,7 +102,7 @@ func (peerCredentials) Info() credentials.ProtocolInfo {
 func (p peerCredentials) Clone() credentials.TransportCredentials { return p }
 func (peerCredentials) OverrideServerName(string) error           { return nil }
 
-// actorOf names the caller of a call on the local socket.
+// actorOf identifies the user who made a call on the local socket.
 func (d *Daemon) actorOf(ctx context.Context) (*api.Actor, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -118,11 +122,14 @@ func (d *Daemon) actorOf(ctx context.Context) (*api.Actor, error) {
 	return a, nil
 }
 
-// socketServer serves Local, and Control by whatever manager runs at the time of the call.
+// socketServer returns a gRPC server for the services Local and Control. Each Control call goes to
+// the manager that runs at the time of the call.
 func (d *Daemon) socketServer() *grpc.Server {
 	s := grpc.NewServer(grpc.Creds(peerCredentials{}), grpc.MaxRecvMsgSize(warden.MessageMax), grpc.MaxSendMsgSize(warden.MessageMax),
-		grpc.StaticStreamWindowSize(socketWindow), grpc.StaticConnWindowSize(2*socketWindow), // else each call brings a ping, to measure the bandwidth
-		grpc.NumStreamWorkers(2), // their stacks stay grown; further calls get goroutines of their own
+		// With dynamic windows, gRPC would send a ping for each call to measure the bandwidth.
+		grpc.StaticStreamWindowSize(socketWindow), grpc.StaticConnWindowSize(2*socketWindow),
+		// Workers reuse their grown stacks. Further concurrent calls get their own goroutines.
+		grpc.NumStreamWorkers(2),
 		grpc.UnaryInterceptor(d.decide))
 	api.RegisterLocalServer(s, &local{d: d})
 	desc := api.Control_ServiceDesc
@@ -152,7 +159,8 @@ func (d *Daemon) socketServer() *grpc.Server {
 	return s
 }
 
-// decide asks the policy for the calls of Local. Those of Control are decided by package control.
+// decide is the interceptor that authorises calls of the Local service with package policy. Package
+// control authorises the calls of Control.
 func (d *Daemon) decide(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	a, err := d.actorOf(ctx)
 	if err == nil {

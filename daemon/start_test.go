@@ -2,9 +2,14 @@ package daemon
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"log/slog"
+	"os"
 	"sync"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"warden/api"
 )
@@ -25,6 +30,14 @@ func (p *page) Write(b []byte) (int, error) {
 func TestHealthyStart(t *testing.T) {
 	p, warnings := newPlace(t), &page{}
 	p.cfg.Logger = slog.New(slog.NewTextHandler(warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	// Raft rightly warns if the disk needs half a second to store a vote. So the state is kept in
+	// memory, provided that the test may mount.
+	if err := os.MkdirAll(p.cfg.StateDir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if unix.Mount("disk", p.cfg.StateDir, "tmpfs", 0, "size=64m,mode=0700") == nil {
+		t.Cleanup(func() { unix.Unmount(p.cfg.StateDir, unix.MNT_DETACH) })
+	}
 	p.start()
 	id := must[*api.InitReply](t)(p.local.Init(t.Context(), &api.InitRequest{Advertise: p.cfg.Listen})).NodeId
 	for range 2 {
@@ -42,5 +55,21 @@ func TestHealthyStart(t *testing.T) {
 	}
 	if text := warnings.text.String(); text != "" {
 		t.Errorf("the log has warnings:\n%s", text)
+	}
+}
+
+// Init stores the list of managers before it starts the agent, which dials at once. The test reads
+// the list in Config.Network, because the daemon calls that function just before the agent starts.
+func TestInitStoresManagersBeforeAgentStarts(t *testing.T) {
+	p, stored := newPlace(t), make(chan *api.ManagerList, 1)
+	p.cfg.Network = func(context.Context) (Network, error) {
+		l, _ := readManagers(p.cfg.StateDir) // The list is empty after an error.
+		stored <- l
+		return nil, errors.New("this test has no network")
+	}
+	p.start()
+	id := must[*api.InitReply](t)(p.local.Init(t.Context(), &api.InitRequest{Advertise: p.cfg.Listen})).NodeId
+	if l := <-stored; infoOf(l, id).GetAddress() != p.cfg.Listen {
+		t.Errorf("managers before the agent starts = {%v}, want %s at %s", l, id, p.cfg.Listen)
 	}
 }

@@ -19,14 +19,15 @@ import (
 	"warden/internal/durable"
 )
 
-// stateDir removes what a node has kept, and nothing that may still be somebody's. The files of the identity are written by type
-// identity, those below raftDir by the manager. Callers hold Daemon.op, or do not serve the socket yet.
+// stateDir is the node's state directory. Its methods delete the node's files, but never files that
+// may still be needed. The type identity writes the files below identityDir, and the manager writes
+// those below raftDir. Callers hold Daemon.op, unless the socket is not served yet.
 type stateDir struct {
 	path   string
 	logger *slog.Logger
 }
 
-// file returns the path of a file in it.
+// file returns the path of a file in the state directory.
 func (s stateDir) file(name string) string { return filepath.Join(s.path, name) }
 
 // removeState removes the replicated state.
@@ -40,8 +41,9 @@ func (s stateDir) removeManagerFiles() error {
 	return errors.Join(s.removeState(), durable.RemoveAll(s.file(newManagerFile)))
 }
 
-// wipe removes everything that belongs to a cluster: the key file first and for good, without which the rest is nobody's. The other
-// way round a crash could leave a node that knows its key and no manager, and never hears that it was evicted.
+// wipe removes the node's identity, its replicated state and its tasks. It durably removes the key
+// file first, which invalidates everything else. In the opposite order, a crash could leave a node
+// that has a key but knows no manager, and so never learns of its eviction.
 func (s stateDir) wipe(runs executor.Executor) error {
 	if err := s.mark(); err != nil {
 		return err
@@ -68,7 +70,8 @@ func (s stateDir) wipe(runs executor.Executor) error {
 	return s.unmark()
 }
 
-// mark records on disk that an init, a leave or an eviction is under way: if the key file is missing, the other files may be deleted.
+// mark records on disk that an init, a leave or an eviction is under way: if the key file is
+// missing, the other files may be deleted.
 func (s stateDir) mark() error {
 	return durable.WriteFile(s.file(unfinishedFile), nil, 0o600)
 }
@@ -77,7 +80,7 @@ func (s stateDir) unmark() error {
 	return durable.RemoveAll(s.file(unfinishedFile))
 }
 
-// holdsTasks reports whether there is a task in dir, or in a folder below it that an executor has for itself.
+// holdsTasks reports whether a task exists in dir or in an executor's subfolder of dir.
 func holdsTasks(dir string) (bool, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -90,7 +93,8 @@ func holdsTasks(dir string) (bool, error) {
 		if warden.ValidID(e.Name()) {
 			return true, nil
 		}
-		if !e.IsDir() || strings.HasPrefix(e.Name(), ".") { // such as that of the volumes, whose names are anything
+		// Skip hidden folders such as .volumes, because a volume's name may look like a task ID.
+		if !e.IsDir() || strings.HasPrefix(e.Name(), ".") {
 			continue
 		}
 		below, berr := os.ReadDir(filepath.Join(dir, e.Name()))
@@ -104,7 +108,7 @@ func holdsTasks(dir string) (bool, error) {
 	return false, nil
 }
 
-// lockDir keeps a second daemon from the same state directory.
+// lockDir locks the file at path, so that a second daemon cannot use the same state directory.
 func lockDir(path string) (unlock func(), err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -117,14 +121,15 @@ func lockDir(path string) (unlock func(), err error) {
 	return func() { f.Close() }, nil
 }
 
-// room is how much a state directory must take before a join: a manager's first state needs about that.
+// room is the free space in bytes that the state directory needs before a join. A manager's initial
+// state has about this size.
 const room = 1 << 20
 
-// reserve keeps room on the disk until free is called.
+// reserve occupies room bytes on the disk until free is called.
 func (s stateDir) reserve() (free func(), err error) {
 	path := s.file(roomFile)
 	b := make([]byte, room)
-	secure.Read(b) // so that no file system packs it
+	secure.Read(b) // Random data cannot be compressed by the file system.
 	free = func() {
 		if err := durable.RemoveAll(path); err != nil {
 			s.logger.Warn("failed to remove the file that reserved disk space for a join", "path", path, "error", err)

@@ -15,8 +15,8 @@ import (
 	"warden/manager"
 )
 
-// troubles returns what keeps this node from working, as far as the node itself can tell. Each
-// trouble has a hint, and a cause comes before its effects.
+// troubles returns the problems that keep this node from working, as far as the node can detect
+// them. Each error has a hint. Causes are listed before their effects.
 func (d *Daemon) troubles() []error {
 	d.mu.Lock()
 	i, m, a, k := d.identity, d.manager, d.agent, d.keeper
@@ -31,14 +31,18 @@ func (d *Daemon) troubles() []error {
 	}
 	if session, _ := a.Session(); session == "" {
 		connection = d.attempts.refused(leaf, time.Now())
-		if connection == nil && leaf.Role != ca.RoleManager { // A manager's status says more about the other managers.
+		// On a manager, `wardenctl status` explains in more detail why the other managers are
+		// unreachable.
+		if connection == nil && leaf.Role != ca.RoleManager {
 			connection = d.attempts.unreached()
 		}
 	}
 	if k != nil && k.trouble() != "" {
 		lock = warden.Hint(warden.Errorf(warden.CodeInternal, "", "%s", k.trouble()), "remove the cause: the manager then continues by itself")
 	}
-	if m != nil || connection == nil && !a.NeedsApproval() { // Otherwise a worker cannot know whether the CA was replaced.
+	// A worker that is cut off or waits for an approval cannot know whether the CA has been
+	// replaced.
+	if m != nil || connection == nil && !a.NeedsApproval() {
 		expired = expiredCA(i, m, time.Now())
 	}
 	if cannotWrite == nil {
@@ -47,8 +51,8 @@ func (d *Daemon) troubles() []error {
 	return slices.DeleteFunc([]error{cannotWrite, connection, expired, disk, lock}, func(err error) bool { return err == nil })
 }
 
-// obstacle returns the trouble that keeps this manager from leading or from following a leader, or
-// nil. While such a trouble exists, the advice for a lost majority would mislead.
+// obstacle returns the problem that keeps this manager from leading or from following a leader, or
+// nil. While such a problem exists, the usual advice for a lost majority would be misleading.
 func (d *Daemon) obstacle() error {
 	d.mu.Lock()
 	i, m := d.identity, d.manager
@@ -59,7 +63,8 @@ func (d *Daemon) obstacle() error {
 	_, leaf := i.now()
 	now := time.Now()
 	err := cmp.Or(d.dir.cannotWrite(m), d.attempts.refused(leaf, now))
-	if err != nil || m.Store().IsLeader() { // The leader needs no certificate to serve its own socket.
+	// The leader needs no certificate to serve its own socket.
+	if err != nil || m.Store().IsLeader() {
 		return err
 	}
 	if err := expiredCA(i, m, now); err != nil || m.Store().Leader() == "" || !now.After(leaf.NotAfter) {
@@ -69,8 +74,8 @@ func (d *Daemon) obstacle() error {
 		"check this host's clock. If the clock is right, the manager renews its certificate within a minute")
 }
 
-// explain prefixes the error of a call with this manager's obstacle, if the obstacle may have caused
-// the error. The error keeps its code. The argument and the result are gRPC statuses.
+// explain prefixes the error of a call with this manager's obstacle, if the obstacle may have
+// caused the error. The error keeps its code. The argument and the result are gRPC statuses.
 func (d *Daemon) explain(err error) error {
 	failure := api.FromError(err)
 	switch warden.CodeOf(failure) {
@@ -98,7 +103,7 @@ func (s stateDir) cannotWrite(m *manager.Manager) error {
 	return warden.Hint(warden.Wrap(op, err), "check the disk of "+s.path+" and the kernel's log. Then restart the daemon")
 }
 
-// unwritable returns why the file system of the state directory takes no writes, or nil.
+// unwritable returns an error if the file system of the state directory is read-only or full.
 func (s stateDir) unwritable() error {
 	var fs unix.Statfs_t
 	switch {

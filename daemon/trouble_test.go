@@ -14,7 +14,8 @@ import (
 	"warden/ca"
 )
 
-// awaitTrouble waits until the daemon's first trouble has this text, and wants its hint to have hint.
+// awaitTrouble waits until the daemon's first trouble has this text, and wants its hint to have
+// hint.
 func (p *place) awaitTrouble(text, hint string) {
 	p.t.Helper()
 	var first *api.ErrorDetail
@@ -52,7 +53,8 @@ func onSmallDisk(t *testing.T) (p *place, fill, free func()) {
 	return p, func() { os.WriteFile(ballast, make([]byte, 8<<20), 0o600) }, func() { os.Remove(ballast) }
 }
 
-// addLargeSecret asks for a change that fits neither into the journal nor into free pages of the log.
+// addLargeSecret asks for a change that fits neither into the journal nor into free pages of the
+// log.
 func (p *place) addLargeSecret() error {
 	return fails(p.ctl.CreateSecret(p.t.Context(), &api.CreateSecretRequest{Name: "s" + warden.NewID(), Data: make([]byte, 400<<10)}))
 }

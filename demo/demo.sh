@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# The main job in about a minute: three managers and three workers as real processes on loopback, autolock, tokens, a secret
-# on tmpfs in zone pci, refusal in the wrong zone, a new value of the secret, a new unlock key, restart and unlock, eviction
-# with what the node had seen, and a new host in its place. Each step prints the command that a user would type, and its output.
-# On a terminal the cluster stays up until Ctrl-C; otherwise the demo ends by itself. Its last line says that it worked.
+# The main job in about a minute: three managers and three workers as real processes on loopback,
+# autolock, tokens, a secret on tmpfs in zone pci, refusal in the wrong zone, a new value of the
+# secret, a new unlock key, restart and unlock, eviction with what the node had seen, and a new host
+# in its place. Each step prints the command that a user would type, and its output. On a terminal
+# the cluster stays up until Ctrl-C; otherwise the demo ends by itself. Its last line says that it
+# worked.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 BIN=$PWD/bin
@@ -55,7 +57,8 @@ until_ok() {
 ready() { [ "$(ctl "$1" node ls --format '{{.Status}}' | grep -c Ready)" = "$2" ]; }
 voters() { [ "$(ctl "$1" node ls --filter role=manager --format '{{.ManagerStatus}}' | grep -c 'Leader\|Reachable')" = "$2" ]; }
 running() { [ "$(ctl "$1" service ps "$2" --filter desired-state=running --format '{{.CurrentState}}' | grep -c '^Running')" = "$3" ]; }
-# rolled HOST SERVICE: the one task that runs has the newest version of the secret, and the server answers again.
+# rolled HOST SERVICE: the one task that runs has the newest version of the secret, and the server
+# answers again.
 rolled() {
   [ "$(ctl "$1" service ps "$2" --filter desired-state=shutdown -q | wc -l)" -ge 1 ] && running "$1" "$2" 1 || return 1
   ! command -v redis-cli >/dev/null || [ "$(REDISCLI_AUTH=$PASSWORD redis-cli -p "$PORT" ping 2>&1)" = PONG ]

@@ -42,7 +42,8 @@ func TestNeedsApproval(t *testing.T) {
 	}
 }
 
-// TestWaitsForApproval: a node that was off for too long is told that it waits, and is asked for a CSR as soon as it is approved, not before.
+// TestWaitsForApproval: a node that was off for too long is told that it waits, and is asked for a
+// CSR as soon as it is approved, not before.
 func TestWaitsForApproval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)

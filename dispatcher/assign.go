@@ -13,11 +13,11 @@ import (
 	"warden/policy"
 )
 
-// setBytesMax is how many bytes of tasks and secrets one assignment set carries, but for the last item in it, which may go
-// over: the largest possible set stays below warden.MessageMax.
+// setBytesMax limits the bytes of tasks and secrets in one assignment set. The last item may exceed
+// the limit. Even then, a set stays below warden.MessageMax.
 const setBytesMax = 1 << 20
 
-// view is what deciding about a node's assignment reads of the store; *store.View is one.
+// view is the part of *store.View that is needed to compute a node's assignment.
 type view interface {
 	Node(id string) *api.Node
 	Zone(name string) *api.Zone
@@ -26,7 +26,8 @@ type view interface {
 	TasksByNode(id string) []*api.Task
 }
 
-// version names a version of a secret or config. For a node they are the same: values that its tasks get as files.
+// version identifies one version of a secret or config. This package treats both alike, because
+// tasks get both as files.
 type version struct {
 	secretID string
 	number   uint64
@@ -39,7 +40,8 @@ func (v version) compare(w version) int {
 	return cmp.Or(cmp.Compare(v.secretID, w.secretID), cmp.Compare(v.number, w.number))
 }
 
-// assignment is what a node has, or should have: tasks by ID, and the size in bytes of each secret version.
+// assignment is the set of tasks and secrets that a node has or should have. It holds the tasks by
+// ID, and the size in bytes of each secret version.
 type assignment struct {
 	zone    string
 	tasks   map[string]*api.Task
@@ -50,14 +52,19 @@ func newAssignment(zone string) assignment {
 	return assignment{zone: zone, tasks: map[string]*api.Task{}, secrets: map[version]int{}}
 }
 
-// refusal says why a task of the node is not sent to it.
+// refusal records why a task that is placed on a node is not sent to that node.
 type refusal struct{ taskID, reason string }
 
-// wanted returns what the node should have by this view, and the tasks that it should not although they name it (I6).
-// A secret version counts only while a task that has not ended, with desired state running, refers to it. An ended task stays
-// until its record goes, so that its logs can be read, as far as there is room; an orphaned one was given up, and is wiped. broken are versions that
-// could not be opened. A node whose leaf names another zone than its record gets nothing before its leaf is renewed, and
-// one that leaves its zone keeps nothing once its tasks have ended. Pure.
+// wanted returns the assignment that the node should have according to v. It also returns the tasks
+// that are placed on the node but must not be sent to it (I6). broken holds the secret versions
+// that could not be decrypted. Pure.
+//
+// A secret version is included only while a task refers to it that has not ended and whose desired
+// state is running. An ended task stays in the assignment until its record is deleted, if there is
+// room, so that its logs can be read. An orphaned task is left out, so the node wipes it.
+//
+// The assignment is empty while the zone in the node's leaf differs from the zone in its record. It
+// is also empty for a node that is moving to another zone, once its tasks have ended.
 func wanted(v view, nodeID, leafZone string, broken map[version]string) (assignment, []refusal) {
 	node := v.Node(nodeID)
 	want := newAssignment(node.GetZone())
@@ -92,7 +99,8 @@ func wanted(v view, nodeID, leafZone string, broken map[version]string) (assignm
 		want.tasks[task.GetId()] = task
 		maps.Copy(want.secrets, needs)
 	}
-	slices.SortFunc(ended, func(a, b *api.Task) int { // newest first: the node takes only so many
+	// Sort the newest first, because a node accepts only warden.AssignTasksMax tasks.
+	slices.SortFunc(ended, func(a, b *api.Task) int {
 		return cmp.Or(cmp.Compare(b.GetMeta().GetIndex(), a.GetMeta().GetIndex()), cmp.Compare(a.GetId(), b.GetId()))
 	})
 	for _, task := range ended {
@@ -101,7 +109,8 @@ func wanted(v view, nodeID, leafZone string, broken map[version]string) (assignm
 		}
 		if task.GetDesiredState() == api.TaskState_TASK_RUNNING {
 			task = api.Clone(task)
-			task.DesiredState = api.TaskState_TASK_SHUTDOWN // whatever became of it on the node: it is not started again
+			// The node must not start an ended task again, whatever its own state of the task is.
+			task.DesiredState = api.TaskState_TASK_SHUTDOWN
 		}
 		if _, reason := deliverable(v, node, task, known, broken); reason == "" {
 			want.tasks[task.GetId()] = task
@@ -110,13 +119,14 @@ func wanted(v view, nodeID, leafZone string, broken map[version]string) (assignm
 	return want, refused
 }
 
-// deliverable returns the secret versions that the task needs on the node, or why the node must not get the task.
+// deliverable returns the secret versions that the task needs on the node, or why the node must not
+// get the task.
 func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool, broken map[version]string) (map[version]int, string) {
 	if d := policy.TaskMayRun(task.GetSpec().GetZone(), node.GetZone(), known); !d.Allow {
 		return nil, d.Reason
 	}
 	if task.GetDesiredState() != api.TaskState_TASK_RUNNING {
-		return nil, "" // it is only told to stop
+		return nil, "" // A task that must stop needs no secrets.
 	}
 	needs := map[version]int{}
 	for _, ref := range task.GetSpec().Files() {
@@ -137,18 +147,21 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 		ver := version{ref.GetSecretId(), ref.GetVersion()}
 		secret, record := v.File(ver.secretID), v.FileVersion(ver.secretID, ver.number)
 		if _, bad := broken[ver]; secret.GetLogin() != nil && record != nil && !bad && policy.SecretMayEnter(secret.GetZones(), node.GetZone(), known).Allow {
-			needs[ver] = int(min(record.GetSizeBytes(), warden.SecretBytesMax)) // one that is gone, or has changed, keeps no task: the node may have the image
+			// A deleted or changed login does not hold the task back, because the node may have the
+			// image already.
+			needs[ver] = int(min(record.GetSizeBytes(), warden.SecretBytesMax))
 		}
 	}
 	return needs, ""
 }
 
-// pulls reports whether the node of a task may need the login for its image: until its program runs, the image may not be there.
+// pulls reports whether the task's node may still need the registry login. Until the task's program
+// runs, the node may have to pull the image.
 func pulls(task *api.Task) bool {
 	return task.GetLogin() != nil && task.GetStatus().GetState() < api.TaskState_TASK_RUNNING && task.GetStatus().GetHealth() == api.Health_HEALTH_UNSPECIFIED
 }
 
-// values returns the references of a task to all that its node needs the values of.
+// values returns the references to all secrets, configs and the registry login that the task needs.
 func values(task *api.Task) []*api.SecretReference {
 	files := task.GetSpec().Files()
 	if task.GetLogin() == nil {
@@ -157,7 +170,7 @@ func values(task *api.Task) []*api.SecretReference {
 	return append(slices.Clip(files), task.GetLogin())
 }
 
-// change leads from one assignment towards another. The slices are sorted by ID.
+// change is one step from one assignment towards another. The slices are sorted by ID.
 type change struct {
 	zone        string
 	dropTasks   []string
@@ -171,8 +184,9 @@ func (c change) empty() bool {
 	return len(c.dropTasks)+len(c.dropSecrets)+len(c.addSecrets)+len(c.addTasks) == 0
 }
 
-// diff returns the next change from have towards want: all that goes, and of what comes as much as fits into bytesMax, at
-// least one item. A task comes with or after the secrets it needs. Applying changes until there is no more gives want. Pure.
+// diff returns the next change from have towards want. The change contains the removals, and as
+// many additions as fit into bytesMax, but at least one. A task is added together with its secrets,
+// or after them. Applying changes until more is false results in want. Pure.
 func diff(have, want assignment, bytesMax int) change {
 	c := change{zone: want.zone}
 	for _, id := range slices.Sorted(maps.Keys(have.tasks)) {
@@ -181,7 +195,9 @@ func diff(have, want assignment, bytesMax int) change {
 		}
 	}
 	c.add(have, want, bytesMax)
-	keep := map[version]bool{} // what a task that has yet to hear of a newer version may still start with
+	// Keep the old secret versions of tasks whose update is not in this change, because the node
+	// may still start these tasks with them.
+	keep := map[version]bool{}
 	if c.more {
 		told := map[string]bool{}
 		for _, task := range c.addTasks {
@@ -204,7 +220,8 @@ func diff(have, want assignment, bytesMax int) change {
 	return c
 }
 
-// add puts into the change as much of what comes as fits.
+// add fills the change with the tasks and secrets that the node lacks, until room bytes are used
+// up.
 func (c *change) add(have, want assignment, room int) {
 	added := map[version]bool{}
 	for _, id := range slices.Sorted(maps.Keys(want.tasks)) {
@@ -218,7 +235,7 @@ func (c *change) add(have, want assignment, room int) {
 				if _, ok := have.secrets[ver]; ok || added[ver] {
 					continue
 				}
-				if _, needed := want.secrets[ver]; !needed { // a login
+				if _, needed := want.secrets[ver]; !needed { // a login that the node does not get
 					continue
 				}
 				if room <= 0 {
@@ -239,7 +256,8 @@ func (c *change) add(have, want assignment, room int) {
 	}
 }
 
-// apply returns what a node that had `have` has after the change. sizes gives those of the secrets that came.
+// apply returns the assignment that results from applying the change to have. sizes holds the sizes
+// of the added secrets.
 func (c change) apply(have assignment, sizes map[version]int) assignment {
 	next := assignment{zone: c.zone, tasks: maps.Clone(have.tasks), secrets: maps.Clone(have.secrets)}
 	for _, id := range c.dropTasks {

@@ -33,7 +33,9 @@ func (v *fakeView) File(id string) *api.Secret { return v.secrets[id] }
 func (v *fakeView) FileVersion(id string, n uint64) *api.SecretVersion {
 	return v.versions[version{id, n}]
 }
-func (v *fakeView) TasksByNode(string) []*api.Task { return v.tasks } // of all nodes: wanted has to look
+
+// of all nodes: wanted has to look
+func (v *fakeView) TasksByNode(string) []*api.Task { return v.tasks }
 
 func drawView(t *rapid.T) *fakeView {
 	v := &fakeView{nodes: map[string]*api.Node{}, zones: map[string]bool{"a": true, "b": rapid.Bool().Draw(t, "zone b")},
@@ -70,13 +72,15 @@ func same(a, b assignment) bool {
 		slices.Equal(slices.SortedFunc(maps.Keys(a.secrets), version.compare), slices.SortedFunc(maps.Keys(b.secrets), version.compare))
 }
 
-// TestDiff: from any assignment to any other, in messages of any size, have + add − drop == want; a message leaves no task
-// that is to run without its secrets, is within its bound but for the last item, and nothing is sent twice.
+// TestDiff: from any assignment to any other, in messages of any size, have + add − drop == want; a
+// message leaves no task that is to run without its secrets, is within its bound but for the last
+// item, and nothing is sent twice.
 func TestDiff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		have, _ := wantedIn(drawView(t), nil)
 		want, _ := wantedIn(drawView(t), nil)
-		// A task's specification changes only in the versions of its secrets, which its record says.
+		// A task's specification changes only in the versions of its secrets, which its record
+		// says.
 		for id, task := range want.tasks {
 			if old := have.tasks[id]; old != nil && old.GetDesiredState() == api.TaskState_TASK_RUNNING && !proto.Equal(old.GetSpec(), task.GetSpec()) {
 				task = api.Clone(task)
@@ -137,8 +141,9 @@ func wantedIn(v *fakeView, broken map[version]string) (assignment, []refusal) {
 	return wanted(v, "n", v.nodes["n"].GetZone(), broken)
 }
 
-// TestI6Wanted: whatever the state says, a node should have only its own tasks of its own, declared zone, ended ones as ones to stop, and only the
-// secrets that those of them that are to run refer to and that may enter that zone.
+// TestI6Wanted: whatever the state says, a node should have only its own tasks of its own, declared
+// zone, ended ones as ones to stop, and only the secrets that those of them that are to run refer
+// to and that may enter that zone.
 func TestI6Wanted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)
@@ -191,7 +196,8 @@ func TestI6Wanted(t *testing.T) {
 	})
 }
 
-// TestEndedTasksAsRoomAllows: they never push the assignment over what a node takes, and the newest stay.
+// TestEndedTasksAsRoomAllows: they never push the assignment over what a node takes, and the newest
+// stay.
 func TestEndedTasksAsRoomAllows(t *testing.T) {
 	v := &fakeView{nodes: map[string]*api.Node{"n": {Id: "n", Zone: "a"}}, zones: map[string]bool{"a": true}}
 	for i := range warden.AssignTasksMax + 10 {
@@ -208,7 +214,8 @@ func TestEndedTasksAsRoomAllows(t *testing.T) {
 	}
 }
 
-// TestLeavingNodeKeepsNothing: a node that is to move to another zone has what it had while a task of its own has not ended, and nothing after.
+// TestLeavingNodeKeepsNothing: a node that is to move to another zone has what it had while a task
+// of its own has not ended, and nothing after.
 func TestLeavingNodeKeepsNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)
@@ -229,7 +236,8 @@ func TestLeavingNodeKeepsNothing(t *testing.T) {
 	})
 }
 
-// TestI6NothingBeforeTheLeafIsOfTheZone: a node that was moved is sent nothing while its leaf names the old zone.
+// TestI6NothingBeforeTheLeafIsOfTheZone: a node that was moved is sent nothing while its leaf names
+// the old zone.
 func TestI6NothingBeforeTheLeafIsOfTheZone(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)

@@ -23,7 +23,8 @@ func (f full) Send(*api.WatchRequest) error {
 	return f.ctx.Err()
 }
 
-// A heartbeat that finds no room in the stream ends the session: nothing else would notice that there are no more.
+// A heartbeat that finds no room in the stream ends the session: nothing else would notice that
+// there are no more.
 func TestHeartbeatWithoutRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())

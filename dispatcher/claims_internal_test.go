@@ -14,7 +14,8 @@ import (
 	"warden/api"
 )
 
-// However much nodes say of themselves, a report of the claims fits into a message, and every node's description gets its turn.
+// However much nodes say of themselves, a report of the claims fits into a message, and every
+// node's description gets its turn.
 func TestDescriptionsTakeTurns(t *testing.T) {
 	d := New(Config{})
 	said := map[string]string{}

@@ -7,20 +7,21 @@ import (
 	"warden/api"
 )
 
-// A daemon opens a session only after it has closed its last one, or in order to renew its key. So if
-// two sessions with one key both answer after both were opened, two daemons have that key. A node that
-// restarts, loses its connection or changes its address never has two sessions that answer. The proof
-// relies on nothing that a node says about itself.
+// A daemon opens a session only after it has closed its last one, or in order to renew its key. So
+// if two sessions with one key both answer after both were opened, two daemons have that key. A
+// node that restarts, loses its connection or changes its address never has two sessions that
+// answer. The proof relies on nothing that a node says about itself.
 
-// lastWordTimeout is how long a replaced session stays open to show whether its daemon is still there.
+// lastWordTimeout is how long a replaced session stays open to find out whether its daemon still
+// answers.
 const lastWordTimeout = time.Second
 
-// retire ends a session that a newer one has replaced. Before that it calls outlived if the node still
-// answers on this session. It does not wait.
+// retire ends a session that a newer session has replaced. If the node still answers on the old
+// session, retire first calls outlived. It does not block.
 func (s *session) retire(why error, outlived func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.renewing { // the node serves this session until the next one has taken over
+	if s.renewing { // After a renewal, the node answers here until its next session is up.
 		s.end(why)
 		return
 	}
@@ -41,7 +42,7 @@ func (s *session) answers() bool {
 }
 
 // compare is called when the old session has answered. It reports a clone if the newer session has
-// the same key and answers, too. It does not wait, so the old session ends meanwhile.
+// the same key and also answers. It does not block, so the old session can end meanwhile.
 func (d *Dispatcher) compare(old, newer *session) {
 	if d.cfg.Cloned == nil || old.peer.KeyHash != newer.peer.KeyHash {
 		return
@@ -56,8 +57,8 @@ func (d *Dispatcher) compare(old, newer *session) {
 	})
 }
 
-// noteOutlived notes for the leader that a session answered after the leader had closed it. Only the
-// leader knows the session that replaced it at another manager.
+// noteOutlived records that a session still answered after the leader had ordered it closed. The
+// next report tells the leader, because only the leader knows the newer session at another manager.
 func (d *Dispatcher) noteOutlived(s *session) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -24,7 +24,8 @@ func newRivals(t *testing.T) *rivals {
 	return r
 }
 
-// connect opens a session from ip. Its node gives so many answers, and then hangs as a dead connection does.
+// connect opens a session from ip. Its node gives so many answers, and then hangs as a dead
+// connection does.
 func (r *rivals) connect(ip string, answers int32) {
 	var given atomic.Int32
 	r.peer.IP = ip

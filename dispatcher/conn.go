@@ -12,21 +12,24 @@ import (
 	"warden/api"
 )
 
-// Bounds of what a node may answer, in bytes of one message.
+// Size limits for the messages that a node sends, in bytes.
 const (
-	describeMessageMax = 128 << 10 // labels at their bounds need 40 KiB
+	describeMessageMax = 128 << 10 // the largest allowed labels need 40 KiB
 	ackMessageMax      = 1 << 10
-	reportMessageMax   = 256 << 10 // an agent sends 128 KiB of reports and one more, or its description
-	renewMessageMax    = warden.CSRBytesMax + 1<<10
-	lineMessageMax     = warden.LogLineMax + 1<<10
-	emptyMessageMax    = 1 << 10
-	haveMessageMax     = 512 << 10 // index and checksum of warden.NetworksMax scopes
-	checkMessageMax    = 256 << 10
+	// An agent sends up to 128 KiB of reports plus one more report, or its description.
+	reportMessageMax = 256 << 10
+	renewMessageMax  = warden.CSRBytesMax + 1<<10
+	lineMessageMax   = warden.LogLineMax + 1<<10
+	emptyMessageMax  = 1 << 10
+	// A node sends an index and a checksum for each of up to warden.NetworksMax scopes.
+	haveMessageMax  = 512 << 10
+	checkMessageMax = 256 << 10
 )
 
 func recvMax(bytes int) grpc.CallOption { return grpc.MaxCallRecvMsgSize(bytes) }
 
-// watched is a connection that says once when it was closed: by either side of it here, gRPC closes it at its first error.
+// watched is a connection that calls closed the first time it is closed. Either this package closes
+// it, or gRPC does after the first error on the connection.
 type watched struct {
 	net.Conn
 	once   sync.Once
@@ -41,7 +44,8 @@ func (w *watched) Close() error {
 	return w.Conn.Close()
 }
 
-// ended tells whether a stream's error ends it, and as what: an orderly end is no error.
+// ended interprets the error of a stream's Recv. It reports whether the stream has ended, and
+// returns a nil error for an orderly end (io.EOF).
 func ended(err error) (bool, error) {
 	switch {
 	case err == nil:

@@ -1,16 +1,22 @@
-// Package dispatcher is the manager's side of the session with a node: it tells the node what to run, hands it the secrets
-// that those tasks need, takes the states of its tasks, and renews its leaf.
+// Package dispatcher is the manager's side of the session with a node. It sends the node its tasks
+// and the secrets that they need, receives the states of the tasks, and renews the node's leaf. The
+// protocol is defined in api/node.proto.
 //
-// It does not place tasks, keeps no state that must survive a restart, and does not write to the store itself (reports go out
-// through Config.Report, next keys through Config.Issue). The caller of Serve has already authorised the connection.
+// It does not place tasks, and keeps no state that must survive a restart. It does not write to the
+// store: reports go through Config.Report, and new keys through Config.Issue. The caller of Serve
+// has already authorised the connection.
 //
-// Invariants: a node is only ever called, it calls nothing (I5). A node is sent a secret version only while a task that is
-// assigned to it in the current view needs it and the zones of the node, the task and the secret agree (I6); this is decided
-// again for each message. Nothing but Evict is sent while Config.MayPush says no. A task report is taken for the node whose
-// session it came over, and only for a task that is assigned to that node.
+// Invariants:
+//   - The manager calls the node. The node never calls the manager (I5).
+//   - A node is sent a secret version only while a task that is assigned to it in the current view
+//     needs the version, and the zones of the node, the task and the secret agree (I6). This is
+//     checked again for each message.
+//   - Nothing but Evict is sent while Config.MayPush returns false.
+//   - A task report is accepted only from the session of the node that the task is assigned to.
 //
-// It trusts the store's view and, for facts about tasks and itself, the node; a node can lie about its own tasks only, and
-// what it sends is bounded in size, number and time. Reference: api/node.proto.
+// The package trusts the store's view. It trusts a node for facts about that node and its tasks, so
+// a node can lie only about these. Everything that a node sends is bounded in size, number and
+// time.
 package dispatcher
 
 import (
@@ -32,67 +38,90 @@ import (
 	"warden/store"
 )
 
-// Peer is what the handshake said of the node that dialled.
+// Peer describes the node that dialled in, as the handshake identified it.
 type Peer struct {
 	NodeID              string
-	Zone                string   // in the leaf of this connection
+	Zone                string   // the zone in the leaf of this connection
 	KeyHash             [32]byte // SHA-256 of the SPKI of the leaf of this connection
 	NotBefore, NotAfter time.Time
 	IP                  string
-	RenewOnly           bool           // the leaf has expired, but its key is the recorded one: its renewal is all that is done, if NeedsApproval allows it
-	RootLeft            bool           // the leaf is under a root that has left; RenewOnly is set, too
-	Tombstone           *api.Tombstone // set: the node was removed; it is sent one Evict and nothing else
+	// RenewOnly is set if the leaf has expired but has the recorded key. Such a session only renews
+	// the leaf, and may need an approval first (see NeedsApproval).
+	RenewOnly bool
+	// RootLeft is set if the leaf chains to a root that a rotation has retired. It implies
+	// RenewOnly.
+	RootLeft bool
+	// Tombstone is set if the node was removed. The node is then sent one Evict and nothing else.
+	Tombstone *api.Tombstone
 
-	Up func() // called once, when the node has answered and this session has replaced its last; may be nil
+	// Up is called once, when the node has answered and this session has replaced the node's
+	// previous one. It may be nil.
+	Up func()
 }
 
-// Config is what a Dispatcher needs of the rest. All fields but Cloned are required; the functions may be called at once from many
-// goroutines.
+// Config holds the dependencies of a Dispatcher. All fields but Cloned are required. The functions
+// must be safe for concurrent use.
 type Config struct {
-	NodeID string // this manager's
+	NodeID string // this manager's node ID
 	Store  interface {
 		View() *store.View
 		Watch(kinds ...api.Kind) *store.Watcher
 	}
-	Open     func(secretID string, version uint64) (sensitive.Bytes, error)                                                     // opens a sealed version; the dispatcher wipes the bytes
-	Issue    func(ctx context.Context, nodeID string, keyHash [32]byte, csr []byte, reason string) (*api.InstallRequest, error) // commits the hash of the CSR's key as next and issues; keyHash is the session's current key
-	Move     func(ctx context.Context, node *api.Node) error                                                                    // commits that the node, whose record this was before it was wiped, is in its next zone
-	Report   func(ctx context.Context, reports []*api.NodeTaskReport) error                                                     // hands states of tasks to the leader
-	Parting  func(ctx context.Context) error                                                                                    // has the leader told what Claims returns now: a node leaves the cluster
-	MayPush  func() bool                                                                                                        // the lease: while false, nothing is sent to nodes
-	Managers func() *api.ManagerList                                                                                            // what nodes are told of managers
-	Refused  func(nodeID string, err error)                                                                                     // told of what a node says that is not its to say; it goes on
-	Cloned   func(nodeID, ip, otherIP string)                                                                                   // told when two daemons are connected with one key of a node
-	Logger   *slog.Logger
+	// Open decrypts a secret version. The dispatcher wipes the bytes after use.
+	Open func(secretID string, version uint64) (sensitive.Bytes, error)
+	// Issue commits the CSR's key as the node's next key, and issues a leaf for it. keyHash
+	// identifies the session's current key.
+	Issue func(ctx context.Context, nodeID string, keyHash [32]byte, csr []byte, reason string) (*api.InstallRequest, error)
+	// Move commits that the node is in its next zone. node is the record from before the node was
+	// wiped.
+	Move func(ctx context.Context, node *api.Node) error
+	// Report sends task states to the leader.
+	Report func(ctx context.Context, reports []*api.NodeTaskReport) error
+	// Parting sends the current result of Claims to the leader at once. It is called when a node
+	// leaves the cluster.
+	Parting func(ctx context.Context) error
+	// MayPush reports whether this manager holds its lease. While it returns false, nothing is sent
+	// to nodes.
+	MayPush func() bool
+	// Managers returns the list of managers to send to nodes.
+	Managers func() *api.ManagerList
+	// Refused is called when a node reports something that it has no right to report. The session
+	// continues.
+	Refused func(nodeID string, err error)
+	// Cloned is called when two daemons are connected with the same key of a node.
+	Cloned func(nodeID, ip, otherIP string)
+	Logger *slog.Logger
 }
 
 // Dispatcher holds the sessions of one manager. Safe for concurrent use.
 type Dispatcher struct {
 	cfg      Config
-	renewals chan struct{} // has one for each renewal whose turn it is
+	renewals chan struct{} // semaphore that limits concurrent renewals
 	reports  *reports
 	counts   counts
 	vault    *vault
 	feed     *feed.Feed
 
-	managers atomic.Pointer[api.ManagerList] // as of the last change that could concern it; nil before the first look
-	placed   map[string]placed               // by task ID; used by follow alone
+	// managers caches the result of Config.Managers. It is nil until the first use.
+	managers atomic.Pointer[api.ManagerList]
+	placed   map[string]placed // by task ID; only follow uses it
 
-	mu       sync.Mutex          // guards the fields below; held for their access only
+	mu       sync.Mutex          // guards the fields below; never held across I/O
 	sessions map[string]*session // by node ID
 	outlived []string            // see Outlived
-	turn     string              // the node whose description Claims named last
-	links    *links              // nil while nobody uses them
-	users    int                 // of links
+	turn     string              // last node whose description Claims included
+	links    *links              // nil while no session uses it
+	users    int                 // number of sessions that use links
 }
 
-// New returns a Dispatcher without sessions. Run must run while Serve is called.
+// New returns a Dispatcher without sessions. Serve works only while Run is running.
 func New(cfg Config) *Dispatcher {
 	return &Dispatcher{cfg: cfg, renewals: make(chan struct{}, renewalsAtOnce), reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store), sessions: map[string]*session{}}
 }
 
-// Run delivers the reports of all sessions and tells sessions of changes in the store. It returns when ctx ends (its cause)
-// or the store's watch fails; it ends no session.
+// Run delivers the reports of all sessions, and notifies sessions of changes in the store. It
+// returns the cause when ctx ends, or an error if watching the store fails. It does not end any
+// session.
 func (d *Dispatcher) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -105,7 +134,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	return err
 }
 
-// follow kicks the sessions that a change concerns.
+// follow watches the store, and wakes the sessions that each change affects.
 func (d *Dispatcher) follow(ctx context.Context) error {
 	w := d.cfg.Store.Watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_NODE, api.Kind_KIND_TASK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_ZONE)
 	defer w.Close()
@@ -122,11 +151,11 @@ func (d *Dispatcher) follow(ctx context.Context) error {
 	}
 }
 
-// spread kicks the sessions of the nodes that the changes concern: all, where the list of managers, the cluster, a zone or an existing secret has
-// changed.
+// spread wakes the sessions of the nodes that the changes affect. It wakes all sessions if the list
+// of managers, the cluster, a zone or an existing secret has changed.
 func (d *Dispatcher) spread(changes store.Changes) {
 	v := d.cfg.Store.View()
-	nodes := map[string]bool{} // with the node's own record changed, or without
+	nodes := map[string]bool{} // affected nodes; true if the node's own record has changed
 	all, records, managers := changes.Resync, changes.Resync, changes.Resync
 	if changes.Resync {
 		d.placed = map[string]placed{}
@@ -140,7 +169,7 @@ func (d *Dispatcher) spread(changes store.Changes) {
 			task, old := v.Task(key.ID), d.placed[key.ID]
 			now := placedOf(task)
 			if now == old {
-				continue // it came nearer to running, which its node knows
+				continue // The task has only made progress, which its node knows already.
 			}
 			if d.placed[key.ID] = now; task == nil {
 				delete(d.placed, key.ID)
@@ -156,7 +185,8 @@ func (d *Dispatcher) spread(changes store.Changes) {
 			managers = managers || node == nil || node.GetRole() == api.Role_ROLE_MANAGER || node.GetDesiredRole() == api.Role_ROLE_MANAGER
 		case api.Kind_KIND_CLUSTER:
 			all, records, managers = true, true, true
-		case api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG: // a new one reaches nodes with the tasks that name it
+		// A new secret or config wakes nobody. Nodes get it with the tasks that refer to it.
+		case api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG:
 			all = all || v.File(key.ID).GetMeta().GetVersion() != 1
 		default:
 			all = true
@@ -174,13 +204,13 @@ func (d *Dispatcher) spread(changes store.Changes) {
 	}
 }
 
-// placed is what of a task decides whether and how its node has it.
+// placed holds the fields of a task that affect its node's assignment.
 type placed struct {
 	nodeID          string
-	stops           bool // it is to end
+	stops           bool // the desired state is not running
 	ended, orphaned bool
-	refreshes       uint32 // which versions of secrets and configs it has
-	pulls           bool   // its node may need the login for its image
+	refreshes       uint32 // changes when the task gets new versions of secrets or configs
+	pulls           bool   // the node may need the registry login for the image
 }
 
 func placedOf(t *api.Task) placed {
@@ -191,7 +221,7 @@ func placedOf(t *api.Task) placed {
 	return placed{t.GetNodeId(), t.GetDesiredState() != api.TaskState_TASK_RUNNING, state.Ended(), state == api.TaskState_TASK_ORPHANED, t.GetRefreshes(), pulls(t)}
 }
 
-// of returns the sessions of these nodes, or all.
+// of returns the sessions of the given nodes, or all sessions if all is set.
 func (d *Dispatcher) of(nodes map[string]bool, all bool) (found []*session) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -206,7 +236,8 @@ func (d *Dispatcher) of(nodes map[string]bool, all bool) (found []*session) {
 	return found
 }
 
-// managerList returns what nodes are told of managers. It is the same list until it changes.
+// managerList returns the list of managers to send to nodes. It returns the same pointer until the
+// list changes.
 func (d *Dispatcher) managerList() *api.ManagerList {
 	if list := d.managers.Load(); list != nil {
 		return list
@@ -215,12 +246,14 @@ func (d *Dispatcher) managerList() *api.ManagerList {
 	return d.managers.Load()
 }
 
-// describedBytesMax is how many bytes of descriptions the claims of one report carry: with a claim of every node that a cluster may have
-// they stay below warden.MessageMax.
+// describedBytesMax limits the bytes of node descriptions in one report. The report then stays
+// below warden.MessageMax, even with a claim for each node of the largest cluster.
 const describedBytesMax = 1 << 20
 
-// Claims returns what this manager's sessions are, sorted by node ID. The leader may leave descriptions for later: where those that
-// the records do not show yet are more than one report carries, they take turns.
+// Claims returns a claim for each session of this manager, sorted by node ID. A claim includes the
+// node's description until the node's record shows that description, because the leader may
+// postpone storing it. If the descriptions do not fit into one report, successive calls rotate
+// through them.
 func (d *Dispatcher) Claims() []*api.SessionClaim {
 	d.mu.Lock()
 	all := make([]*session, 0, len(d.sessions))
@@ -241,8 +274,9 @@ func (d *Dispatcher) Claims() []*api.SessionClaim {
 	return claims
 }
 
-// takeTurns drops the descriptions of sorted claims that do not fit into bytesMax, counted from the first node behind turn, and returns
-// the last node whose description stays.
+// takeTurns removes the descriptions that do not fit into bytesMax from the sorted claims. It
+// starts counting at the first node after turn, and wraps around. It returns the ID of the last
+// node whose description was kept.
 func takeTurns(claims []*api.SessionClaim, turn string, bytesMax int) string {
 	first, _ := slices.BinarySearchFunc(claims, turn+"\x00", func(c *api.SessionClaim, id string) int { return strings.Compare(c.GetNodeId(), id) })
 	for _, c := range append(claims[first:len(claims):len(claims)], claims[:first]...) {
@@ -258,7 +292,8 @@ func takeTurns(claims []*api.SessionClaim, turn string, bytesMax int) string {
 	return turn
 }
 
-// Close ends the session of this ID, if it is still here, because it lost its claim or for another reason.
+// Close ends the session with this ID, if the session still exists. The usual reason is that the
+// node has a newer session with another manager.
 func (d *Dispatcher) Close(sessionID, reason string) {
 	d.mu.Lock()
 	var lost *session
@@ -274,13 +309,16 @@ func (d *Dispatcher) Close(sessionID, reason string) {
 	}
 }
 
-// logsPerNode is how many logs of a node are read at once: fewer than the node takes calls, since assignments, renewals and the
-// order to wipe must not wait for a log to end.
+// logsPerNode limits how many logs of one node are read concurrently. It is lower than the node's
+// limit of concurrent calls, so that assignments, renewals and the order to wipe never wait for a
+// log to end.
 const logsPerNode = 512
 
-// Logs streams the log of req's task from the node to send, until the log or ctx ends or send fails. The caller has checked
-// that the task is the node's. Errors: CodeUnavailable where the node has no session here, CodeLimited where logsPerNode are
-// read, or the node's own.
+// Logs streams the log of req's task from the node to send, until the log ends, ctx ends or send
+// fails. The caller has checked that the task belongs to the node.
+//
+// It returns CodeUnavailable if the node has no session with this manager, CodeLimited if
+// logsPerNode logs are being read already, or an error of the node.
 func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {
 	op := "reading the log of task " + req.GetTaskId()
 	d.mu.Lock()
@@ -296,7 +334,9 @@ func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsReque
 	defer s.logs.Add(-1)
 	ctx, cancel := context.WithCancel(s.link.with(ctx))
 	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)() // or a call over a connection that is gone already would wait for as long as the caller does
+	// Cancel the call when the session ends. On a dead connection it would otherwise block until
+	// the caller gives up.
+	defer context.AfterFunc(s.ctx, cancel)()
 	over := func(err error) error {
 		if err != nil && s.ctx.Err() != nil {
 			err = warden.Errorf(warden.CodeUnavailable, "", "the session with node %s has ended", nodeID)
@@ -312,14 +352,16 @@ func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsReque
 		if done, err := ended(err); done {
 			return over(err)
 		}
-		chunk.NodeId, chunk.TaskId = nodeID, req.GetTaskId() // not for the node to say
+		// The node is not trusted to set these.
+		chunk.NodeId, chunk.TaskId = nodeID, req.GetTaskId()
 		if err := send(chunk); err != nil {
 			return err
 		}
 	}
 }
 
-// useLinks returns the gRPC client of all sessions; release ends the use.
+// useLinks returns the gRPC client that all sessions share. The caller must call release when it is
+// done. The last release closes the client.
 func (d *Dispatcher) useLinks() (l *links, release func(), err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -344,7 +386,7 @@ func (d *Dispatcher) useLinks() (l *links, release func(), err error) {
 	}, nil
 }
 
-// register makes s the node's session and ends the one it replaces.
+// register makes s the node's session, and ends the node's previous session.
 func (d *Dispatcher) register(s *session) {
 	d.mu.Lock()
 	old := d.sessions[s.peer.NodeID]
@@ -363,7 +405,7 @@ func (d *Dispatcher) unregister(s *session) {
 	}
 }
 
-// sameManagers reports whether two lists say the same, whatever index they were made at.
+// sameManagers reports whether two lists are equal apart from their indexes.
 func sameManagers(a, b *api.ManagerList) bool {
 	if a == nil || b == nil {
 		return a == b

@@ -9,7 +9,8 @@ import (
 	"warden/dispatcher"
 )
 
-// A leaf that is not valid yet is renewed once the time was reset, but not by a manager whose clock is behind.
+// A leaf that is not valid yet is renewed once the time was reset, but not by a manager whose clock
+// is behind.
 func TestRenewAtOfAnEarlyLeaf(t *testing.T) {
 	now := time.Now()
 	issued := now.AddDate(1, 0, 0)

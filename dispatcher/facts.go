@@ -11,17 +11,17 @@ import (
 	"warden/network/feed"
 )
 
-// counts is what a dispatcher counts for its facts.
+// counts holds the counters that Facts reports.
 type counts struct {
-	renewals tally.Pairs // reason and result
+	renewals tally.Pairs // keyed by reason and result
 	dispatch tally.Histogram
 
-	sets  atomic.Uint64   // of the network, that nodes have taken
-	bytes atomic.Uint64   // of them
-	lag   tally.Histogram // from a change to the node's having it
+	sets  atomic.Uint64   // network sets that nodes have acknowledged
+	bytes atomic.Uint64   // total size of these sets
+	lag   tally.Histogram // time from a network change to its acknowledgement
 }
 
-// fed counts a set of the network that a node has taken.
+// fed counts a network set that a node has acknowledged.
 func (c *counts) fed(s *feed.Set) {
 	c.sets.Add(1)
 	c.bytes.Add(uint64(s.Size()))
@@ -39,7 +39,8 @@ func (c *counts) renewed(reason string, err error) {
 	c.renewals.Add(reason, tally.Result(string(code)))
 }
 
-// renewalCodes are the codes that renewals count under, besides "ok": a node's error has whatever code the node likes.
+// renewalCodes are the error codes that get their own renewal counter. The list is fixed because a
+// node can send any code in its errors.
 var renewalCodes = []warden.Code{
 	warden.CodeInternal, warden.CodeInvalid, warden.CodeConflict, warden.CodeDenied, warden.CodeUnauthentic, warden.CodeExpired, warden.CodeClock,
 	warden.CodeWrongRoot, warden.CodeWrongRole, warden.CodeWrongKey, warden.CodeLimited, warden.CodeTooLarge, warden.CodeLocked,
@@ -47,8 +48,8 @@ var renewalCodes = []warden.Code{
 	warden.CodeUnsupported,
 }
 
-// acknowledged counts how long the tasks that a node has just acknowledged have been assigned. A task that it knew before is
-// accepted by now and does not count.
+// acknowledged records, for each task that a node has just acknowledged, the time since the task
+// was assigned. Tasks that the node knew before are past the state assigned, and are skipped.
 func (c *counts) acknowledged(tasks []*api.Task) {
 	now := time.Now().UnixNano()
 	for _, t := range tasks {
@@ -58,7 +59,8 @@ func (c *counts) acknowledged(tasks []*api.Task) {
 	}
 }
 
-// Facts adds what this dispatcher has and has done. It holds no lock that a session needs for more than a copy.
+// Facts adds this dispatcher's counters to f. It holds the locks that sessions need only briefly,
+// to copy values.
 func (d *Dispatcher) Facts(f *api.ManagerFacts) {
 	d.mu.Lock()
 	f.Sessions = uint64(len(d.sessions))

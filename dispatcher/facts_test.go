@@ -15,8 +15,8 @@ import (
 	"warden/store"
 )
 
-// A session is counted while it is open, a task once, with the time from its placement to the acknowledgement, and a renewal
-// with its reason and how it went.
+// A session is counted while it is open, a task once, with the time from its placement to the
+// acknowledgement, and a renewal with its reason and how it went.
 func TestFacts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		placed, known := task('a', strings.Repeat("n", warden.IDLength)), task('b', strings.Repeat("n", warden.IDLength))

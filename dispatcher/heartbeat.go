@@ -11,10 +11,10 @@ import (
 	"warden/api"
 )
 
-// warnings are what a session warns of once.
+// warnings records which warnings a session has logged, so that each is logged once.
 type warnings struct{ skew, description, report bool }
 
-// describe asks the node what it is.
+// describe asks the node for its description.
 func (s *session) describe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, warden.HeartbeatMissed)
 	defer cancel()
@@ -31,7 +31,8 @@ func (s *session) describe(ctx context.Context) error {
 	return nil
 }
 
-// describeOn is the heartbeat of a node that is only to renew its leaf.
+// describeOn calls describe periodically. It serves as the heartbeat of a session that only renews
+// the leaf.
 func (s *session) describeOn(ctx context.Context) error {
 	tick := time.NewTicker(warden.HeartbeatPeriod)
 	defer tick.Stop()
@@ -47,7 +48,8 @@ func (s *session) describeOn(ctx context.Context) error {
 	}
 }
 
-// answered notes an answer to the heartbeat that went out at asked; nil says that the description is as before.
+// answered records the node's answer to the heartbeat that was sent at the time asked. A nil
+// description means that the description is unchanged.
 func (s *session) answered(asked time.Time, nodeNs int64, description *api.NodeDescription) {
 	now := time.Now()
 	skew := time.Unix(0, nodeNs).Sub(asked.Add(now.Sub(asked) / 2))
@@ -72,7 +74,8 @@ func (s *session) answered(asked time.Time, nodeNs int64, description *api.NodeD
 	}
 }
 
-// checkRecord notes whether the node's record shows its description by now: then the leader is not told of it any more.
+// checkRecord checks whether the node's record shows the current description. If so, claims stop
+// carrying the description.
 func (s *session) checkRecord() {
 	node := s.d.cfg.Store.View().Node(s.peer.NodeID)
 	s.mu.Lock()
@@ -80,7 +83,8 @@ func (s *session) checkRecord() {
 	s.stored = node != nil && s.description != nil && node.Shows(s.description, s.peer.IP)
 }
 
-// claim returns the session as the leader is told of it; nil before the node's first answer, and where it can't take tasks.
+// claim returns the session's entry in the report to the leader. It returns nil before the node's
+// first answer, and for a session that only renews the leaf.
 func (s *session) claim() *api.SessionClaim {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,7 +92,9 @@ func (s *session) claim() *api.SessionClaim {
 		return nil
 	}
 	c := &api.SessionClaim{NodeId: s.peer.NodeID, SessionId: s.id, Ip: s.peer.IP, SkewNs: int64(s.skew), RenewError: s.renewError}
-	c.SeenNs = time.Now().Add(-time.Since(s.seen)).UnixNano() // by the clock of now, which the report is of: it may have been set since
+	// Convert through the monotonic clock, because the wall clock may have been set since s.seen,
+	// and the report carries the current wall time.
+	c.SeenNs = time.Now().Add(-time.Since(s.seen)).UnixNano()
 	if !s.stored {
 		c.Description = s.description
 	}
@@ -98,8 +104,8 @@ func (s *session) claim() *api.SessionClaim {
 	return c
 }
 
-// beatGrid is what heartbeats fall on, so that those of many sessions wake the manager together: 1,000 spread evenly cost twice
-// as much.
+// beatGrid is the interval that heartbeats are aligned to, so that the heartbeats of many sessions
+// wake the manager together. With 1,000 sessions, evenly spread heartbeats cost twice as much.
 const beatGrid = 250 * time.Millisecond
 
 // nextBeat returns how long to wait for the next heartbeat, HeartbeatPeriod or a bit less.
@@ -107,19 +113,22 @@ func nextBeat(now time.Time) time.Duration {
 	return now.Add(warden.HeartbeatPeriod).Truncate(beatGrid).Sub(now)
 }
 
-// waits returns when the heartbeat went out that is not answered yet; zero where there is none.
+// waits returns when the unanswered heartbeat was sent, or the zero time if there is none.
 func (s *session) waits() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.asked
 }
 
-// beat sends the heartbeat every HeartbeatPeriod, one at a time, and ends the session where one stays without an answer for
-// HeartbeatMissed. It returns what ends it. Send waits for no honest node: what is not answered is one heartbeat, which the stream
-// has room for. One that answers what it never reads fills that up in hours, and its session ends, too.
+// beat sends a heartbeat every HeartbeatPeriod until stop is called, with at most one heartbeat
+// unanswered. It ends the session if the node does not answer for HeartbeatMissed.
+//
+// Send never blocks for an honest node, because the stream has room for one heartbeat. A node that
+// answers without reading fills the stream within hours. Send then blocks, and a timer ends the
+// session.
 func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.WatchReply]) (stop func()) {
 	var timer *time.Timer
-	var mu sync.Mutex // held over one heartbeat, so that stop waits for it
+	var mu sync.Mutex // stop takes mu to wait for a heartbeat that is being sent
 	stopped := false
 	repeated := time.Now()
 	mu.Lock()
@@ -144,7 +153,7 @@ func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.Wat
 			})
 			err := stream.Send(&api.WatchRequest{TimeNs: now.UnixNano()})
 			if late.Stop(); err != nil {
-				return // Recv says why
+				return // Recv reports the cause.
 			}
 		case now.Sub(waits) >= warden.HeartbeatMissed:
 			s.end(warden.Errorf(warden.CodeTimeout, "watching tasks", "the node did not answer for %s", warden.HeartbeatMissed))

@@ -109,7 +109,8 @@ func TestAcknowledgements(t *testing.T) {
 	}
 }
 
-// TestReportsOfOthers: a node reports on tasks of another, on none, in states that are not its to report, and backwards.
+// TestReportsOfOthers: a node reports on tasks of another, on none, in states that are not its to
+// report, and backwards.
 func TestReportsOfOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine, other := task('a', strings.Repeat("n", warden.IDLength)), task('b', strings.Repeat("o", warden.IDLength))
@@ -147,7 +148,8 @@ func TestReportsOfOthers(t *testing.T) {
 	})
 }
 
-// TestReportsAreMadeAgain while the store does not show them: the leader may have lost one that it took.
+// TestReportsAreMadeAgain while the store does not show them: the leader may have lost one that it
+// took.
 func TestReportsAreMadeAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine := task('a', strings.Repeat("n", warden.IDLength))
@@ -157,7 +159,8 @@ func TestReportsAreMadeAgain(t *testing.T) {
 			<-s.Context().Done()
 			return nil
 		}}
-		ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second) // at heartbeats, 10 s apart or up to 3 s more
+		// at heartbeats, 10 s apart or up to 3 s more
+		ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
 		defer cancel()
 		m.serve(ctx, n)
 		if n := len(m.taken()); n != 4 {
@@ -166,7 +169,8 @@ func TestReportsAreMadeAgain(t *testing.T) {
 	})
 }
 
-// TestToldBefore: what the store shows already is not reported again with each session; what is new is.
+// TestToldBefore: what the store shows already is not reported again with each session; what is new
+// is.
 func TestToldBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine := task('a', strings.Repeat("n", warden.IDLength))
@@ -217,7 +221,8 @@ func TestFlood(t *testing.T) {
 	})
 }
 
-// TestDescriptions: a clock that is out and a description out of bounds are each warned of once; the session goes on.
+// TestDescriptions: a clock that is out and a description out of bounds are each warned of once;
+// the session goes on.
 func TestDescriptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)
@@ -254,8 +259,8 @@ func TestHugeDescription(t *testing.T) {
 	})
 }
 
-// TestEvictedNodeThatIgnoresIt: with a tombstone there is exactly one call, which may take evictTimeout; the same at the end
-// of a live session.
+// TestEvictedNodeThatIgnoresIt: with a tombstone there is exactly one call, which may take
+// evictTimeout; the same at the end of a live session.
 func TestEvictedNodeThatIgnoresIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)
@@ -285,8 +290,8 @@ func TestEvictedNodeThatIgnoresIt(t *testing.T) {
 	})
 }
 
-// TestRenewOnly: a node with an expired leaf is asked for a CSR and nothing else, again and again; one that installs and
-// then stays is cut off.
+// TestRenewOnly: a node with an expired leaf is asked for a CSR and nothing else, again and again;
+// one that installs and then stays is cut off.
 func TestRenewOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t, store.Wrap(task('a', strings.Repeat("n", warden.IDLength), "secret")))
@@ -325,8 +330,8 @@ func TestRenewOnly(t *testing.T) {
 	})
 }
 
-// TestI6NothingUnneeded: the node is sent the secret of its own task and neither that of another node's nor of its ended one; no value
-// is logged.
+// TestI6NothingUnneeded: the node is sent the secret of its own task and neither that of another
+// node's nor of its ended one; no value is logged.
 func TestI6NothingUnneeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		id := func(c string) string { return strings.Repeat(c, warden.IDLength) }
@@ -369,7 +374,8 @@ func TestI6NothingUnneeded(t *testing.T) {
 	})
 }
 
-// TestI6LoginIsTakenBack: a node has the login for a registry no longer than it gets the image, though nothing else changes for it.
+// TestI6LoginIsTakenBack: a node has the login for a registry no longer than it gets the image,
+// though nothing else changes for it.
 func TestI6LoginIsTakenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		login := strings.Repeat("1", warden.IDLength)
@@ -402,7 +408,8 @@ func TestI6LoginIsTakenBack(t *testing.T) {
 	})
 }
 
-// TestLease: without it neither sets nor renewals are sent, the heartbeat goes on; with it they follow.
+// TestLease: without it neither sets nor renewals are sent, the heartbeat goes on; with it they
+// follow.
 func TestLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t, store.Wrap(task('a', strings.Repeat("n", warden.IDLength))))
@@ -440,8 +447,8 @@ func TestLease(t *testing.T) {
 	})
 }
 
-// TestLogOfADyingSession: a log that is asked for when the node takes no more calls ends with the session, however long the
-// caller would wait.
+// TestLogOfADyingSession: a log that is asked for when the node takes no more calls ends with the
+// session, however long the caller would wait.
 func TestLogOfADyingSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)
@@ -449,7 +456,8 @@ func TestLogOfADyingSession(t *testing.T) {
 		defer wg.Wait()
 		others, end := context.WithCancel(t.Context())
 		defer end()
-		wg.Go(func() { m.serve(others, &node{}) }) // another node's session: the gRPC client that they share goes on
+		// another node's session: the gRPC client that they share goes on
+		wg.Go(func() { m.serve(others, &node{}) })
 		synctest.Wait()
 		m.peer.NodeID = strings.Repeat("o", warden.IDLength)
 		near, far := net.Pipe()

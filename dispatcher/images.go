@@ -7,15 +7,16 @@ import (
 	"warden/api"
 )
 
-// Bounds of what a node says of its images.
+// Limits on a node's list of its images.
 const (
 	imagesMax     = 10_000
 	imageNamesMax = 100
-	imageNameMax  = 4608 // bytes: files have long paths
+	imageNameMax  = 4608 // in bytes; the name of an image from a file contains a path
 )
 
-// Images has the node list its images, or remove some. Errors: CodeUnavailable if the node has no session with this manager; CodeUnsupported if it cannot do
-// that; or another error of the node.
+// Images asks the node to list or remove images. It returns CodeUnavailable if the node has no
+// session with this manager, CodeUnsupported if the node does not support the call, or another
+// error of the node.
 func (d *Dispatcher) Images(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error) {
 	d.mu.Lock()
 	s := d.sessions[nodeID]

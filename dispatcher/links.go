@@ -14,21 +14,24 @@ import (
 	"warden"
 )
 
-// links is one gRPC client for the connections of all nodes: a client of its own for each would cost a session some 20 KiB.
-// Each connection is a sub-connection under an address that exists once; a call goes over the one that its context names (with),
-// and over no other. TLS is the connection's own matter, and judging it the caller's. Safe for concurrent use.
+// links is a single gRPC client for the connections of all nodes. A separate client would cost each
+// session about 20 KiB. Safe for concurrent use.
+//
+// Each connection is a gRPC sub-connection with a unique address. A call uses only the connection
+// that its context names (see link.with). The connections bring their own TLS, and the caller has
+// authorised them.
 type links struct {
 	cc    *grpc.ClientConn
 	id    string
-	built chan struct{} // closed when balancer is set
+	built chan struct{} // closed when under is set
 	once  sync.Once
-	under balancer.ClientConn // what makes sub-connections; set before built is closed
+	under balancer.ClientConn // creates sub-connections; set before built is closed
 
 	mu  sync.Mutex // guards all; held for map access only
 	all map[string]*link
 }
 
-// link is one connection.
+// link is the connection to one node.
 type link struct {
 	of    *links
 	id    string
@@ -37,11 +40,12 @@ type link struct {
 	sub   balancer.SubConn
 }
 
-// linkKey is the context's key of the link that its calls go over.
+// linkKey is the context key for the link that a call must use.
 type linkKey struct{}
 
-// windowSize is how much a node may send on a stream that is not read. It is fixed: to estimate what the path takes, gRPC would
-// answer each message with a ping, which made a heartbeat three messages each way.
+// windowSize is gRPC's flow-control window for one stream, in bytes. It is fixed because gRPC would
+// otherwise answer each message with a ping to estimate the bandwidth. A heartbeat would then take
+// three messages in each direction.
 const windowSize = 256 << 10
 
 func newLinks() (*links, error) {
@@ -55,7 +59,7 @@ func newLinks() (*links, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(emptyMessageMax), grpc.MaxCallSendMsgSize(warden.MessageMax)),
 		grpc.WithMaxHeaderListSize(8<<10),
 		grpc.WithStaticStreamWindowSize(windowSize), grpc.WithStaticConnWindowSize(2*windowSize),
-		grpc.WithReadBufferSize(512), // TLS has a buffer of its own
+		grpc.WithReadBufferSize(512), // TLS buffers reads already.
 		grpc.WithWriteBufferSize(4<<10),
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),
@@ -71,13 +75,14 @@ func newLinks() (*links, error) {
 	return l, nil
 }
 
-// close ends all that uses the links.
+// close closes the gRPC client, which ends all calls on all links.
 func (l *links) close() {
 	byTarget.Delete(l.id)
 	l.cc.Close()
 }
 
-// open returns a link over conn, once HTTP/2 is up there: until then it waits for ctx at most. The caller closes conn, and the link.
+// open returns a link over conn. It waits until HTTP/2 is established or ctx ends. The caller must
+// close both conn and the link.
 func (l *links) open(ctx context.Context, conn net.Conn) (*link, error) {
 	select {
 	case <-l.built:
@@ -89,7 +94,7 @@ func (l *links) open(ctx context.Context, conn net.Conn) (*link, error) {
 	//lint:ignore SA1019 staticcheck: it is the only way, and is deprecated for several addresses, where we give one
 	k.sub, err = l.under.NewSubConn([]resolver.Address{{Addr: k.id}}, balancer.NewSubConnOptions{StateListener: func(s balancer.SubConnState) {
 		if s.ConnectivityState == connectivity.Ready {
-			close(k.ready) // once: the connection is given out once
+			close(k.ready) // This runs only once, because dial returns the connection only once.
 		}
 	}})
 	if err != nil {
@@ -108,10 +113,10 @@ func (l *links) open(ctx context.Context, conn net.Conn) (*link, error) {
 	}
 }
 
-// with returns ctx for calls over the link.
+// with returns a context whose calls use this link.
 func (k *link) with(ctx context.Context) context.Context { return context.WithValue(ctx, linkKey{}, k) }
 
-// close ends the link. Closing its connection ends the calls.
+// close shuts the link down. Calls in progress end when the caller closes the connection.
 func (k *link) close() {
 	k.of.mu.Lock()
 	delete(k.of.all, k.id)
@@ -119,7 +124,7 @@ func (k *link) close() {
 	k.sub.Shutdown()
 }
 
-// dial gives out the link's connection, once.
+// dial returns the connection of the link with this ID. A second call for the same link fails.
 func (l *links) dial(_ context.Context, id string) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,11 +145,11 @@ func (l *links) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 	return balancer.PickResult{SubConn: k.sub}, nil
 }
 
-// policyName is that of the load balancing policy that does what links want of one.
+// policyName is the name under which linkPolicy is registered with gRPC.
 const policyName = "warden_links"
 
-// byTarget finds the links that a policy is built for.
-var byTarget sync.Map // links.id to *links
+// byTarget lets linkPolicy.Build find the links for a gRPC target.
+var byTarget sync.Map // maps links.id to *links
 
 func init() { balancer.Register(linkPolicy{}) }
 
@@ -162,7 +167,8 @@ func (linkPolicy) Build(cc balancer.ClientConn, o balancer.BuildOptions) balance
 	return b
 }
 
-// linkBalancer gives links what makes sub-connections; all else they do themselves.
+// linkBalancer only hands gRPC's balancer.ClientConn to links, which creates and picks the
+// sub-connections itself.
 type linkBalancer struct {
 	cc    balancer.ClientConn
 	links *links

@@ -9,18 +9,20 @@ import (
 	"warden/taskspec"
 )
 
-// logsIn reports whether the node can use the login for a registry. One with an older version gets no password, and asks the registry without.
+// logsIn reports whether the node's version supports registry logins. An older node gets no
+// password, and pulls images without a login.
 func logsIn(node *api.Node) bool {
 	return node.GetDescription().GetApplyVersion() >= warden.ContainersVersion
 }
 
-// logins is what explainPull reads of the store; *store.View is one.
+// logins is the part of *store.View that explainPull needs.
 type logins interface {
 	Node(id string) *api.Node
 	Login(registry string) *api.Secret
 }
 
-// explainPull adds to the status of a task that failed before it ran that its node asked the registry of its image without the login.
+// explainPull adds a note to the error of a task that failed before it ran, if the task's node is
+// too old to use the login for the image's registry.
 func explainPull(v logins, task *api.Task, next *api.TaskStatus) {
 	if state := next.GetState(); state != api.TaskState_TASK_FAILED && state != api.TaskState_TASK_REJECTED || task.GetStatus().GetState() >= api.TaskState_TASK_RUNNING {
 		return

@@ -48,7 +48,8 @@ func TestOlderNodeExplainsItsPull(t *testing.T) {
 	}
 }
 
-// A node has the login for a registry while it gets an image of it, and a login that is gone keeps no task from it.
+// A node has the login for a registry while it gets an image of it, and a login that is gone keeps
+// no task from it.
 func TestLoginIsForThePull(t *testing.T) {
 	login := version{"l", 1}
 	v := &fakeView{nodes: map[string]*api.Node{"n": {Id: "n", Zone: "a", Description: &api.NodeDescription{ApplyVersion: warden.ApplyVersion}}}, zones: map[string]bool{"a": true, "b": true},

@@ -9,10 +9,11 @@ import (
 	"warden/api"
 )
 
-// wipeTimeout is how long a node may take to answer that it is wiped, before it is asked again.
+// wipeTimeout is how long a node may take to confirm a wipe. After that, the request is repeated.
 const wipeTimeout = 30 * time.Second
 
-// leaving returns the node's record where the node is to move to another zone and none of its tasks is left; else nil.
+// leaving returns the node's record if the node is moving to another zone and has no tasks left.
+// Otherwise it returns nil.
 func leaving(v view, nodeID string) *api.Node {
 	if n := v.Node(nodeID); n.Leaves() && !slices.ContainsFunc(v.TasksByNode(nodeID), (*api.Task).Holds) {
 		return n
@@ -20,7 +21,8 @@ func leaving(v view, nodeID string) *api.Node {
 	return nil
 }
 
-// checkMove has the node wiped, in a goroutine of its own, where that is what its move to another zone waits for. The node was told that it has no tasks.
+// checkMove starts a goroutine that wipes the node, if the wipe is the next step of the node's move
+// to another zone. The caller has already sent the node an assignment without tasks.
 func (s *session) checkMove(v view) {
 	if leaving(v, s.peer.NodeID) == nil {
 		return
@@ -34,14 +36,15 @@ func (s *session) checkMove(v view) {
 	s.spawn(s.wipe)
 }
 
-// wipe waits until nothing of its zone is left on the node, and has its record say that it is in the next one. From then on renew does the rest. It
-// ends, too, if the move is taken back.
+// wipe asks the node to delete all data of its old zone, retries until the node confirms, and then
+// commits the new zone to the node's record. renew completes the move with a new leaf. wipe also
+// returns if the move is cancelled.
 func (s *session) wipe(ctx context.Context) error {
 	defer func() {
 		s.mu.Lock()
 		s.wiping = false
 		s.mu.Unlock()
-		s.push() // which starts it again where the node is to leave since
+		s.push() // This starts wipe again if another move has begun meanwhile.
 	}()
 	for backoff := renewBackoffMin; ; backoff = min(2*backoff, renewBackoffMax) {
 		s.hold(ctx)
@@ -54,14 +57,17 @@ func (s *session) wipe(ctx context.Context) error {
 			s.d.cfg.Logger.Info("node left its zone", "node_id", s.peer.NodeID, "zone", node.GetZone(), "next_zone", node.GetNextZone())
 			return nil
 		}
-		if ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict { // its record has changed meanwhile
+		// A conflict only means that the node's record has changed meanwhile.
+		if ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
 			s.d.cfg.Logger.Warn("node has yet to leave its zone", "node_id", s.peer.NodeID, "zone", node.GetZone(), "next_zone", node.GetNextZone(), "error", err)
 		}
 		warden.Sleep(ctx, backoff)
 	}
 }
 
-// wipeOnce asks the node whose record this is. A node of an older version cannot tell: it began to remove what its tasks had when they ended.
+// wipeOnce asks the node to wipe itself, and then commits the move. A node of an older version
+// cannot confirm a wipe. It is moved anyway, because it began to delete the data of its tasks when
+// they ended.
 func (s *session) wipeOnce(ctx context.Context, node *api.Node) error {
 	ask, cancel := context.WithTimeout(ctx, wipeTimeout)
 	defer cancel()

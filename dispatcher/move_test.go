@@ -15,15 +15,17 @@ import (
 	"warden/store/storetest"
 )
 
-// TestMove: a node that is to leave its zone does so when its last task has ended and it has answered that it is wiped, if that is still wanted then.
+// TestMove: a node that is to leave its zone does so when its last task has ended and it has
+// answered that it is wiped, if that is still wanted then.
 func TestMove(t *testing.T) {
 	const wiping = 5 * time.Second
 	slow := func(int) error { time.Sleep(wiping); return nil }
 	for _, c := range []struct {
 		name string
-		wipe func(asked int) error // nil: the node is of an older version, which does not know the call
-		back bool                  // the move is taken back while the node is being wiped
-		want []time.Duration       // when the node moves, from the end of its task on
+		// nil: the node is of an older version, which does not know the call
+		wipe func(asked int) error
+		back bool            // the move is taken back while the node is being wiped
+		want []time.Duration // when the node moves, from the end of its task on
 	}{
 		{"wiped at once", func(int) error { return nil }, false, []time.Duration{0}},
 		{"wiped after a while", slow, false, []time.Duration{wiping}},

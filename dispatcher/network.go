@@ -15,33 +15,35 @@ import (
 	"warden/network/feed"
 )
 
-// Back-off of a node's stream of the network that fails.
+// Backoff for reopening a node's network stream after a failure.
 const (
 	networkBackoffMin = 500 * time.Millisecond
 	networkBackoffMax = 30 * time.Second
 )
 
-// feeder sends the network state to one node. One goroutine receives the acknowledgements, and sends the next set after each. If there was nothing to
-// send, the next change of the feed starts another goroutine, which sends that set.
+// feeder sends the network state to one node. One goroutine receives the acknowledgements, and
+// sends the next set after each. If there was nothing to send, the next change of the feed starts
+// another goroutine to send that change.
 type feeder struct {
 	s        *session
 	follower *feed.Follower
 
-	mu     sync.Mutex // guards what follows; held for access only
+	mu     sync.Mutex // guards the fields below; never held across I/O
 	stream grpc.BidiStreamingClient[api.NetworkSet, api.NetworkAck]
 	busy   bool        // a set is on its way to the node
-	again  bool        // the feed has changed since
+	again  bool        // the feed has changed while busy was set
 	sent   *feed.Set   // the set that is not acknowledged yet
 	late   *time.Timer // ends the stream if the acknowledgement does not come
 }
 
-// feed sends the network state to the node until the session ends. After an error it tries again; the session and its tasks go on.
+// feed sends the network state to the node until the session ends. It retries after an error, which
+// does not affect the session or its tasks.
 func (s *session) feed(ctx context.Context) error {
 	for backoff := networkBackoffMin; ctx.Err() == nil; backoff = min(2*backoff, networkBackoffMax) {
 		start := time.Now()
 		err := s.feedOnce(ctx)
 		if warden.CodeOf(err) == warden.CodeUnsupported || ctx.Err() != nil {
-			return nil // its version has no networks
+			return nil // The node's version has no networks, or the session has ended.
 		}
 		if time.Since(start) > networkBackoffMax {
 			backoff = networkBackoffMin
@@ -69,7 +71,8 @@ func (s *session) feedOnce(ctx context.Context) error {
 	})}
 	f.late.Stop()
 	defer f.late.Stop()
-	f.follower = s.d.feed.Follow(s.peer.NodeID, s.peer.Zone, first, f.wake) // busy until there is a follower to ask
+	// f starts as busy, so that wake does not use f.follower before it is set.
+	f.follower = s.d.feed.Follow(s.peer.NodeID, s.peer.Zone, first, f.wake)
 	defer f.follower.Close()
 	f.next(ctx)
 	for {
@@ -99,7 +102,7 @@ func streamEnd(ctx context.Context, err error) error {
 	return cmpErr(err, warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream"))
 }
 
-// wake sends the next set. If one is on its way, the next one follows its acknowledgement.
+// wake sends the next set. If a set is in flight, the next one is sent after its acknowledgement.
 func (f *feeder) wake() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -129,7 +132,7 @@ func (f *feeder) next(ctx context.Context) {
 			f.sent, f.again = set, false
 			f.mu.Unlock()
 			f.late.Reset(ackTimeout)
-			_ = f.stream.SendMsg(set) // Recv says why it failed
+			_ = f.stream.SendMsg(set) // If this fails, Recv reports the cause.
 			return
 		}
 		if !f.again {
@@ -142,7 +145,7 @@ func (f *feeder) next(ctx context.Context) {
 	}
 }
 
-// setCodec sends a feed.Set as it is.
+// setCodec sends a feed.Set, which is encoded already, without encoding it again.
 type setCodec struct{ encoding.CodecV2 }
 
 // Marshal implements encoding.CodecV2.
@@ -161,8 +164,9 @@ func (c setCodec) Marshal(v any) (mem.BufferSlice, error) {
 // checkTime is how long a node may take to check its network.
 const checkTime = 15 * time.Second
 
-// CheckNetwork asks the node to check its network. Errors: CodeUnavailable if the node has no session with this manager; CodeUnsupported if its version has
-// no networks; or an error of the node.
+// CheckNetwork asks the node to check its network. It returns CodeUnavailable if the node has no
+// session with this manager, CodeUnsupported if the node's version has no networks, or an error of
+// the node.
 func (d *Dispatcher) CheckNetwork(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
 	op := "checking the network of node " + nodeID
 	d.mu.Lock()
@@ -184,7 +188,7 @@ func (d *Dispatcher) CheckNetwork(ctx context.Context, nodeID string, req *api.C
 	return checkFindings(reply), nil
 }
 
-// Bounds of what a node finds.
+// Limits on the findings of a node's network check.
 const (
 	findingsMax    = 100
 	findingTextMax = 1 << 10

@@ -15,7 +15,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestNetworkIsFed: a node gets its settings, and then each change; a manager that is behind sends nothing until it has caught up.
+// TestNetworkIsFed: a node gets its settings, and then each change; a manager that is behind sends
+// nothing until it has caught up.
 func TestNetworkIsFed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)
@@ -55,8 +56,8 @@ func TestNetworkIsFed(t *testing.T) {
 	})
 }
 
-// TestNetworkTroubleIsItsOwn: what a node does with its stream of the network does not end its session. It is tried again, less and less often;
-// a node that knows no networks is asked once.
+// TestNetworkTroubleIsItsOwn: what a node does with its stream of the network does not end its
+// session. It is tried again, less and less often; a node that knows no networks is asked once.
 func TestNetworkTroubleIsItsOwn(t *testing.T) {
 	for _, c := range []struct {
 		name        string

@@ -6,7 +6,8 @@ import (
 	"warden/api"
 )
 
-// TestNews: of a running task a report says anew whether it takes connections, and why not, and that it has newer secrets. Nothing else of the same state is news.
+// TestNews: of a running task a report says anew whether it takes connections, and why not, and
+// that it has newer secrets. Nothing else of the same state is news.
 func TestNews(t *testing.T) {
 	last := &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Message: "running"}
 	for _, c := range []struct {

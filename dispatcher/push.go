@@ -10,23 +10,25 @@ import (
 	"warden/api"
 )
 
-// pusher is the sending half of a session: what the node has been told so far. It is used by one goroutine at a time.
+// pusher is the sending half of a session. It remembers what the node has been sent so far. Only
+// one goroutine uses it at a time.
 type pusher struct {
-	s        *session
-	stream   grpc.BidiStreamingClient[api.AssignmentSet, api.AssignmentAck] // of the present run; nil before its first set
+	s *session
+	// stream belongs to the current call of run. It is nil until that call sends its first set.
+	stream   grpc.BidiStreamingClient[api.AssignmentSet, api.AssignmentAck]
 	sequence uint64
-	complete bool // the node has all that it should have had at one time
+	complete bool // the node has received a complete assignment in this session
 	have     assignment
 	managers *api.ManagerList
-	offline  int64              // the offline limit of its zone
-	broken   map[version]string // versions that could not be opened since the store last changed
-	refused  map[string]string  // reasons by task ID, as logged
+	offline  int64              // offline limit that was last sent, in ns
+	broken   map[version]string // versions that failed to decrypt in this run
+	refused  map[string]string  // last logged reason, by task ID
 }
 
 func newPusher(s *session) *pusher { return &pusher{s: s, have: newAssignment("")} }
 
-// run makes the node's assignment what it should be now. Each set is made from the view of that moment. The stream ends with the
-// run: a session that is idle has none.
+// run sends sets until the node's assignment is up to date. Each set is computed from the latest
+// view. The stream is closed when run returns, so an idle session has no such stream.
 func (p *pusher) run(ctx context.Context) error {
 	const op = "assigning tasks"
 	ctx, cancel := context.WithCancel(ctx)
@@ -43,11 +45,13 @@ func (p *pusher) run(ctx context.Context) error {
 	}
 }
 
-// push sends at most one set and waits for its acknowledgement. done says that the node has all that it should have.
+// push sends at most one set and waits for its acknowledgement. done reports that nothing is left
+// to send.
 func (p *pusher) push(ctx context.Context) (done bool, err error) {
 	d := p.s.d
 	view := d.cfg.Store.View()
-	if view.Node(p.s.peer.NodeID) == nil { // whoever judges connections closes this one
+	// The node was removed. The door will close the connection.
+	if view.Node(p.s.peer.NodeID) == nil {
 		return true, nil
 	}
 	want, refused := wanted(view, p.s.peer.NodeID, p.s.peer.Zone, p.broken)
@@ -70,10 +74,10 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 	for i, ver := range next.addSecrets {
 		value, err := d.vault.open(ver)
 		if err != nil {
-			next.addSecrets = next.addSecrets[:i] // what was opened, and is to be released
+			next.addSecrets = next.addSecrets[:i] // Release only the versions that were opened.
 			d.cfg.Logger.Error("could not open secret", "node_id", p.s.peer.NodeID, "secret_id", ver.secretID, "version", ver.number, "error", err)
 			p.broken = with(p.broken, ver, string(warden.CodeOf(err)))
-			return false, nil // decide again without the tasks that need it
+			return false, nil // The next push leaves out the tasks that need this version.
 		}
 		of := view.File(ver.secretID)
 		set.PutSecrets = append(set.PutSecrets, &api.SecretMaterial{SecretId: ver.secretID, Version: ver.number, Data: value, Zones: of.GetZones(), Config: of.GetConfig()})
@@ -112,7 +116,7 @@ func (p *pusher) send(ctx context.Context, set *api.AssignmentSet) error {
 		p.stream = stream
 	}
 	if err := p.stream.Send(set); err != nil {
-		_, err = p.stream.Recv() // Send says only that the stream has ended; Recv says why
+		_, err = p.stream.Recv() // Send only reports that the stream has ended. Recv says why.
 		_, err = ended(err)
 		return cmpErr(err, warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream"))
 	}
@@ -128,7 +132,8 @@ func (p *pusher) send(ctx context.Context, set *api.AssignmentSet) error {
 	return nil
 }
 
-// log warns once of each task that is held back, and again where the reason changes.
+// log logs a warning for each task that is held back. It repeats the warning only if the reason
+// changes.
 func (p *pusher) log(refused []refusal) {
 	var now map[string]string
 	for _, r := range refused {

@@ -14,21 +14,27 @@ import (
 	"warden/api"
 )
 
-// Back-off of renewals that fail.
+// Backoff for retrying a failed renewal.
 const (
 	renewBackoffMin = 500 * time.Millisecond
 	renewBackoffMax = time.Minute
 )
 
-// renewErrorMax bounds in bytes what is reported of a failed renewal. The node chooses a part of it, and one report has room for that of all nodes.
+// renewErrorMax limits the error text of a failed renewal, in bytes. The node controls part of that
+// text, and one report must have room for the texts of all nodes.
 const renewErrorMax = 240
 
-// RenewAt returns when to renew the leaf of p, and why: two thirds of its life, less up to 10 % of jitter drawn from node ID
-// and leaf, so that nodes enrolled together do not renew together. Earlier where the records want another leaf: at once
-// (now) where the leaf has expired, a renewal was begun and not finished, role, zone or issuing CA have changed, or managers
-// are to have new keys; within RenewSpread of a change of the life that leaves are given, where this one was issued before. Pure.
+// RenewAt returns when and why to renew the leaf of p. Pure.
+//
+// A leaf is normally renewed after two thirds of its lifetime, minus a jitter of up to 10 % of the
+// lifetime. The jitter depends on the node ID and the leaf, so that nodes that joined together do
+// not renew together.
+//
+// The result is now if the leaf has expired, if an earlier renewal was not finished, if the role,
+// the zone or the issuing CA has changed, or if managers need new keys. If the lifetime of new
+// leaves has changed since this leaf was issued, the result is within RenewSpread of that change.
 func RenewAt(node *api.Node, cluster *api.Cluster, p Peer, now time.Time) (at time.Time, reason warden.Reason) {
-	issued := p.NotBefore.Add(warden.LeafBackdate) // leaves are backdated by this
+	issued := p.NotBefore.Add(warden.LeafBackdate) // NotBefore is backdated by this much.
 	if issued.After(p.NotAfter) {
 		issued = p.NotBefore
 	}
@@ -36,7 +42,9 @@ func RenewAt(node *api.Node, cluster *api.Cluster, p Peer, now time.Time) (at ti
 	switch {
 	case p.RootLeft:
 		return now, warden.Reason{Class: "issuer", Text: "the root CA was replaced"}
-	case now.Before(p.NotBefore) && node.GetMeta().GetUpdatedNs() < p.NotBefore.UnixNano(): // the record shows that this manager's clock is not merely behind
+	// The leaf is not valid yet. The record's time is also before the leaf's start, so the cause is
+	// not just that this manager's clock is behind.
+	case now.Before(p.NotBefore) && node.GetMeta().GetUpdatedNs() < p.NotBefore.UnixNano():
 		return now, warden.Reason{Class: "expired", Text: "the leaf was issued while the clock was ahead"}
 	case p.RenewOnly || now.After(p.NotAfter):
 		return now, warden.Reason{Class: "expired", Text: "the leaf has expired"}
@@ -64,12 +72,13 @@ func RenewAt(node *api.Node, cluster *api.Cluster, p Peer, now time.Time) (at ti
 }
 
 // hasOldLifetime reports whether the lifetime of new leaves has changed since the leaf of p was
-// issued, and differs from that of the leaf. The leaf was issued at the time latest, or earlier if
-// a young CA kept it from being backdated in full.
+// issued, and differs from the lifetime of that leaf. The leaf was issued no later than the time
+// latest. It was issued earlier if its CA was too new to allow the full backdating.
 func hasOldLifetime(cluster *api.Cluster, p Peer, latest time.Time) bool {
-	const slack = time.Second // certificates have whole seconds
+	const slack = time.Second // Times in certificates are whole seconds.
 	changed := time.Unix(0, cluster.GetLeafTtlChangedNs())
-	issued := p.NotAfter.Add(-time.Duration(cluster.GetLeafTtlNs())) // if the leaf has the new lifetime
+	// This is when the leaf was issued, assuming that it has the new lifetime.
+	issued := p.NotAfter.Add(-time.Duration(cluster.GetLeafTtlNs()))
 	switch {
 	case cluster.GetLeafTtlChangedNs() <= 0 || !changed.After(p.NotBefore):
 		return false
@@ -81,7 +90,9 @@ func hasOldLifetime(cluster *api.Cluster, p Peer, latest time.Time) bool {
 	clipped := false
 	for _, der := range [][]byte{cluster.GetIssuingCert(), cluster.GetRootCert()} {
 		above, err := x509.ParseCertificate(der)
-		if err != nil || above.NotAfter.Equal(p.NotAfter) { // the CA has set the end of the leaf, not the lifetime
+		// If the leaf ends together with a CA, then the CA's expiry cut it short, and its end says
+		// nothing about the lifetime.
+		if err != nil || above.NotAfter.Equal(p.NotAfter) {
 			return false
 		}
 		clipped = clipped || above.NotBefore.Equal(p.NotBefore)
@@ -89,8 +100,9 @@ func hasOldLifetime(cluster *api.Cluster, p Peer, latest time.Time) bool {
 	return clipped
 }
 
-// NeedsApproval reports whether an operator has to approve the renewal of p's leaf first: it ended more than warden.ExpiredKept ago or its root has left, and
-// there is no approval of its key. Pure.
+// NeedsApproval reports whether an operator must approve the renewal of p's leaf. An approval is
+// needed if the leaf expired more than warden.ExpiredKept ago or its root has been retired, unless
+// the node is a manager or its key is approved already. Pure.
 func NeedsApproval(node *api.Node, p Peer, now time.Time) bool {
 	away := p.RootLeft || now.After(p.NotAfter.Add(warden.ExpiredKept))
 	return away && !node.RenewsAlone() && !(bytes.Equal(node.GetKeyHash(), p.KeyHash[:]) && node.Approved(now))
@@ -100,7 +112,8 @@ func (s *session) needsApproval() bool {
 	return NeedsApproval(s.d.cfg.Store.View().Node(s.peer.NodeID), s.peer, time.Now())
 }
 
-// Waiting returns the IP addresses of the nodes that have a session with this manager and need an approval, by node ID.
+// Waiting returns the IP addresses of the nodes that have a session with this manager and need an
+// approval, by node ID.
 func (d *Dispatcher) Waiting() map[string]string {
 	waiting := map[string]string{}
 	for _, s := range d.of(nil, true) {
@@ -117,19 +130,22 @@ func jitter(p Peer) float64 {
 	return float64(binary.BigEndian.Uint64(sum[:8])>>11) / (1 << 53)
 }
 
-// renew renews the leaf when it is time, and ends the session then: the node redials with the new one.
+// renew renews the leaf when it is due, and retries after failures. It then ends the session, and
+// the node dials again with the new leaf.
 func (s *session) renew(ctx context.Context) error {
 	backoff := renewBackoffMin
-	var notBefore time.Time // of the next attempt, after one that failed
+	var notBefore time.Time // earliest time for a retry
 	var stateTime int64
 	for ctx.Err() == nil {
 		now, v := time.Now(), s.d.cfg.Store.View()
-		if v.Time() < stateTime { // the time was reset, which removes the cause of the failures
+		// The cluster's time was reset, which removes the cause of the failures. Retry at once.
+		if v.Time() < stateTime {
 			backoff, notBefore = renewBackoffMin, time.Time{}
 		}
 		stateTime = v.Time()
 		node, cluster := v.Node(s.peer.NodeID), v.Cluster()
-		if node == nil || cluster == nil || NeedsApproval(node, s.peer, now) { // whoever judges connections closes the first two
+		// Wait for the approval. If a record is missing, the door will close the connection.
+		if node == nil || cluster == nil || NeedsApproval(node, s.peer, now) {
 			if !s.awaitKick(ctx, warden.LeaseHold) {
 				return nil
 			}
@@ -168,13 +184,15 @@ func (s *session) renew(ctx context.Context) error {
 	return nil
 }
 
-// After a rotation all nodes are due at once. Their handshakes would leave raft no time for its heartbeats, so workers take turns.
+// After a rotation, all nodes need a new leaf at once. Their handshakes would leave raft no time
+// for its heartbeats, so only renewalsAtOnce workers renew concurrently.
 const (
 	renewalsAtOnce = 16
-	renewalTurn    = time.Second // a node that is slower holds up no other
+	renewalTurn    = time.Second // longest time that a slow node can hold its turn
 )
 
-// awaitTurn returns when a session may renew, or has ended. The turn lasts until the node's next session has replaced it, at most renewalTurn.
+// awaitTurn waits until the session may renew its leaf, or has ended. The session holds its turn
+// until the node's next session replaces it, but at most for renewalTurn.
 func (d *Dispatcher) awaitTurn(session context.Context) {
 	select {
 	case d.renewals <- struct{}{}:
@@ -184,7 +202,8 @@ func (d *Dispatcher) awaitTurn(session context.Context) {
 	}
 }
 
-// awaitKick waits for a change in the store, for d, or for the end of ctx: then it is false.
+// awaitKick waits until the store changes, d has passed or ctx ends. It returns false if ctx has
+// ended.
 func (s *session) awaitKick(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -197,7 +216,8 @@ func (s *session) awaitKick(ctx context.Context, d time.Duration) bool {
 	return true
 }
 
-// renewOnce takes the node through one renewal: CSR, next key committed, leaf installed.
+// renewOnce performs one renewal. It gets a CSR from the node, commits the new key, and installs
+// the new leaf on the node.
 func (s *session) renewOnce(ctx context.Context, reason string) error {
 	ctx, cancel := context.WithTimeout(ctx, installTimeout)
 	defer cancel()

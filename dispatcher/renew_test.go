@@ -70,7 +70,8 @@ func TestRenewAt(t *testing.T) {
 	}
 }
 
-// TestRenewAtLaws: the same leaf gets the same time whenever it is asked; it is never past the leaf's end; nodes spread.
+// TestRenewAtLaws: the same leaf gets the same time whenever it is asked; it is never past the
+// leaf's end; nodes spread.
 func TestRenewAtLaws(t *testing.T) {
 	spread := map[time.Time]bool{}
 	rapid.Check(t, func(t *rapid.T) {

@@ -12,14 +12,14 @@ import (
 	"warden/api"
 )
 
-// Bounds of reports. A full batch stays below warden.CommandBytes.
+// Limits on reports. A full batch stays below warden.CommandBytes.
 const (
 	reportTextMax    = 1 << 10 // bytes of a report's message, and of its error
 	reportBatchMax   = 400
 	abilitiesMax     = 16
-	flipsMax         = 3       // how often a task may say anew whether it takes connections, from one repeat to the next
-	tunnelKeysMax    = 4       // of the epoch in force and the one before it, with room
-	saidIPsMax       = 16      // addresses that a node says it has
+	flipsMax         = 3       // readiness changes of one task between two calls of repeat
+	tunnelKeysMax    = 4       // keys of the current and the previous epoch, plus a margin
+	saidIPsMax       = 16      // IP addresses that a node may report
 	sizeMax          = 1 << 50 // nano CPUs or bytes of memory that a node may claim to have
 	reportBackoffMin = 100 * time.Millisecond
 	reportBackoffMax = 2 * time.Second
@@ -27,26 +27,27 @@ const (
 
 type reportKey struct{ nodeID, taskID string }
 
-// reports gathers the newest state of each task until it is delivered. It grows with the tasks of the cluster, not with the
-// number of reports.
+// reports queues the newest state of each task until that state is delivered. Its size depends on
+// the number of tasks, not on the number of reports.
 type reports struct {
 	wake chan struct{} // capacity 1
 
-	mu      sync.Mutex // guards the fields below; held for their access only
+	mu      sync.Mutex // guards the fields below; never held across I/O
 	pending map[reportKey]*api.TaskReport
-	order   []reportKey // of pending, by first arrival
+	order   []reportKey // keys of pending, in order of first arrival
 }
 
 func newReports() *reports {
 	return &reports{wake: make(chan struct{}, 1), pending: map[reportKey]*api.TaskReport{}}
 }
 
-// add keeps the report unless a later state of the task waits already.
+// add queues the report, unless a later state of the task is queued already.
 func (r *reports) add(nodeID string, report *api.TaskReport) {
 	r.addAll(nodeID, []*api.TaskReport{report})
 }
 
-// back keeps reports that could not be delivered, but for tasks of which something newer has come.
+// back queues reports again that could not be delivered. It skips tasks for which a newer report
+// has arrived.
 func (r *reports) back(batch []*api.NodeTaskReport) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -63,7 +64,7 @@ func (r *reports) back(batch []*api.NodeTaskReport) {
 	}
 }
 
-// addAll is add for several reports of a node, and returns how many they are.
+// addAll calls add for several reports of one node, and returns len(all).
 func (r *reports) addAll(nodeID string, all []*api.TaskReport) int {
 	if len(all) == 0 {
 		return 0
@@ -103,7 +104,8 @@ func (r *reports) take() []*api.NodeTaskReport {
 	return batch
 }
 
-// deliver hands reports to the leader, one batch at a time, and keeps trying; it ends with ctx.
+// deliver sends the queued reports to the leader, one batch at a time, and retries with backoff. It
+// returns when ctx ends.
 func (d *Dispatcher) deliver(ctx context.Context) {
 	backoff := reportBackoffMin
 	for ctx.Err() == nil {
@@ -129,13 +131,14 @@ func (d *Dispatcher) deliver(ctx context.Context) {
 	}
 }
 
-// reportable says whether it is for a node to report the state.
+// reportable reports whether nodes are allowed to report the task state s.
 func reportable(s api.TaskState) bool {
 	_, known := api.TaskState_name[int32(s)]
 	return known && s >= api.TaskState_TASK_ACCEPTED && s <= api.TaskState_TASK_SHUTDOWN
 }
 
-// cutReport returns the report without unknown fields, its texts cut to reportTextMax.
+// cutReport returns a copy of the report without unknown fields, and with its texts truncated to
+// reportTextMax.
 func cutReport(r *api.TaskReport) *api.TaskReport {
 	s := r.GetStatus()
 	return &api.TaskReport{TaskId: r.GetTaskId(), Status: &api.TaskStatus{State: s.GetState(), Message: warden.Cut(s.GetMessage(), reportTextMax),
@@ -143,7 +146,8 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent())}}
 }
 
-// known returns a health that exists. A task with another one is not known to be well.
+// known returns h if h is a defined value. Any other value becomes HEALTH_STARTING, because the
+// task is not known to be healthy.
 func known(h api.Health) api.Health {
 	if _, exists := api.Health_name[int32(h)]; exists {
 		return h
@@ -151,7 +155,7 @@ func known(h api.Health) api.Health {
 	return api.Health_HEALTH_STARTING
 }
 
-// checkDescription refuses what is out of bounds. Errors: CodeInvalid.
+// checkDescription returns CodeInvalid if a node's description is malformed or exceeds a limit.
 func checkDescription(d *api.NodeDescription) error {
 	bad := func(what string) error {
 		return warden.Errorf(warden.CodeInvalid, "checking the node's description", "%s is missing, malformed or too large", what)
@@ -190,7 +194,8 @@ func checkDescription(d *api.NodeDescription) error {
 	return nil
 }
 
-// networkReported reports whether what a node says of its network is within bounds. nil is.
+// networkReported reports whether a node's network report is well-formed and within its limits. A
+// nil report is valid.
 func networkReported(r *api.NetworkReport) bool {
 	if len(r.GetIps()) > saidIPsMax || slices.ContainsFunc(r.GetIps(), func(s string) bool { ip, err := netip.ParseAddr(s); return err != nil || !ip.Is4() }) {
 		return false
@@ -208,9 +213,10 @@ func isText(s string, bytesMax int) bool {
 	return len(s) <= bytesMax && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f })
 }
 
-// news returns, within their bounds, those of the reports that move a task of this node forward, from what it told before and from what
-// the store shows: what a node says anew with each session costs the log nothing. What they say of tasks that
-// are another node's, or none, is not for this node to say.
+// news filters the node's reports, and truncates the rest to their limits. It keeps a report only
+// if the report adds something to both the store and this session's earlier reports. A node sends
+// all its states again in each session, and these repeats must not be written to the log. Reports
+// about another node's tasks or about unknown tasks are dropped.
 func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 	if len(reports) == 0 {
 		return nil
@@ -221,7 +227,9 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 	for _, r := range reports {
 		state, task := r.GetStatus().GetState(), v.Task(r.GetTaskId())
 		of := task.GetNodeId()
-		if of != "" && of != s.peer.NodeID { // of a task that is gone an honest node may still speak
+		// Only another node's task is a violation. An honest node may still report a task that was
+		// deleted.
+		if of != "" && of != s.peer.NodeID {
 			err := warden.Errorf(warden.CodeDenied, "taking a report", "task %s belongs to another node", r.GetTaskId())
 			s.d.cfg.Refused(s.peer.NodeID, err)
 			if !s.warned.report {
@@ -239,10 +247,12 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 			explainPull(v, task, r.Status)
 		}
 		was := s.told[r.GetTaskId()]
-		if state == was.GetStatus().GetState() && r.Status.Refreshes <= was.GetStatus().GetRefreshes() { // it says anew whether it takes connections
+		// The state is unchanged, so only a detail such as readiness has changed. Limit how often
+		// that is stored.
+		if state == was.GetStatus().GetState() && r.Status.Refreshes <= was.GetStatus().GetRefreshes() {
 			if s.flips[r.GetTaskId()]++; s.flips[r.GetTaskId()] > flipsMax {
 				s.told[r.GetTaskId()] = r
-				continue // repeat reports the last word
+				continue // repeat will send the latest status.
 			}
 		}
 		s.told[r.GetTaskId()] = r
@@ -251,8 +261,9 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 	return news
 }
 
-// isNews reports whether a status moves a task forward from all that is known of it, says that it has newer secrets, or says anew whether it takes connections or is healthy, or why not. The last
-// of known is the newest.
+// isNews reports whether the status s adds anything to the known statuses, which are ordered from
+// oldest to newest. A later state is news. For a starting or running task, so are newer secrets and
+// a change of readiness, health, error or silent ports.
 func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	var last *api.TaskStatus
 	for _, k := range known {
@@ -267,7 +278,8 @@ func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	return s.GetState() > last.GetState()
 }
 
-// repeat reports again what the store does not show: the leader that took a report may have failed before it committed it.
+// repeat queues the reports again that the store does not show yet, because the leader that
+// received a report may have failed before committing it.
 func (s *session) repeat() {
 	v := s.d.cfg.Store.View()
 	s.mu.Lock()

@@ -12,56 +12,62 @@ import (
 	"warden/api"
 )
 
-// Times of a session that nothing else depends on.
+// Timeouts and limits of a session. No other package depends on them.
 const (
 	ackTimeout     = 30 * time.Second       // from sending a set to its acknowledgement
-	evictTimeout   = time.Second            // for the one Evict
-	holdPeriod     = 250 * time.Millisecond // how often a session without the lease looks again
+	evictTimeout   = time.Second            // for the Evict call
+	holdPeriod     = 250 * time.Millisecond // polling interval while the lease is lost
 	repeatsMax     = 2 * warden.AssignTasksMax
 	installTimeout = 30 * time.Second
-	redialTimeout  = 10 * time.Second // how long an installed node may take to close the session
+	redialTimeout  = 10 * time.Second // for a node to reconnect after a renewal
 )
 
-// session is one node's. Serve is its one lasting goroutine, which takes what the node says; its heartbeat is a timer, and
-// what has to be sent, or renewed, has a goroutine for as long as that takes.
+// session is the session with one node. Its only permanent goroutine is Serve, which receives the
+// node's messages. The heartbeat runs on a timer. Sending an assignment and renewing the leaf each
+// use a temporary goroutine.
 type session struct {
 	d      *Dispatcher
 	id     string
 	peer   Peer
 	link   *link
 	client api.SessionClient
-	end    context.CancelCauseFunc // ends the session with this error; the first counts
-	ctx    context.Context         // until it ends; its calls go over link
-	pusher *pusher                 // nil where RenewOnly; used by one goroutine at a time
+	end    context.CancelCauseFunc // ends the session; the first error wins
+	ctx    context.Context         // ends with the session; routes calls over link
+	pusher *pusher                 // nil if RenewOnly; one goroutine at a time uses it
 
-	logs      atomic.Int64  // that are being read
-	renewKick chan struct{} // capacity 1: something in the store has changed, for a renewal that is under way
-	warned    warnings      // used by the goroutine that takes answers
+	logs      atomic.Int64  // number of logs being read
+	renewKick chan struct{} // capacity 1; tells renew that the store has changed
+	warned    warnings      // used only by the goroutine that receives answers
 
-	mu          sync.Mutex // guards the fields below; held for access only
-	seen        time.Time  // last answer; zero before the first
+	mu          sync.Mutex // guards the fields below; never held across I/O
+	seen        time.Time  // time of the last answer; zero before the first
 	skew        time.Duration
-	description *api.NodeDescription       // as last given and within bounds
-	stored      bool                       // the node's record says so, and at which address it was seen
-	told        map[string]*api.TaskReport // the newest state taken of each task of the node
-	flips       map[string]int             // how often each task has said anew whether it takes connections, since repeat
-	asked       time.Time                  // when the heartbeat went out that is not answered yet; zero: none
+	description *api.NodeDescription       // last valid description from the node
+	stored      bool                       // the record shows description and peer.IP
+	told        map[string]*api.TaskReport // newest accepted report, by task ID
+	flips       map[string]int             // readiness changes since repeat, by task ID
+	asked       time.Time                  // when the unanswered heartbeat was sent, or zero
 	leaving     bool                       // the node is about to leave the cluster
-	left        bool                       // and has: nothing runs on it any more
+	left        bool                       // the node has left and runs no tasks
 	over        bool                       // no more goroutines are started
-	loops       sync.WaitGroup             // what runs beside Serve
-	pushing     bool                       // a goroutine brings the assignment up to date
-	again       bool                       // … and looks at the store once more before it ends
-	renewing    bool                       // a goroutine renews the leaf, until the session's end
-	renewError  string                     // why that failed last
-	wiping      bool                       // a goroutine waits until the node is wiped, which is to move to another zone
-	due         *time.Timer                // looks whether the leaf is to be renewed; nil before the first look
+	loops       sync.WaitGroup             // goroutines started by spawn
+	pushing     bool                       // a goroutine is updating the assignment
+	again       bool                       // that goroutine must check the store again
+	renewing    bool                       // renew has started; never reset
+	renewError  string                     // why the last renewal failed
+	wiping      bool                       // a goroutine is wiping the node for a zone move
+	due         *time.Timer                // calls checkRenewal; nil until it is first set
 }
 
-// Serve runs one session over conn, which it closes, until conn or ctx ends, a newer session of the node replaces it, or the
-// node breaks the protocol; it returns why. Where the cause of ctx's end has the code CodeEvicted, the node is sent one
-// Evict before the connection closes. Errors: the cause of ctx; CodeUnavailable where the node closed; CodeTimeout where it
-// fell silent; CodeLimited, CodeInvalid, CodeTooLarge where it misbehaved; CodeConflict where it was replaced.
+// Serve runs one session over conn, closes conn, and returns why the session ended. The error is:
+//   - the cause of ctx, if ctx ended;
+//   - CodeUnavailable, if the node closed the connection;
+//   - CodeTimeout, if the node stopped answering;
+//   - CodeLimited, CodeInvalid or CodeTooLarge, if the node broke the protocol;
+//   - CodeConflict, if a newer session of the node replaced this one.
+//
+// If the cause of ctx has the code CodeEvicted, the node is sent one Evict before the connection
+// closes.
 func (d *Dispatcher) Serve(ctx context.Context, conn net.Conn, p Peer) error {
 	op := "serving node " + p.NodeID
 	outer := ctx
@@ -104,9 +110,11 @@ func (d *Dispatcher) Serve(ctx context.Context, conn net.Conn, p Peer) error {
 		end(err)
 	}
 	<-ctx.Done()
-	s.stop() // first: an Evict is the last that the node gets
+	s.stop() // Stop first, so that Evict is the last message to the node.
 	cause := context.Cause(ctx)
-	if warden.CodeOf(context.Cause(outer)) == warden.CodeEvicted { // not cause: a node's error has whatever code the node likes
+	// Check the caller's context and not cause. cause may be an error from the node, which can
+	// carry any code.
+	if warden.CodeOf(context.Cause(outer)) == warden.CodeEvicted {
 		if err := d.evict(context.WithoutCancel(ctx), client, p); err != nil {
 			d.cfg.Logger.Warn("could not tell the removed node that it was removed", "node_id", p.NodeID, "error", err)
 		}
@@ -116,12 +124,13 @@ func (d *Dispatcher) Serve(ctx context.Context, conn net.Conn, p Peer) error {
 	return warden.Wrap(op, cause)
 }
 
-// run asks the node what it is and then takes what it says, until the session ends.
+// run asks the node for its description, and then receives the node's messages until the session
+// ends.
 func (s *session) run(ctx context.Context) error {
 	if err := s.describe(ctx); err != nil {
 		return err
 	}
-	s.d.register(s) // only now: the session that it replaces served the node until here
+	s.d.register(s) // The previous session serves the node until this one has answered.
 	if s.peer.Up != nil {
 		s.peer.Up()
 	}
@@ -137,7 +146,8 @@ func (s *session) run(ctx context.Context) error {
 	return s.watch(ctx)
 }
 
-// spawn runs f beside Serve, unless the session is over; an error of f ends it. Called with mu held.
+// spawn runs f in a goroutine, unless the session is over. An error from f ends the session. The
+// caller holds mu.
 func (s *session) spawn(f func(context.Context) error) {
 	if s.over {
 		return
@@ -149,7 +159,7 @@ func (s *session) spawn(f func(context.Context) error) {
 	})
 }
 
-// stop waits for all that runs beside Serve. The session's context has ended.
+// stop waits for all goroutines that spawn has started. The session's context has already ended.
 func (s *session) stop() {
 	s.mu.Lock()
 	s.over = true
@@ -160,7 +170,8 @@ func (s *session) stop() {
 	s.loops.Wait()
 }
 
-// evict sends the node its one Evict. The node may take longer than evictTimeout to do as told: its answer is not needed.
+// evict sends the node one Evict. A timeout is not an error, because the node may need longer than
+// evictTimeout to wipe itself, and its answer is not needed.
 func (d *Dispatcher) evict(ctx context.Context, client api.SessionClient, p Peer) error {
 	ctx, cancel := context.WithTimeout(ctx, evictTimeout)
 	defer cancel()
@@ -181,8 +192,8 @@ func (d *Dispatcher) evict(ctx context.Context, client api.SessionClient, p Peer
 	return api.FromError(err)
 }
 
-// kick says that something in the store has changed which concerns the node's tasks, or, where record is set, its record or
-// the cluster's. Never blocks.
+// kick tells the session about a change in the store that affects the node's tasks. If record is
+// set, the node's record or the cluster's record has changed too. kick never blocks.
 func (s *session) kick(record bool) {
 	s.push()
 	if record {
@@ -195,8 +206,8 @@ func (s *session) kick(record bool) {
 	}
 }
 
-// push brings the node's assignment up to date with the store, in a goroutine of its own while there is something to do. Before
-// the node has said what it is there is nothing to do.
+// push brings the node's assignment up to date with the store, in a goroutine that ends when
+// nothing is left to send. It does nothing before the node has sent its description.
 func (s *session) push() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,15 +236,17 @@ func (s *session) push() {
 	})
 }
 
-// checkRenewal starts the renewal of the leaf where it is due, and sees to it that it is looked at again when it will be.
+// checkRenewal starts the renewal of the leaf if the renewal is due. Otherwise it sets a timer to
+// check again at the due time.
 func (s *session) checkRenewal() {
 	v := s.d.cfg.Store.View()
 	node, cluster := v.Node(s.peer.NodeID), v.Cluster()
-	if node == nil || cluster == nil { // whoever judges connections closes this one
+	if node == nil || cluster == nil { // The door will close this connection.
 		return
 	}
 	now := time.Now()
-	if NeedsApproval(node, s.peer, now) { // its record changes with the approval
+	// An approval changes the record, which triggers another check.
+	if NeedsApproval(node, s.peer, now) {
 		return
 	}
 	at, _ := RenewAt(node, cluster, s.peer, now)
@@ -251,15 +264,16 @@ func (s *session) checkRenewal() {
 	}
 }
 
-// watch takes the states of the node's tasks and its answers to the heartbeat. A node that keeps on repeating itself is cut
-// off.
+// watch receives the states of the node's tasks and the node's answers to heartbeats. It ends the
+// session if the node sends too many reports that contain nothing new.
 func (s *session) watch(ctx context.Context) error {
 	const op = "watching tasks"
 	stream, err := s.client.Watch(ctx, recvMax(reportMessageMax))
 	if err != nil {
 		return warden.Wrap(op, api.FromError(err))
 	}
-	if err := stream.Send(&api.WatchRequest{}); err != nil { // opens it; Recv says why it failed
+	// The first message opens the stream. If Send fails, Recv reports the cause.
+	if err := stream.Send(&api.WatchRequest{}); err != nil {
 		_, err = stream.Recv()
 		_, err = ended(err)
 		return warden.Wrap(op, cmpErr(err, warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream")))
@@ -275,7 +289,7 @@ func (s *session) watch(ctx context.Context) error {
 		wasted := len(reply.GetReports()) - s.d.reports.addAll(s.peer.NodeID, s.news(reply.GetReports()))
 		if told := s.part(ctx, reply); told && reply.GetLeft() {
 			quiet()
-			stream.CloseSend() // the node may go: it ends the stream, and Recv says so
+			stream.CloseSend() // This tells the node that it may go. The node then ends the stream.
 			continue
 		}
 		switch asked := s.waits(); {
@@ -296,7 +310,8 @@ func (s *session) watch(ctx context.Context) error {
 	}
 }
 
-// part takes the node's word that it leaves the cluster, and has the leader told at once. It reports whether the leader knows.
+// part handles the node's announcement that it is leaving or has left the cluster, and informs the
+// leader at once. It returns true if the announcement was new and the leader has received it.
 func (s *session) part(ctx context.Context, reply *api.WatchReply) bool {
 	s.mu.Lock()
 	news := reply.GetLeaving() && !s.leaving || reply.GetLeft() && !s.left
@@ -310,7 +325,8 @@ func (s *session) part(ctx context.Context, reply *api.WatchReply) bool {
 	return err == nil
 }
 
-// hold waits until this manager may push to nodes. Errors: nil where ctx ended; the caller looks.
+// hold waits until this manager may send to nodes, or until ctx ends. The caller must check ctx
+// afterwards.
 func (s *session) hold(ctx context.Context) {
 	for ctx.Err() == nil && !s.d.cfg.MayPush() {
 		warden.Sleep(ctx, holdPeriod)

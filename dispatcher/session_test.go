@@ -64,7 +64,8 @@ func (n *node) Assign(s grpc.BidiStreamingServer[api.AssignmentSet, api.Assignme
 	}
 }
 
-// reporter is the node's half of Watch for a test that reports states of tasks; heartbeats are answered beside it.
+// reporter is the node's half of Watch for a test that reports states of tasks; heartbeats are
+// answered beside it.
 type reporter struct {
 	grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]
 	mu sync.Mutex // held over each message
@@ -295,7 +296,8 @@ func (l *oneConn) Accept() (net.Conn, error) {
 func (l *oneConn) Close() error   { l.once.Do(func() { close(l.done) }); return nil }
 func (l *oneConn) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 
-// TestSilentNode: no answer to Describe for HeartbeatMissed, from the start or later, ends the session.
+// TestSilentNode: no answer to Describe for HeartbeatMissed, from the start or later, ends the
+// session.
 func TestSilentNode(t *testing.T) {
 	for _, answers := range []int{0, 3} {
 		synctest.Test(t, func(t *testing.T) {
@@ -309,14 +311,16 @@ func TestSilentNode(t *testing.T) {
 			}
 			took, err := m.serve(t.Context(), n)
 			want := time.Duration(answers)*warden.HeartbeatPeriod + warden.HeartbeatMissed
-			if early := want - took; warden.CodeOf(err) != warden.CodeTimeout || early < 0 || early >= 250*time.Millisecond { // heartbeats fall on a grid
+			// heartbeats fall on a grid
+			if early := want - took; warden.CodeOf(err) != warden.CodeTimeout || early < 0 || early >= 250*time.Millisecond {
 				t.Errorf("after %d answers: Serve = %v after %v, want %s after %v, or a bit less", answers, err, took, warden.CodeTimeout, want)
 			}
 		})
 	}
 }
 
-// TestNewerSession: the session of a node that dials again goes on until the next one is up, and ends then.
+// TestNewerSession: the session of a node that dials again goes on until the next one is up, and
+// ends then.
 func TestNewerSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)

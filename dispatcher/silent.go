@@ -25,8 +25,8 @@ func sameSilence(a, b *api.TaskStatus) bool {
 	return slices.EqualFunc(cutPorts(a.GetSilent()), b.GetSilent(), func(p, q *api.HostPort) bool { return p.In([]*api.HostPort{q}) })
 }
 
-// storable returns the report without its silent ports while a manager does not know them. The
-// session keeps the whole report, and repeats it when the apply version has risen.
+// storable returns the report without its silent ports as long as some manager is too old to know
+// that field. The session keeps the whole report, and repeats it when the apply version has risen.
 func storable(v *store.View, r *api.TaskReport) *api.TaskReport {
 	if len(r.GetStatus().GetSilent()) == 0 || v.ApplyVersion() >= warden.SilentPortsVersion {
 		return r

@@ -9,7 +9,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A new secret costs the same in a cluster of any size: no node has it yet. A rotated one may concern any node.
+// A new secret costs the same in a cluster of any size: no node has it yet. A rotated one may
+// concern any node.
 func TestOnlyAChangedSecretWakesSessions(t *testing.T) {
 	state, secret := storetest.New(t), storetest.Secret("password")
 	wakes := func(ops ...*api.Operation) bool {

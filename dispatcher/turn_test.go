@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// TestRenewalsTakeTurns: a renewal waits until another is through, but no longer than a turn for nodes that never finish.
+// TestRenewalsTakeTurns: a renewal waits until another is through, but no longer than a turn for
+// nodes that never finish.
 func TestRenewalsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, began := &Dispatcher{renewals: make(chan struct{}, renewalsAtOnce)}, time.Now()

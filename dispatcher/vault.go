@@ -6,18 +6,19 @@ import (
 	"warden/internal/sensitive"
 )
 
-// vault opens secret versions for the sessions that are sending them right now: what several send at once is opened once, and
-// wiped when the last of them has sent it. Safe for concurrent use.
+// vault holds decrypted secret versions while sessions are sending them. A version that several
+// sessions send concurrently is decrypted once, and wiped when the last session has sent it. Safe
+// for concurrent use.
 type vault struct {
 	unseal func(secretID string, version uint64) (sensitive.Bytes, error)
 
-	mu   sync.Mutex // guards open; held while a version is opened, so that nobody opens it twice
+	mu   sync.Mutex // guards held; kept locked while decrypting, to avoid doing it twice
 	held map[version]*opened
 }
 
 type opened struct {
 	value sensitive.Bytes
-	bytes []byte // of value
+	bytes []byte // the content of value
 	users int
 }
 
@@ -25,7 +26,8 @@ func newVault(unseal func(string, uint64) (sensitive.Bytes, error)) *vault {
 	return &vault{unseal: unseal, held: map[version]*opened{}}
 }
 
-// open returns the version's value, which stays whole until the caller releases it, and must not be changed.
+// open returns the decrypted value of the version. The bytes stay valid until the caller calls
+// release, and must not be modified.
 func (v *vault) open(ver version) ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -45,7 +47,7 @@ func (v *vault) open(ver version) ([]byte, error) {
 	return o.bytes, nil
 }
 
-// release is the end of one use of each.
+// release ends one use of each version, and wipes the versions that have no users left.
 func (v *vault) release(versions []version) {
 	if len(versions) == 0 {
 		return

@@ -7,9 +7,12 @@ import (
 	"warden/api"
 )
 
-// DeleteVolume has the node delete the volume, which the state must say is being removed, and returns when that is done. Errors: CodeUnavailable if the
-// node has no session with this manager; CodeUnsupported if its version has no volumes; CodeInUse if something of the node still has it; or
-// another error of the node.
+// DeleteVolume asks the node to delete the volume, and waits until the node has done so. The
+// volume's record must be marked as being removed.
+//
+// It returns CodeUnavailable if the node has no session with this manager, CodeUnsupported if the
+// node's version has no volumes, CodeInUse if the volume is still in use on the node, or another
+// error of the node.
 func (d *Dispatcher) DeleteVolume(ctx context.Context, nodeID, name string) error {
 	op := "deleting volume " + warden.Clip(name)
 	if !d.cfg.Store.View().Volume(nodeID, name).GetRemoving() {

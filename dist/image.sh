@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Makes an image of the programs in the folder BIN for this machine's Docker Engine and names it NAME: image.sh BIN NAME.
+# Makes an image of the programs in the folder BIN for this machine's Docker Engine and names it
+# NAME: image.sh BIN NAME.
 set -euo pipefail
 D=$(mktemp -d); trap 'rm -rf "$D"' EXIT
 chmod 755 "$D"

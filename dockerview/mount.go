@@ -6,10 +6,10 @@ import (
 	"warden/api"
 )
 
-// defaultTmpfsMode is the mode of memory where none is asked for.
+// defaultTmpfsMode is the mode of a tmpfs mount that specifies none.
 const defaultTmpfsMode = 0o1777
 
-// mounts shows what tasks have mounted. As in Docker, each has the options of its own type.
+// mounts shows a task's mounts. As in Docker, each mount shows only the options of its type.
 func mounts(all []*api.Mount) []Object {
 	shown := make([]Object, 0, len(all))
 	for _, m := range all {

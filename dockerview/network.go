@@ -10,7 +10,7 @@ import (
 	"warden/api"
 )
 
-// Docker's words for the one kind of network that there is.
+// Docker's driver and scope for Warden's only kind of network.
 const (
 	NetworkDriver = "overlay"
 	NetworkScope  = "swarm"
@@ -22,7 +22,8 @@ type NetworkTask struct {
 	Hostname string
 }
 
-// Network shows a network, the services in it and their tasks. blocks are the prefixes of its virtual IPs.
+// Network shows a network, the services in it and their tasks. blocks are the prefixes of its
+// virtual IPs.
 func Network(n *api.Network, use *api.NetworkUse, blocks []*api.AddressBlock, tasks []NetworkTask) Object {
 	ranges := []Object{}
 	for _, b := range blocks {
@@ -55,7 +56,7 @@ func Network(n *api.Network, use *api.NetworkUse, blocks []*api.AddressBlock, ta
 	)
 }
 
-// endpointSpec shows what an operator wants of a service's ports and name.
+// endpointSpec shows a service's requested endpoint mode and ports.
 func endpointSpec(spec *api.ServiceSpec) Object {
 	return Object{{"Mode", spec.GetEndpointMode().Word()}, {"Ports", portViews(spec.GetPorts())}}
 }
@@ -77,8 +78,9 @@ func virtualIPs(s *api.Service) []Object {
 	return views
 }
 
-// PortsText returns the ports of a service as Docker's lists do: "*:80->8080/tcp", and "*:80-82->80-82/tcp" for neighbours. "host" in place of
-// "*" says that only the nodes of the tasks answer. A port whose published one is not chosen yet is shown as its target.
+// PortsText formats a service's ports as Docker's lists do: "*:80->8080/tcp", or
+// "*:80-82->80-82/tcp" for consecutive ports. "host" in place of "*" means that only the tasks'
+// nodes answer. If the published port has not been chosen yet, only the target is shown.
 func PortsText(ports []*api.PortConfig) string {
 	ports = slices.SortedFunc(slices.Values(ports), func(a, b *api.PortConfig) int {
 		return cmp.Or(cmp.Compare(a.GetMode(), b.GetMode()), cmp.Compare(a.GetProtocol(), b.GetProtocol()), cmp.Compare(a.GetPublished(), b.GetPublished()), cmp.Compare(a.GetTarget(), b.GetTarget()))
@@ -130,7 +132,7 @@ func attachments(t *api.Task) []Object {
 	return views
 }
 
-// nodeNetwork shows how a node is connected to the others' tasks; nil for one that is not.
+// nodeNetwork shows a node's part in the cluster's network, or nil if it has none.
 func nodeNetwork(n *api.Node, blocks []*api.AddressBlock) Object {
 	report := n.GetDescription().GetNetwork()
 	if report == nil && n.GetNetwork() == nil {

@@ -16,7 +16,8 @@ func Reachability(st *api.NodeState) string {
 	return "unreachable"
 }
 
-// Node shows a node with what the leader knows of it. blocks are the prefixes of its tasks' addresses.
+// Node shows a node with what the leader knows of it. blocks are the prefixes of its tasks'
+// addresses.
 func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 	d := n.GetDescription()
 	var manager Object
@@ -67,7 +68,7 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 	)
 }
 
-// zoneMove shows how far the node is on its way to another zone; null where it stays.
+// zoneMove shows the progress of a node's move to another zone, or nil if the node is not moving.
 func zoneMove(n *api.Node, st *api.NodeState) Object {
 	if n.GetNextZone() == "" {
 		return nil
@@ -75,7 +76,8 @@ func zoneMove(n *api.Node, st *api.NodeState) Object {
 	return Object{{"Zone", n.GetNextZone()}, {"Step", st.GetZoneStep().Word()}, {"Tasks", st.GetZoneTasks()}, {"Message", n.Moving(st)}}
 }
 
-// abilityViews returns what a node can run. Trouble is why it cannot at present.
+// abilityViews shows the kinds of images that a node can run. Trouble says why a kind is currently
+// unavailable.
 func abilityViews(abilities []*api.Ability) []Object {
 	views := make([]Object, 0, len(abilities))
 	for _, a := range abilities {

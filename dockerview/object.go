@@ -16,7 +16,7 @@ type Member = struct {
 // Object is a JSON object that keeps the order of its members.
 type Object []Member
 
-// MarshalJSON returns the members in their order, and null for no object.
+// MarshalJSON encodes the members in order. A nil Object becomes null.
 func (o Object) MarshalJSON() ([]byte, error) {
 	if o == nil {
 		return []byte("null"), nil

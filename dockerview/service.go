@@ -7,11 +7,12 @@ import (
 	"warden/api"
 )
 
-// Service shows a service and how far its last update is.
+// Service shows a service and the progress of its last update.
 func Service(s *api.Service, r *api.Rollout) Object {
 	st := s.GetUpdateStatus()
 	state, ended := UpdateState(s, r), st.GetEndedNs()
-	if state == api.UpdateState_UPDATE_UPDATING.Word() { // the record's update may have ended while tasks are still missing
+	// The record may mark the update as ended while tasks are still missing.
+	if state == api.UpdateState_UPDATE_UPDATING.Word() {
 		ended = 0
 	}
 	members := []Member{
@@ -24,7 +25,8 @@ func Service(s *api.Service, r *api.Rollout) Object {
 	if p := s.GetPrevious(); p != nil {
 		spec := api.Clone(p.GetSpec())
 		for i, ref := range spec.GetTask().Files() {
-			if i < len(p.GetSecretVersions()) && (ref.GetVersion() != 0 || !ref.InPlace()) { // else it goes on to follow
+			// An unpinned reference that is updated in place keeps following the current version.
+			if i < len(p.GetSecretVersions()) && (ref.GetVersion() != 0 || !ref.InPlace()) {
 				ref.Version = p.GetSecretVersions()[i]
 			}
 		}
@@ -33,12 +35,13 @@ func Service(s *api.Service, r *api.Rollout) Object {
 	return record(s.GetId(), s.GetMeta(), members...)
 }
 
-// UpdateState returns how far the service's last update is, in Docker's words. Pure.
+// UpdateState returns the state of the service's last update, in Docker's terms. Pure.
 func UpdateState(s *api.Service, r *api.Rollout) string {
 	switch {
 	case s.GetUpdateStatus().GetState().Paused() || s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_ROLLING_BACK:
 		return s.GetUpdateStatus().GetState().Word()
-	case !r.Complete() || s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_UPDATING: // until the last has run for warden.UpdateMonitor
+	case !r.Complete() || s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_UPDATING:
+		// An update lasts until its last task has run for warden.UpdateMonitor.
 		return "updating"
 	}
 	if s.GetUpdateStatus() == nil {
@@ -47,7 +50,7 @@ func UpdateState(s *api.Service, r *api.Rollout) string {
 	return s.GetUpdateStatus().GetState().Word()
 }
 
-// ServiceSpec shows what an operator wants of a service.
+// ServiceSpec shows a service's spec.
 func ServiceSpec(spec *api.ServiceSpec) Object {
 	return Object{
 		{"Name", spec.GetName()},
@@ -65,7 +68,7 @@ func updatePolicy(p *api.UpdatePolicy) Object {
 		{"MaxFailureRatio", p.GetMaxFailureRatio()}, {"Order", p.GetOrder().Word()}}
 }
 
-// placement shows where tasks run, beside their constraints.
+// placement shows a service's placement settings, except for the constraints.
 func placement(p *api.Placement) Object {
 	preferences := make([]Object, 0, len(p.GetSpreads()))
 	for _, key := range p.GetSpreads() {
@@ -96,7 +99,8 @@ func ModeText(spec *api.ServiceSpec) string {
 	return strings.ReplaceAll(spec.GetMode().Word(), "-", " ")
 }
 
-// ReplicasText returns how many tasks run of those that are to, and for a job how many have done their work.
+// ReplicasText returns the numbers of running and desired tasks. For a job, it adds the number of
+// completed tasks.
 func ReplicasText(s *api.Service, r *api.Rollout) string {
 	spec := s.GetSpec()
 	if !spec.GetMode().Job() {

@@ -57,7 +57,7 @@ func Task(t *api.Task) Object {
 	return view
 }
 
-// states shows when a task came to each state that it has had.
+// states shows when a task entered each of its states.
 func states(all []*api.StateTime) []Object {
 	views := make([]Object, 0, len(all))
 	for _, s := range all {
@@ -69,7 +69,8 @@ func states(all []*api.StateTime) []Object {
 // TaskSpec shows what a task runs.
 func TaskSpec(t *api.TaskSpec) Object { return taskSpec(t, nil) }
 
-// taskSpec adds to where the task runs what its service asks for.
+// taskSpec shows a task's spec, and adds the service's placement settings in place to its
+// Placement.
 func taskSpec(t *api.TaskSpec, place Object) Object {
 	r := t.GetResources()
 	return Object{
@@ -100,7 +101,7 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 	}
 }
 
-// healthcheck shows how tasks are checked; nil: as the image says.
+// healthcheck shows a health check. It returns nil if the image's check applies.
 func healthcheck(h *api.HealthCheck) Object {
 	if h == nil {
 		return nil
@@ -111,7 +112,7 @@ func healthcheck(h *api.HealthCheck) Object {
 	}
 }
 
-// files shows what tasks get as files: each a Secret or a Config.
+// files shows a task's references to secrets or configs. noun is "Secret" or "Config".
 func files(noun string, refs []*api.SecretReference) []Object {
 	all := make([]Object, 0, len(refs))
 	for _, r := range refs {
@@ -130,7 +131,7 @@ func files(noun string, refs []*api.SecretReference) []Object {
 	return all
 }
 
-// container shows what the program finds around it.
+// container shows a task's container settings.
 func container(c *api.Container) Object {
 	hosts, ulimits := make([]string, 0, len(c.GetHosts())), make([]Object, 0, len(c.GetUlimits()))
 	for _, h := range c.GetHosts() {
@@ -168,7 +169,7 @@ func container(c *api.Container) Object {
 	}
 }
 
-// platforms shows what the image is made for, as far as known.
+// platforms shows the platforms that the image is known to support.
 func platforms(p *api.ImagePlatforms) []Object {
 	all := make([]Object, 0, len(p.GetNames()))
 	for _, name := range p.GetNames() {

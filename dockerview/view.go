@@ -1,12 +1,16 @@
-// Package dockerview shows Warden's objects in the shape of Docker's API: what "inspect" prints, and what Docker's clients look for. It is
-// pure: values in, ordered JSON out.
+// Package dockerview shows Warden's objects in the shape of Docker's API, which "inspect" prints
+// and Docker's clients expect. It is pure: it turns values into ordered JSON.
 //
-// A view shows only the fields that it names, so that a new field of a record stays hidden until somebody decides about it. Keys, sealed
-// values and certificates are in no view.
+// A view shows only the fields that it names, so a new field of a record stays hidden until someone
+// adds it. No view contains keys, sealed values or certificates.
 //
-// Names and nesting are Docker's where Docker has the field. An API that Docker's clients call needs these values in another form:
-// lengths of time as nanoseconds (StopGracePeriod, Healthcheck, RestartPolicy.Delay, UpdateConfig.Delay and Monitor; here they are texts such as "10s"),
-// uid and gid of a secret's file as strings, the exit code of a task in Status.ContainerStatus, and a state of the update without its counts.
+// Names and nesting follow Docker wherever Docker has the field. An API for Docker's clients would
+// need these values in another form:
+//   - Durations must be nanoseconds instead of texts such as "10s" (StopGracePeriod, Healthcheck,
+//     RestartPolicy.Delay, UpdateConfig.Delay and Monitor).
+//   - The uid and gid of a secret's file must be strings.
+//   - A task's exit code belongs in Status.ContainerStatus.
+//   - The state of an update must not include its counts.
 package dockerview
 
 import (
@@ -40,10 +44,11 @@ func HostNetwork(z *api.Zone) string {
 	return "allow"
 }
 
-// OfflineLimit says how long the tasks of the zone go on without a manager; "" for ever.
+// OfflineLimit returns how long the zone's tasks keep running without a manager, or "" if there is
+// no limit.
 func OfflineLimit(z *api.Zone) string { return length(z.GetOfflineLimitNs()) }
 
-// record returns the members that every noun begins with.
+// record returns the members that all objects share, followed by rest.
 func record(id string, meta *api.Meta, rest ...Member) Object {
 	return append(Object{
 		{"ID", id},
@@ -61,7 +66,7 @@ func Stamp(ns int64) string {
 	return time.Unix(0, ns).UTC().Format(time.RFC3339Nano)
 }
 
-// length returns a length of time as inspect shows it, "" for 0, which means the default.
+// length formats a duration as inspect shows it. It returns "" for 0, which means the default.
 func length(ns int64) string {
 	if ns == 0 {
 		return ""
@@ -76,7 +81,7 @@ func labelsOf(labels map[string]string) map[string]string {
 	return labels
 }
 
-// List returns a list that is shown as [] where it is empty.
+// List returns words, or an empty slice in place of nil, so that JSON shows [] instead of null.
 func List(words []string) []string {
 	if words == nil {
 		return []string{}

@@ -17,8 +17,9 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// TestInspectShowsNothingSecret (I10): whatever a record holds, its bytes fields (keys, sealed values, certificates) do not appear, but
-// for the hashes of public keys; every other field does, so that a new one is not forgotten.
+// TestInspectShowsNothingSecret (I10): whatever a record holds, its bytes fields (keys, sealed
+// values, certificates) do not appear, but for the hashes of public keys; every other field does,
+// so that a new one is not forgotten.
 func TestInspectShowsNothingSecret(t *testing.T) {
 	for name, c := range map[string]struct {
 		message proto.Message
@@ -42,15 +43,22 @@ func TestInspectShowsNothingSecret(t *testing.T) {
 	} {
 		marks := map[string]string{}
 		fill(c.message.ProtoReflect(), "", marks)
-		delete(marks, "nodes")                                                     // the number of replicas tells it
-		delete(marks, "previous.spec.task.secrets.version")                        // the versions that tasks had are shown in their place
-		delete(marks, "task_policy.capability_drop")                               // the capabilities that are left are shown
-		delete(marks, "issued.revoked_ns")                                         // only issuing CAs have it
-		for _, field := range []string{"target", "uid", "gid", "mode", "signal"} { // no task has it as a file
+		// the number of replicas tells it
+		delete(marks, "nodes")
+		// the versions that tasks had are shown in their place
+		delete(marks, "previous.spec.task.secrets.version")
+		// the capabilities that are left are shown
+		delete(marks, "task_policy.capability_drop")
+		// only issuing CAs have it
+		delete(marks, "issued.revoked_ns")
+		// no task has it as a file
+		for _, field := range []string{"target", "uid", "gid", "mode", "signal"} {
 			delete(marks, "login."+field)
 		}
-		maps.DeleteFunc(marks, func(field, _ string) bool { return strings.HasSuffix(field, "platforms.image") }) // it is the image of the spec
-		if name == "address block" {                                                                              // its prefix alone is of use to anybody
+		// it is the image of the spec
+		maps.DeleteFunc(marks, func(field, _ string) bool { return strings.HasSuffix(field, "platforms.image") })
+		// its prefix alone is of use to anybody
+		if name == "address block" {
 			marks = map[string]string{"prefix": marks["prefix"]}
 		}
 		out, err := dockerview.JSON(c.view(c.message))
@@ -87,7 +95,8 @@ func TestPortsText(t *testing.T) {
 	}
 }
 
-// fill sets every field of a message to a mark of its own, and returns the marks of those that can be found in text.
+// fill sets every field of a message to a mark of its own, and returns the marks of those that can
+// be found in text.
 func fill(m protoreflect.Message, path string, marks map[string]string) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
@@ -114,9 +123,11 @@ func fill(m protoreflect.Message, path string, marks map[string]string) {
 			m.Set(f, protoreflect.ValueOf(fmt.Sprintf("text%d", n)))
 			marks[at] = fmt.Sprintf("text%d", n)
 		case f.Kind() == protoreflect.EnumKind && f.Enum().Name() == "ServiceMode":
-			m.Set(f, protoreflect.ValueOfEnum(protoreflect.EnumNumber(api.ServiceMode_SERVICE_MODE_REPLICATED_JOB))) // which shows all numbers
+			// which shows all numbers
+			m.Set(f, protoreflect.ValueOfEnum(protoreflect.EnumNumber(api.ServiceMode_SERVICE_MODE_REPLICATED_JOB)))
 		case f.Kind() == protoreflect.EnumKind:
-			m.Set(f, protoreflect.ValueOfEnum(2)) // a manager; enums are shown as words, which the golden files check
+			// a manager; enums are shown as words, which the golden files check
+			m.Set(f, protoreflect.ValueOfEnum(2))
 		case f.Kind() == protoreflect.BytesKind:
 			m.Set(f, protoreflect.ValueOf([]byte("CANARY"+at)))
 		case strings.HasSuffix(at, "_ns") && strings.Contains(at, "grace"), strings.HasSuffix(at, "_ns") && strings.Contains(at, "delay"),

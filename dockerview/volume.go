@@ -2,7 +2,7 @@ package dockerview
 
 import "warden/api"
 
-// Volume shows a line of the list of volumes: as Docker does, and which node has it, and for whom.
+// Volume shows a volume as Docker does, and adds its node and the services that use it.
 func Volume(line *api.Line) Object {
 	v := line.GetObject().GetVolume()
 	return Object{

@@ -12,12 +12,14 @@ import (
 	"warden/door"
 )
 
-// One connection through the port, both ends, over loopback: X25519MLKEM768, chains of three certificates.
+// One connection through the port, both ends, over loopback: X25519MLKEM768, chains of three
+// certificates.
 //
-// Both ends must pay at the join door, in primitives of P-256 (S signature, V verification) and of the key exchange (X25519:
-// two key pairs and two secrets; ML-KEM-768: a key pair, an encapsulation, a decapsulation): the server S, the client V for
-// the handshake and V for the leaf (V for the issuing CA the first time). The node and peer doors add S for the client's
-// handshake, and V for it and V for its leaf on the server.
+// Both ends must pay at the join door, in primitives of P-256 (S signature, V verification) and of
+// the key exchange (X25519: two key pairs and two secrets; ML-KEM-768: a key pair, an
+// encapsulation, a decapsulation): the server S, the client V for the handshake and V for the leaf
+// (V for the issuing CA the first time). The node and peer doors add S for the client's handshake,
+// and V for it and V for its leaf on the server.
 func BenchmarkHandshake(b *testing.B) {
 	for _, name := range []string{warden.DoorJoin, warden.DoorNode} {
 		b.Run(name[len("warden-"):len(name)-len("/1")], func(b *testing.B) {

@@ -14,22 +14,29 @@ import (
 	"warden/ca"
 )
 
-// Expect says whom a dialler wants to reach.
+// Expect describes the manager that a client wants to reach.
 type Expect struct {
 	ca.Trust
-	NodeID    string     // the manager's ID: no manager can pass for another
-	KeyHashes [][32]byte // of its current and next leaf: the pin
-	Loose     bool       // a key outside the pin passes, while its leaf is valid and its issuer trusted
-	AnyTime   bool       // a pinned key also passes with a leaf that is not valid yet, because the clock of either manager may be wrong or may have been
-	// Logged reports whether a key outside the pin is in a newer record that has not been applied yet. Such a key is as good as a pinned one. It is asked only where
-	// a Loose dialler would refuse the leaf. nil: there is none.
+	NodeID    string     // the manager's ID, so that no other manager can impersonate it
+	KeyHashes [][32]byte // the pinned keys: those of the manager's current and next leaf
+	Loose     bool       // also accept an unpinned key if its leaf is valid and its issuer trusted
+	// AnyTime accepts a pinned key even if its leaf is not valid yet, because the clock of either
+	// manager may be wrong or may have been wrong.
+	AnyTime bool
+	// Logged reports whether an unpinned key is in a newer record that is in the log but has not
+	// been applied yet. Such a key is treated as pinned. Logged is called only if Loose is set and
+	// the leaf would otherwise be refused. It may be nil.
 	Logged func(key [32]byte) bool
 }
 
-// Dial connects to a manager's door and verifies in the handshake that the answering side is the expected manager, under
-// the root, with a pinned key or a successor of one. A leaf past its end, or of an issuer or root that counts no more, passes only where its key is pinned (a
-// cluster that was off for long must come back). Errors: CodeUnavailable, CodeTimeout, CodeUnauthentic, CodeWrongKey, CodeWrongRole, CodeExpired, CodeClock.
-// A refusal by the other side shows at the first read.
+// Dial connects to a door of a manager. During the handshake it verifies that the peer is the
+// expected manager, has a chain to the root, and holds a pinned key or a successor of one. An
+// expired leaf, or a leaf from a distrusted issuer or retired root, is accepted only if its key is
+// pinned. This lets a cluster recover after a long shutdown.
+//
+// If the manager refuses this client, the first read fails rather than Dial. Errors:
+// CodeUnavailable, CodeTimeout, CodeUnauthentic, CodeWrongKey, CodeWrongRole, CodeExpired,
+// CodeClock.
 func Dial(ctx context.Context, addr, door string, cert *tls.Certificate, want Expect) (*tls.Conn, error) {
 	op := "dialling " + addr
 	ctx, cancel := context.WithTimeout(ctx, warden.HandshakeTimeout)
@@ -51,7 +58,9 @@ func Dial(ctx context.Context, addr, door string, cert *tls.Certificate, want Ex
 		MinVersion:             tls.VersionTLS13,
 		NextProtos:             []string{door},
 		SessionTicketsDisabled: true,
-		InsecureSkipVerify:     true, // VerifyConnection is the whole of it: node ID, role, key and chain instead of a host name
+		// VerifyConnection does all verification. It checks the node ID, role, key and chain
+		// instead of a host name.
+		InsecureSkipVerify: true,
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			shown = want.Read(cs.PeerCertificates)
 			return want.verify(shown)
@@ -60,7 +69,7 @@ func Dial(ctx context.Context, addr, door string, cert *tls.Certificate, want Ex
 	if want.Root != nil {
 		cfg.ServerName = ca.RootName(sha256.Sum256(want.Root.Raw))
 	}
-	if cert != nil { // crypto/tls asks for it after VerifyConnection
+	if cert != nil { // crypto/tls calls GetClientCertificate after VerifyConnection has set shown
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return want.present(*cert, shown.Root), nil
 		}
@@ -76,11 +85,13 @@ func Dial(ctx context.Context, addr, door string, cert *tls.Certificate, want Ex
 	return conn, nil
 }
 
-// present returns the certificate as a manager under the root needs it: with handovers if that root is an older one.
+// present returns the client's certificate for a manager whose own chain ends in root. If that root
+// is older than the client's, it appends the handovers that the manager needs.
 func (want Expect) present(own tls.Certificate, root *x509.Certificate) *tls.Certificate {
 	if handovers, _ := want.Handovers(ca.RootName(sha256.Sum256(root.Raw)), own.Certificate); len(handovers) > 0 {
 		own.Certificate = slices.Concat(own.Certificate, handovers)
-	} else if n := len(own.Certificate); n > 2 { // leaf, issuing CA, root: the manager has the root, and would keep a copy for each connection
+	} else if n := len(own.Certificate); n > 2 {
+		// omit the root: the manager has it, and would keep a copy for each connection
 		own.Certificate = own.Certificate[:n-1]
 	}
 	return &own
@@ -90,7 +101,8 @@ func (want Expect) verify(shown ca.Presented) error {
 	const op = "verifying manager"
 	now := time.Now()
 	id, err := shown.Verify(now, everExpired)
-	if want.AnyTime && warden.CodeOf(err) == warden.CodeClock { // said of authentic leaves only
+	// only an authentic leaf gets this code
+	if want.AnyTime && warden.CodeOf(err) == warden.CodeClock {
 		id, err = shown.Verify(shown.Chain[0].NotAfter, 0)
 	}
 	if err != nil {

@@ -81,13 +81,15 @@ func TestDial(t *testing.T) {
 			conn.Close()
 		} else if !strings.Contains(err.Error(), w.addr()) {
 			t.Errorf("%s: %q does not name the address", c.name, err)
-		} else if r := <-w.refused; warden.CodeOf(r.err) != warden.CodeUnavailable { // the client's alert: it has failed no proof
+		} else if r := <-w.refused; warden.CodeOf(r.err) != warden.CodeUnavailable {
+			// the client's alert: it has failed no proof
 			t.Errorf("%s: the manager refused for %v", c.name, r.err)
 		}
 	}
 }
 
-// A refusal of the client shows at its first read, with the kind of alert, whatever it wrote before.
+// A refusal of the client shows at its first read, with the kind of alert, whatever it wrote
+// before.
 func TestRefusedClientSeesItAtTheFirstRead(t *testing.T) {
 	w := onLoopback(t, nil)
 	cert, id := w.leaf(t, ca.RoleWorker, warden.NewID(), warden.LeafTTLDefault, time.Now())

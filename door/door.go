@@ -1,12 +1,15 @@
-// Package door is a manager's one TCP port: TLS 1.3 only, and the ALPN protocol that a client offers picks the door, with a
-// client-certificate policy and authorisation of its own, all before an application byte is read.
+// Package door implements a manager's single TCP port, which speaks only TLS 1.3. The ALPN protocol
+// that a client offers selects a door. Each door has its own policy for client certificates and its
+// own authorisation, and both are enforced before any application data is read.
 //
-// A connection that has proven the key of its certificate enters the table of live connections before its record is judged,
-// so that a commit in between can't slip past the cut. It stays there until it closes, is judged again on every change of its record
-// (Rejudge), and is closed at its leaf's NotAfter. Session resumption is off: a resumed session would skip the checks.
+// Once a client has proven that it holds its certificate's key, its connection is added to the
+// table of live connections. Only then is the node's record checked for the last time, so that a
+// concurrent revocation cannot miss the connection. The connection stays in the table until it
+// closes. It is checked again whenever the record changes (Rejudge), and is closed when its leaf
+// expires. Session resumption is off, because a resumed session would skip the checks.
 //
-// The package decides nothing about records itself: Config.Judge does. It trusts package ca for chains and nothing of what
-// a client says but its certificate.
+// The package leaves all decisions about records to Config.Judge. It trusts package ca to verify
+// chains, and trusts nothing from a client except its certificate.
 package door
 
 import (
@@ -31,24 +34,30 @@ import (
 	"warden/ca"
 )
 
-// Bounds of the port.
+// Limits of the port.
 const (
-	connsMax      = 4*warden.NodesMax + 1024 // live and authenticated
-	connsPerNode  = 64                       // of one node; an honest one has a handful
-	cutGrace      = 1500 * time.Millisecond  // a cut session may still say its one last message
-	renewOnlyTime = time.Minute              // how long a session with an expired leaf may last: long enough to renew
-	everExpired   = time.Duration(1 << 62)   // 146 years: the dispatcher decides who needs an approval
+	connsMax     = 4*warden.NodesMax + 1024 // live, authenticated connections
+	connsPerNode = 64                       // a well-behaved node has only a handful
+	cutGrace     = 1500 * time.Millisecond  // lets a cut session send its last message
+	// renewOnlyTime is how long a session with an expired leaf may last. It is long enough to renew
+	// the leaf.
+	renewOnlyTime = time.Minute
+	// everExpired, about 146 years, accepts a leaf however long ago it expired. The dispatcher
+	// decides whether the node needs an operator's approval.
+	everExpired = time.Duration(1 << 62)
 
-	// handshakeBytesMax is what a client may send until its handshake is through: a hello and the longest chain. An honest one
-	// sends some 5 KiB; crypto/tls alone would wait for, and keep, 256 KiB of a certificate message.
+	// handshakeBytesMax is how much a client may send before its handshake completes: a hello and
+	// the longest chain. A well-behaved client sends about 5 KiB. Without this limit, crypto/tls
+	// would buffer a certificate message of up to 256 KiB.
 	handshakeBytesMax = 8<<10 + warden.ChainMax*warden.CertBytesMax
 )
 
-// Policy of a door.
+// policy holds the rules of one door.
 type policy struct {
-	certificate bool          // a client certificate is required and judged
-	expired     time.Duration // how long past its end a leaf with the recorded key is still let in
-	grace       time.Duration // between the cut and the close
+	certificate bool // a client certificate is required and verified
+	// how long after expiry a leaf with the recorded key is still accepted
+	expired time.Duration
+	grace   time.Duration // delay between cutting a connection and closing it
 }
 
 var policies = map[string]policy{
@@ -59,52 +68,62 @@ var policies = map[string]policy{
 	warden.DoorControl: {certificate: true},
 }
 
-// Config wires a Server.
+// Config holds the dependencies of a Server.
 type Config struct {
-	// Certificate returns this manager's present leaf with its whole chain, root included, and key.
+	// Certificate returns this manager's current leaf, its whole chain including the root, and its
+	// key.
 	Certificate func() *tls.Certificate
-	// Handovers returns the handovers from this manager's earlier keys to the present one, the oldest first. nil: there are none.
+	// Handovers returns the handovers from this manager's earlier keys to its current key, oldest
+	// first. It may be nil.
 	Handovers func() [][]byte
-	// Trust returns the roots and the distrusted issuers of the moment.
+	// Trust returns the current roots and distrusted issuers.
 	Trust func() ca.Trust
-	// Judge decides by the current state whether the subject may pass the door. live: the connection exists already and the
-	// record has changed. It is called for each new connection, too: in the handshake, and again after its entry in the table.
+	// Judge decides from the current state whether the node may use the door. It is called for each
+	// new connection, during the handshake and again after the connection is added to the table. It
+	// is also called with live set, for an existing connection whose node's record has changed.
 	Judge func(door string, id ca.Identity, live bool) error
-	// Pinned reports whether the record of the subject holds the key of its leaf. Only then a leaf may be past its end, or come
-	// from an issuing CA or root that counts no more: the record vouches for the key, not the certificate.
+	// Pinned reports whether the node's record holds the key of its leaf. Only then is a leaf
+	// accepted that has expired, or comes from a distrusted issuing CA or a retired root. In that
+	// case the record vouches for the key instead of the certificate.
 	Pinned func(id ca.Identity) bool
-	// Early reports whether a leaf that is not valid yet may pass the door as an expired one does: only
-	// with a pinned key, and for a short time. nil: never.
+	// Early reports whether the door treats a leaf that is not valid yet like an expired one, that
+	// is, accepts it with a pinned key and for a short time. If Early is nil, such leaves are
+	// refused.
 	Early func(door string, id ca.Identity) bool
-	// Allow decides whether an address may try at a door at all, before the handshake goes on. nil: always.
+	// Allow decides whether an address may attempt a handshake at a door. If Allow is nil, every
+	// address may.
 	Allow func(door string, remote netip.Addr) error
-	// Refused is told of each refusal, for logs and alarms. Before a hello the door is empty; a client that said nothing and went
-	// away is none.
+	// Refused is called for each refused connection, for logs and alarms. door is empty if the
+	// client had not selected one. A client that disconnects without sending anything is not
+	// reported.
 	Refused func(door string, id ca.Identity, remote netip.Addr, err error)
-	// Handlers serve a door. They own the connection until they return; then it is closed. A door without one is shut.
+	// Handlers maps each door to the function that serves it. A handler owns the connection, which
+	// is closed when the handler returns. A door without a handler refuses all clients.
 	Handlers map[string]func(ctx context.Context, c *Conn)
 	Logger   *slog.Logger
 }
 
-// Conn is one accepted connection: authenticated at every door but the join door.
+// Conn is an accepted connection. It is authenticated, except at the join door.
 type Conn struct {
 	*tls.Conn
-	Door     string
-	ID       ca.Identity // zero at the join door
-	Expired  bool        // at the handshake the leaf was past its end or not valid yet, or its root had left
+	Door string
+	ID   ca.Identity // zero at the join door
+	// at the handshake, the leaf had expired or was not valid yet, or its root was retired
+	Expired  bool
 	RootLeft bool
 	Remote   netip.Addr
 
 	raw    net.Conn
-	turn   *turn               // while its handshake is under way
-	chain  []*x509.Certificate // as presented
-	root   *x509.Certificate   // that it is under
+	turn   *turn               // set only during the handshake
+	chain  []*x509.Certificate // the certificates that the client presented
+	root   *x509.Certificate   // the root that chain was verified under
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	once   sync.Once
 }
 
-// Context ends when the connection is cut or closed; context.Cause says why, with a code.
+// Context returns a context that ends when the connection is cut or closed. context.Cause returns
+// the reason, with a code.
 func (c *Conn) Context() context.Context { return c.ctx }
 
 // Close closes the connection at once.
@@ -115,7 +134,8 @@ func (c *Conn) Close() error {
 	return err
 }
 
-// cut tells the handler why, and closes the connection after the door's grace.
+// cut cancels the handler's context with the reason, and closes the connection after the door's
+// grace period.
 func (c *Conn) cut(why error) {
 	c.cancel(why)
 	if g := policies[c.Door].grace; g > 0 {
@@ -125,24 +145,25 @@ func (c *Conn) cut(why error) {
 	c.Close()
 }
 
-// Server accepts at the port. Safe for concurrent use.
+// Server accepts connections at the manager's port. Safe for concurrent use.
 type Server struct {
 	cfg     Config
 	shaking handshakes
-	slots   chan struct{} // of handshakes whose turn it is
+	slots   chan struct{} // semaphore that limits how many handshakes use the CPU; see turn
 
-	mu   sync.Mutex // guards live; never held across I/O or Judge
+	mu   sync.Mutex // guards live and n; never held during I/O or Judge
 	live map[string]map[*Conn]struct{}
 	n    int
 	wg   sync.WaitGroup
 }
 
-// New returns a server that serves nothing yet.
+// New returns a server. Call Serve to start it.
 func New(cfg Config) *Server {
 	return &Server{cfg: cfg, live: map[string]map[*Conn]struct{}{}, slots: make(chan struct{}, runtime.GOMAXPROCS(0))}
 }
 
-// Serve accepts from l until ctx ends, then closes l and every connection and waits for the handlers.
+// Serve accepts from l until ctx ends, then closes l and every connection and waits for the
+// handlers.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer s.wg.Wait()
@@ -158,11 +179,12 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 			if errors.As(err, &ne) && ne.Timeout() || errors.Is(err, net.ErrClosed) {
 				return warden.Recode(warden.CodeUnavailable, "accepting", err)
 			}
-			s.cfg.Logger.Warn("failed to accept", "error", err) // out of descriptors: wait for some to close
+			// The process is probably out of file descriptors. Wait for some to be closed.
+			s.cfg.Logger.Warn("failed to accept", "error", err)
 			warden.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}
-		if err := endUnheard(raw); err != nil { // it is gone already
+		if err := endUnheard(raw); err != nil { // the connection is already dead
 			raw.Close()
 			continue
 		}
@@ -173,7 +195,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// serve is the whole life of one connection. ctx is Serve's.
+// serve handles one connection from its handshake until it closes. ctx is the context of Serve.
 func (s *Server) serve(ctx context.Context, c *Conn) {
 	defer c.Close()
 	defer s.shaking.end(c)
@@ -218,7 +240,8 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 	s.shaking.end(c)
 	first.left = -1
 	c.raw.SetDeadline(time.Time{})
-	// Handlers need not look at a context, and a join's connection is in no table: the end of Serve cuts each one.
+	// Cut the connection when Serve ends. Each connection must arrange this itself, because
+	// handlers need not watch their context, and connections at the join door are not in the table.
 	defer context.AfterFunc(ctx, func() { c.cut(warden.Errorf(warden.CodeUnavailable, "", "the manager stops")) })()
 	if policies[c.Door].certificate {
 		end := c.ID.NotAfter
@@ -233,9 +256,13 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 	s.cfg.Handlers[c.Door](c.ctx, c)
 }
 
-// broken says what a handshake broke off as. A client that went away before its hello is nil: many look whether a port is open. One that
-// has a certificate to show and breaks off by itself has failed no proof: a node that is killed does, and one that does not expect this
-// manager's leaf, as where its list of managers is older than that. At the join door it is an attempt that failed.
+// broken classifies the error of a failed handshake. It returns nil if the client left before its
+// hello, because many programs only probe whether a port is open.
+//
+// At a door that requires a certificate, a client that aborts the handshake gets CodeUnavailable,
+// because it has not failed authentication. This happens if a node is killed, or if it does not
+// expect this manager's leaf because its list of managers is stale. At the join door, an aborted
+// handshake counts as a failed attempt.
 func broken(err error, door string) error {
 	const op = "shaking hands"
 	switch code := warden.CodeOf(err); {
@@ -253,26 +280,27 @@ func broken(err error, door string) error {
 	return warden.Recode(warden.CodeUnauthentic, op, err)
 }
 
-// gone reports whether a connection was closed.
+// gone reports whether err means that the connection was closed.
 func gone(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, net.ErrClosed)
 }
 
-// alerted reports whether the other side has sent an alert.
+// alerted reports whether err means that the peer has sent a TLS alert.
 func alerted(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "remote error" // crypto/tls has no other name for it
+	return ok && op.Op == "remote error" // crypto/tls exports no error type for a received alert
 }
 
-// bounded is a connection of which no more than left bytes can be read; below 0: any. Until then it is its turn from the end of each read
-// to the next read or write.
+// bounded wraps a connection during its handshake, and limits how many bytes can be read from it.
+// It also holds the handshake's turn at the CPU from the end of each read until the next read or
+// write. A negative value of left disables both.
 type bounded struct {
 	net.Conn
-	left int // set between reads only
+	left int // bytes that may still be read; must not be set during a read
 	turn turn
 }
 
-// Read reads as far as the bound goes. Errors: CodeTooLarge beyond it.
+// Read reads up to the limit. Errors: CodeTooLarge once the limit is reached.
 func (b *bounded) Read(p []byte) (int, error) {
 	if b.left < 0 {
 		return b.Conn.Read(p)
@@ -289,14 +317,14 @@ func (b *bounded) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write is the end of the turn: what the client says next is waited for.
+// Write releases the turn and writes p, because the handshake will next wait for the client.
 func (b *bounded) Write(p []byte) (int, error) {
 	b.turn.end()
 	return b.Conn.Write(p)
 }
 
-// configFor picks the door by the one ALPN protocol that the client offers. Go would let a client without ALPN in, and would
-// choose among several: neither passes here.
+// configFor selects the door by the client's ALPN protocol. The client must offer exactly one.
+// crypto/tls alone would accept a client that offers none or several.
 func (s *Server) configFor(c *Conn, hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	const op = "choosing a door"
 	if len(hello.SupportedProtos) != 1 {
@@ -331,17 +359,18 @@ func (s *Server) configFor(c *Conn, hello *tls.ClientHelloInfo) (*tls.Config, er
 	return cfg, nil
 }
 
-// present returns this manager's certificate, with the handovers that a client needs which has named its root.
+// present returns this manager's certificate, followed by the handovers that the client needs.
+// rootName is the TLS server name in which the client has named its root.
 func (s *Server) present(door, rootName string) (*tls.Certificate, error) {
 	cert := s.cfg.Certificate()
 	if cert == nil {
 		return nil, warden.Errorf(warden.CodeUnavailable, "", "this manager has no certificate yet")
 	}
-	if !ca.IsRootName(rootName) { // of a version that refuses more than a chain
+	if !ca.IsRootName(rootName) { // the client is an older version, which refuses handovers
 		return cert, nil
 	}
 	handovers, behind := s.cfg.Trust().Handovers(rootName, cert.Certificate)
-	if behind && door == warden.DoorJoin { // a joiner knows one root only, and tries again
+	if behind && door == warden.DoorJoin { // a joining node knows only one root, and will retry
 		return nil, warden.Errorf(warden.CodeUnavailable, "", "this manager has no certificate under the new root yet")
 	}
 	if s.cfg.Handovers != nil && door != warden.DoorJoin {
@@ -352,13 +381,15 @@ func (s *Server) present(door, rootName string) (*tls.Certificate, error) {
 	return &longer, nil
 }
 
-// verify runs in the handshake, before the client has proven that it has the leaf's key: chain and record are judged, so
-// that most refusals reach the client as an alert, but nothing is done that a stranger who shows another's chain could spoil.
-// So a wrong key, which raises an alarm, waits for its proof.
+// verify runs during the handshake, before the client has proven that it holds the leaf's key. It
+// checks the chain and the record, so that most refusals reach the client as a TLS alert. It must
+// have no side effects that a stranger could trigger by presenting another node's chain.
+// CodeWrongKey raises an alarm, so that refusal is left to enter, which runs after the proof.
 func (s *Server) verify(c *Conn, p policy, cs tls.ConnectionState) error {
 	now, shown := time.Now(), s.cfg.Trust().Read(cs.PeerCertificates)
 	id, err := shown.Verify(now, p.expired)
-	if warden.CodeOf(err) == warden.CodeClock && s.cfg.Early != nil { // only an authentic leaf gets this code
+	// only an authentic leaf gets this code
+	if warden.CodeOf(err) == warden.CodeClock && s.cfg.Early != nil {
 		if early, later := shown.Verify(shown.Chain[0].NotAfter, 0); later == nil && s.cfg.Early(c.Door, early) {
 			id, err = early, nil
 		}
@@ -370,15 +401,16 @@ func (s *Server) verify(c *Conn, p policy, cs tls.ConnectionState) error {
 		return ca.ErrRootLeft
 	}
 	c.ID, c.chain, c.root, c.RootLeft, c.Expired = id, cs.PeerCertificates, shown.Root, shown.Left, shown.Left || now.After(id.NotAfter) || now.Before(id.NotBefore)
-	c.turn.end() // Judge may wait
+	c.turn.end() // release the CPU slot, because Judge may block
 	if err := s.judge(c); warden.CodeOf(err) != warden.CodeWrongKey {
 		return err
 	}
 	return c.turn.begin()
 }
 
-// enter runs when the handshake has proven the key, before a byte is read or written: table, then record, so that a commit
-// between the two finds the connection.
+// enter runs after the handshake has proven the client's key, and before any application data is
+// exchanged. It adds the connection to the table before it checks the record, so that Rejudge finds
+// the connection if the record changes concurrently.
 func (s *Server) enter(c *Conn) error {
 	if err := s.add(c); err != nil {
 		return err
@@ -386,7 +418,7 @@ func (s *Server) enter(c *Conn) error {
 	if err := s.judge(c); err != nil {
 		return err
 	}
-	return context.Cause(c.ctx) // cut meanwhile
+	return context.Cause(c.ctx) // not nil if the connection was cut in the meantime
 }
 
 func (s *Server) judge(c *Conn) error {
@@ -396,8 +428,9 @@ func (s *Server) judge(c *Conn) error {
 	return s.cfg.Judge(c.Door, c.ID, false)
 }
 
-// trusted refuses a leaf that is past its end, or of an issuing CA or root that counts no more, unless the record holds its key. A connection ends with its
-// root in any case, as it does with its leaf.
+// trusted refuses a leaf that has expired, or comes from a distrusted issuing CA or a retired root,
+// unless the node's record holds its key. If the root was retired after the handshake, trusted
+// refuses the connection in any case, just as a connection ends when its leaf expires.
 func (s *Server) trusted(c *Conn, t ca.Trust) error {
 	if !c.RootLeft && t.HasLeft(c.root) {
 		return ca.ErrRootLeft
@@ -438,7 +471,7 @@ func (s *Server) remove(c *Conn) {
 	}
 }
 
-// of returns the live connections of a node; "" means all.
+// of returns the live connections of a node, or of all nodes if nodeID is "".
 func (s *Server) of(nodeID string) []*Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -452,8 +485,9 @@ func (s *Server) of(nodeID string) []*Conn {
 	return out
 }
 
-// Rejudge judges the live connections of a node again and cuts those that may not pass any more; "" means all nodes, as
-// after a restore or a change of the issuers that count. Call it after each change of the node's record is visible to Judge.
+// Rejudge checks the live connections of a node again, and cuts those that have lost their access.
+// Call it after each change of the node's record has become visible to Judge. An empty nodeID means
+// all nodes, which is needed after a restore or a change of the trusted issuers.
 func (s *Server) Rejudge(nodeID string) {
 	trust := s.cfg.Trust()
 	for _, c := range s.of(nodeID) {
@@ -468,7 +502,7 @@ func (s *Server) Rejudge(nodeID string) {
 	}
 }
 
-// Cut closes the live connections of a node for the reason given; "" means all.
+// Cut closes the live connections of a node with the given reason. An empty nodeID means all nodes.
 func (s *Server) Cut(nodeID string, why error) {
 	for _, c := range s.of(nodeID) {
 		c.cut(why)

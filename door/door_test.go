@@ -99,10 +99,11 @@ func TestDoorsAndCertificates(t *testing.T) {
 
 	const in = warden.Code("")
 	for kind, want := range map[string]map[string]warden.Code{
-		"none":                             {warden.DoorNode: warden.CodeUnauthentic, warden.DoorPeer: warden.CodeUnauthentic, warden.DoorRaft: warden.CodeUnauthentic},
-		"worker":                           {warden.DoorNode: in, warden.DoorPeer: warden.CodeWrongRole, warden.DoorRaft: warden.CodeWrongRole},
-		"manager":                          {warden.DoorNode: in, warden.DoorPeer: in, warden.DoorRaft: in},
-		"manager, not recorded":            {warden.DoorNode: in, warden.DoorPeer: in, warden.DoorRaft: in}, // Judge's matter
+		"none":    {warden.DoorNode: warden.CodeUnauthentic, warden.DoorPeer: warden.CodeUnauthentic, warden.DoorRaft: warden.CodeUnauthentic},
+		"worker":  {warden.DoorNode: in, warden.DoorPeer: warden.CodeWrongRole, warden.DoorRaft: warden.CodeWrongRole},
+		"manager": {warden.DoorNode: in, warden.DoorPeer: in, warden.DoorRaft: in},
+		// Judge's matter
+		"manager, not recorded":            {warden.DoorNode: in, warden.DoorPeer: in, warden.DoorRaft: in},
 		"expired, pinned":                  {warden.DoorNode: in, warden.DoorPeer: warden.CodeExpired, warden.DoorRaft: in},
 		"expired":                          {warden.DoorNode: warden.CodeExpired, warden.DoorPeer: warden.CodeExpired, warden.DoorRaft: warden.CodeExpired},
 		"expired longer than kept, pinned": {warden.DoorNode: in}, // 850 h are under 90 days
@@ -122,7 +123,8 @@ func TestDoorsAndCertificates(t *testing.T) {
 		for name, code := range want {
 			client, err := w.dial(t, cert, name)
 			if err != nil {
-				t.Fatalf("%s at %s: %v", kind, name, err) // TLS 1.3: a refusal of the client shows after its handshake
+				// TLS 1.3: a refusal of the client shows after its handshake
+				t.Fatalf("%s at %s: %v", kind, name, err)
 			}
 			select {
 			case c := <-w.entered:
@@ -136,7 +138,8 @@ func TestDoorsAndCertificates(t *testing.T) {
 				if got := warden.CodeOf(r.err); got != code || r.door != name {
 					t.Errorf("%s at %s: refused at %q with %v [%s], want [%s]", kind, name, r.door, r.err, got, code)
 				}
-				if err := ended(t, client); !strings.Contains(err.Error(), "tls: ") { // the alert, at the first read
+				// the alert, at the first read
+				if err := ended(t, client); !strings.Contains(err.Error(), "tls: ") {
 					t.Errorf("%s at %s: the client read %v, want the alert", kind, name, err)
 				}
 			}
@@ -149,7 +152,8 @@ func TestDoorsAndCertificates(t *testing.T) {
 	}
 }
 
-// A commit that takes a node's right away while its handshake is judged by the state before can't leave the connection alive.
+// A commit that takes a node's right away while its handshake is judged by the state before can't
+// leave the connection alive.
 func TestI4CommitDuringTheHandshakeCutsTheConnection(t *testing.T) {
 	w := onLoopback(t, nil)
 	cert, id := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
@@ -231,8 +235,8 @@ func TestRejudgeCutsTheNodeAloneAndSaysWhy(t *testing.T) {
 	}
 }
 
-// A live connection whose key no record vouches for ends when its issuing CA is distrusted: what an evicted manager may have
-// issued for itself does not outlast the rotation.
+// A live connection whose key no record vouches for ends when its issuing CA is distrusted: what an
+// evicted manager may have issued for itself does not outlast the rotation.
 func TestDistrustCutsLiveConnections(t *testing.T) {
 	w := onLoopback(t, nil)
 	minted, _ := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
@@ -311,7 +315,8 @@ func TestFloodOfHandshakesIsBounded(t *testing.T) {
 		return held
 	}
 	begun := time.Now()
-	open := func(c net.Conn) bool { // without waiting: whoever goes for a newcomer goes before that one's handshake
+	// without waiting: whoever goes for a newcomer goes before that one's handshake
+	open := func(c net.Conn) bool {
 		raw, err := c.(*net.TCPConn).SyscallConn()
 		if err != nil {
 			t.Fatal(err)
@@ -322,7 +327,8 @@ func TestFloodOfHandshakesIsBounded(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		return errors.Is(said, syscall.EAGAIN) || time.Since(begun) > warden.HandshakeTimeout // of a loaded machine: all have gone
+		// of a loaded machine: all have gone
+		return errors.Is(said, syscall.EAGAIN) || time.Since(begun) > warden.HandshakeTimeout
 	}
 	const most = 1024
 	one := hold("127.0.0.9", most+50)
@@ -358,8 +364,8 @@ func TestFloodOfHandshakesIsBounded(t *testing.T) {
 	}
 }
 
-// Whoever shows the chain of another, which is no secret, and does not prove its key, takes no place of the other's, and
-// raises no alarm.
+// Whoever shows the chain of another, which is no secret, and does not prove its key, takes no
+// place of the other's, and raises no alarm.
 func TestAChainWithoutItsKeyIsNobody(t *testing.T) {
 	w := onLoopback(t, nil)
 	cert, id := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
@@ -417,7 +423,8 @@ func TestAChainWithoutItsKeyIsNobody(t *testing.T) {
 		ended(t, conn)
 	}
 	r := <-w.refused
-	for warden.CodeOf(r.err) == warden.CodeTimeout { // those that are held open, on a loaded machine
+	// those that are held open, on a loaded machine
+	for warden.CodeOf(r.err) == warden.CodeTimeout {
 		r = <-w.refused
 	}
 	if warden.CodeOf(r.err) != warden.CodeWrongKey || r.id.NodeID != id.NodeID {
@@ -425,7 +432,8 @@ func TestAChainWithoutItsKeyIsNobody(t *testing.T) {
 	}
 }
 
-// unproven is a client's connection that leaves out the last two records of its second flight: CertificateVerify, Finished.
+// unproven is a client's connection that leaves out the last two records of its second flight:
+// CertificateVerify, Finished.
 type unproven struct {
 	net.Conn
 	hello bool // is sent
@@ -479,7 +487,8 @@ func TestHandlersEndClosesTheConnection(t *testing.T) {
 	ended(t, client)
 }
 
-// Serve's end waits for handlers, and closes the connection under those that look at no context, at every door.
+// Serve's end waits for handlers, and closes the connection under those that look at no context, at
+// every door.
 func TestServeWaitsForHandlers(t *testing.T) {
 	var running atomic.Int32
 	began := make(chan struct{}, 8)
@@ -520,7 +529,8 @@ func TestServeEndsWithItsListener(t *testing.T) {
 // A handshake that breaks off is told of: it counts against the address.
 func TestBrokenHandshakeIsReported(t *testing.T) {
 	w := onLoopback(t, nil)
-	if _, err := tls.Dial("tcp", w.addr(), &tls.Config{NextProtos: []string{warden.DoorJoin}}); err == nil { // the system's roots: fails
+	// the system's roots: fails
+	if _, err := tls.Dial("tcp", w.addr(), &tls.Config{NextProtos: []string{warden.DoorJoin}}); err == nil {
 		t.Fatal("verified by the system's roots")
 	}
 	if r := <-w.refused; r.door != warden.DoorJoin || warden.CodeOf(r.err) != warden.CodeUnauthentic {
@@ -570,7 +580,8 @@ func TestNoHelloIsReported(t *testing.T) {
 	}
 }
 
-// A client may send as much in a handshake as the longest chain needs, and no more: it is all kept until the handshake is through.
+// A client may send as much in a handshake as the longest chain needs, and no more: it is all kept
+// until the handshake is through.
 func TestHandshakesAreBoundedInBytes(t *testing.T) {
 	w := onLoopback(t, nil)
 	key, err := ca.NewKey()
@@ -588,11 +599,13 @@ func TestHandshakesAreBoundedInBytes(t *testing.T) {
 	}
 }
 
-// Who lost its place to a newcomer has not failed: a fleet behind one address that comes at once is not counted as guessing.
+// Who lost its place to a newcomer has not failed: a fleet behind one address that comes at once is
+// not counted as guessing.
 func TestWhoGivesWayHasNotFailed(t *testing.T) {
 	w := onLoopback(t, nil)
 	a, b := net.Pipe()
-	go tls.Client(a, &tls.Config{NextProtos: []string{warden.DoorJoin}, InsecureSkipVerify: true}).Handshake() // ends with the pipe
+	// ends with the pipe
+	go tls.Client(a, &tls.Config{NextProtos: []string{warden.DoorJoin}, InsecureSkipVerify: true}).Handshake()
 	hello := make([]byte, 16<<10)
 	n, err := b.Read(hello)
 	if err != nil {
@@ -611,13 +624,15 @@ func TestWhoGivesWayHasNotFailed(t *testing.T) {
 		if _, err := c.Write(hello[:n]); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Read(make([]byte, 1)); err != nil { // the manager waits for the end of the handshake
+		// the manager waits for the end of the handshake
+		if _, err := c.Read(make([]byte, 1)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	slow, failed := time.Since(begun) > warden.HandshakeTimeout, 0
 	for range more {
-		if r := <-w.refused; warden.CodeOf(r.err) != warden.CodeUnavailable && !(slow && warden.CodeOf(r.err) == warden.CodeTimeout) { // of a loaded machine
+		// of a loaded machine
+		if r := <-w.refused; warden.CodeOf(r.err) != warden.CodeUnavailable && !(slow && warden.CodeOf(r.err) == warden.CodeTimeout) {
 			failed++
 		}
 	}

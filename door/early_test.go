@@ -12,7 +12,8 @@ import (
 	"warden/door"
 )
 
-// A leaf that is not valid yet passes only with a pinned key, where Early allows it, and only to renew.
+// A leaf that is not valid yet passes only with a pinned key, where Early allows it, and only to
+// renew.
 func TestEarlyLeaf(t *testing.T) {
 	for _, c := range []struct{ early, pinned bool }{{true, true}, {true, false}, {false, true}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -29,7 +30,8 @@ func TestEarlyLeaf(t *testing.T) {
 				Handlers:    map[string]func(context.Context, *door.Conn){warden.DoorNode: func(_ context.Context, c *door.Conn) { entered <- c }},
 			})
 			go s.Serve(t.Context(), l)
-			shake(t, l, node, warden.DoorNode).Read(make([]byte, 1)) // until the door closes the connection
+			// until the door closes the connection
+			shake(t, l, node, warden.DoorNode).Read(make([]byte, 1))
 			if got, want := len(entered) == 1, c.early && c.pinned; got != want {
 				t.Errorf("%+v: entered = %t, want %t", c, got, want)
 			} else if got && !(<-entered).Expired {

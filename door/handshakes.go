@@ -7,17 +7,24 @@ import (
 	"sync"
 )
 
-// handshakesMax bounds handshakes under way, of all addresses together: a fleet of a thousand nodes behind one address may
-// come at once. One that says nothing costs a goroutine, a descriptor and some 20 KiB, for as long as it is let.
+// handshakesMax limits the handshakes in progress from all addresses together. It is high because a
+// thousand nodes behind one address may connect at once. A silent client costs a goroutine, a file
+// descriptor and about 20 KiB until it is dropped.
 const handshakesMax = 1024
 
-// handshakes holds the connections whose handshake is under way, oldest first. Where there is no room, one goes for each
-// that comes: the oldest of the newcomer's own address (IPv6: /64) where that has its fair share, else the oldest of an
-// address that has more than that, else the oldest of all. An honest handshake takes milliseconds; one that is held open to
-// keep others out is the one that goes, and who holds many open loses his own. Safe for concurrent use.
+// handshakes tracks the connections whose handshake is in progress, oldest first. When the list is
+// full, each new connection evicts one, in this order of preference:
+//
+//   - the oldest from the same address (for IPv6, the same /64), if that address has its fair share
+//   - the oldest from an address that has more than its fair share
+//   - the oldest of all
+//
+// A normal handshake takes milliseconds. So eviction hits handshakes that are held open to keep
+// others out, and a client that holds many open loses its own first. Safe for concurrent use.
 type handshakes struct {
-	mu     sync.Mutex // guards all below; closing a connection under it does not block
-	order  list.List  // of *shaking; front: oldest
+	// guards the fields below; held while closing a connection, which does not block
+	mu     sync.Mutex
+	order  list.List // elements are *shaking, oldest first
 	at     map[*Conn]*list.Element
 	shares map[netip.Prefix]*share
 }
@@ -28,13 +35,13 @@ type shaking struct {
 	of *share
 }
 
-// share is how many handshakes an address has under way.
+// share counts the handshakes that one address has in progress.
 type share struct {
 	key netip.Prefix
 	n   int
 }
 
-// begin enters c, and closes another where there is no room.
+// begin adds c to the list. If the list is full, it closes another connection.
 func (h *handshakes) begin(c *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -51,13 +58,14 @@ func (h *handshakes) begin(c *Conn) {
 		old := h.victim(own)
 		h.remove(old)
 		old.Close()
-		h.shares[key] = own // remove may have dropped the last of this address
+		h.shares[key] = own // remove may have deleted this address's share
 	}
 	h.at[c] = h.order.PushBack(&shaking{c, own})
 	own.n++
 }
 
-// victim returns whose turn it is to go for a newcomer from own. The list is full. h.mu is held.
+// victim returns the connection to evict for a new one from the address own. The list must be full,
+// and the caller must hold h.mu.
 func (h *handshakes) victim(own *share) *Conn {
 	fair := max(1, handshakesMax/len(h.shares))
 	for e := h.order.Front(); e != nil; e = e.Next() {
@@ -70,14 +78,14 @@ func (h *handshakes) victim(own *share) *Conn {
 	return h.order.Front().Value.(*shaking).c
 }
 
-// end takes c out, if it is there.
+// end removes c from the list, if it is present.
 func (h *handshakes) end(c *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.remove(c)
 }
 
-// remove is end with h.mu held.
+// remove is like end, but the caller must hold h.mu.
 func (h *handshakes) remove(c *Conn) {
 	e, ok := h.at[c]
 	if !ok {
@@ -91,7 +99,8 @@ func (h *handshakes) remove(c *Conn) {
 	}
 }
 
-// network is what an address counts as.
+// network returns the prefix under which an address is counted: the address itself for IPv4, and
+// its /64 for IPv6.
 func network(ip netip.Addr) netip.Prefix {
 	bits := ip.BitLen()
 	if ip.Is6() {
@@ -101,15 +110,16 @@ func network(ip netip.Addr) netip.Prefix {
 	return p
 }
 
-// turn is that of one handshake to use the processor. There are as many at once as there are processors: of hundreds that could go on, the
-// rest wait here and not before what else this manager has to run, which would be late with its heartbeats. Not for concurrent use.
+// A turn is one handshake's permission to use the CPU. There are as many turns as processors. If
+// hundreds of handshakes are ready, the rest wait for a turn instead of competing with the
+// manager's other goroutines, which would delay heartbeats. Not safe for concurrent use.
 type turn struct {
-	ctx   context.Context // of the handshake
+	ctx   context.Context // the handshake's context
 	slots chan struct{}
 	held  bool
 }
 
-// begin waits for the turn. Errors: of the end of the handshake's time.
+// begin waits for a turn. It returns the context's error if the handshake's context ends first.
 func (t *turn) begin() error {
 	if t.held {
 		return nil
@@ -123,7 +133,7 @@ func (t *turn) begin() error {
 	}
 }
 
-// end gives the turn to the next, if it was begun.
+// end releases the turn, if it is held.
 func (t *turn) end() {
 	if t.held {
 		t.held = false

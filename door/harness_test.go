@@ -149,8 +149,8 @@ func (w *world) distrust(der []byte) {
 	w.set(func() { w.distrusted = append(w.distrusted, sha256.Sum256(der)) })
 }
 
-// newWorld opens a port at l. Doors without a handler of their own keep the connection until it ends. began is when the
-// cluster was made.
+// newWorld opens a port at l. Doors without a handler of their own keep the connection until it
+// ends. began is when the cluster was made.
 func newWorld(t testing.TB, l net.Listener, began time.Time, handlers map[string]func(context.Context, *door.Conn)) *world {
 	t.Helper()
 	w := &world{
@@ -226,14 +226,18 @@ func (w *world) in(t testing.TB, cert *tls.Certificate, name string) (*tls.Conn,
 	if err != nil {
 		t.Fatal(err)
 	}
-	for {
+	for patience := time.After(time.Minute); ; {
 		select {
 		case c := <-w.entered:
 			return client, c
 		case r := <-w.refused:
-			if r.door != "" { // else one that made room
+			// The server may drop the handshakes that the test holds open, to make room or after a
+			// timeout. Neither is a refusal of this client.
+			if r.door != "" && warden.CodeOf(r.err) != warden.CodeTimeout {
 				t.Fatalf("refused at %s: %v", r.door, r.err)
 			}
+		case <-patience:
+			t.Fatalf("not let in at %s within a minute", name)
 		}
 	}
 }

@@ -7,20 +7,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Times of a connection whose other end does not answer, as after a cut in the network. TCP by itself tries for a quarter of an hour, ever
-// more rarely: after a cut of a minute, the next try is up to a minute away. The kernels do this for each other, whatever version runs there,
-// and no call has to time out first.
+// Timeouts for a peer that stops answering, for example in a network partition. By default TCP
+// retransmits for a quarter of an hour with exponential backoff, so after a partition of one minute
+// the next attempt can be another minute away. The kernels enforce these timeouts, so they work
+// with a peer of any version, and no call has to time out first.
 const (
-	connectMax = 4 * time.Second // for TCP's own handshake: its packets go at 0, 1 and 3 s
-	unheardMax = 8 * time.Second // what was sent is not acknowledged, or an idle other end does not answer: the connection ends
-	probeAfter = 4 * time.Second // of silence the other end is asked whether it is there, each
+	// connectMax limits the TCP handshake, whose SYN packets are sent after 0, 1 and 3 s.
+	connectMax = 4 * time.Second
+	// unheardMax is how long sent data or keepalive probes may stay unacknowledged before the
+	// connection ends.
+	unheardMax = 8 * time.Second
+	// Keepalive probes start after probeAfter of silence, and repeat at intervals of probeEvery.
+	probeAfter = 4 * time.Second
 	probeEvery = 1 * time.Second
 )
 
-// alive is how an idle connection is held to be alive, or found to be dead.
+// alive configures TCP keepalive so that a dead idle connection is detected after unheardMax.
 var alive = net.KeepAliveConfig{Enable: true, Idle: probeAfter, Interval: probeEvery, Count: int((unheardMax - probeAfter) / probeEvery)}
 
-// endUnheard has the kernel end a connection whose other end is not heard for unheardMax. What is no TCP connection stays as it is.
+// endUnheard makes the kernel end the connection if the peer is silent for unheardMax. It does
+// nothing unless c is a TCP connection.
 func endUnheard(c net.Conn) error {
 	t, ok := c.(*net.TCPConn)
 	if !ok {

@@ -13,8 +13,8 @@ import (
 	"warden/ca"
 )
 
-// Listener hands connections that a handler accepted to a gRPC server. Handle blocks until the connection ends, as a
-// handler must.
+// Listener passes the connections of a door to a gRPC server. Its Handle method blocks until the
+// connection ends, as a door's handler must.
 type Listener struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -26,7 +26,7 @@ func NewListener() *Listener {
 	return &Listener{conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
-// Handle is a door's handler.
+// Handle passes c to Accept and waits until ctx ends. Use it in Config.Handlers.
 func (l *Listener) Handle(ctx context.Context, c *Conn) {
 	select {
 	case l.conns <- c:
@@ -36,7 +36,7 @@ func (l *Listener) Handle(ctx context.Context, c *Conn) {
 	}
 }
 
-// Accept, Close and Addr make it a net.Listener.
+// Accept returns the next connection that was passed to Handle. It implements net.Listener.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
@@ -46,7 +46,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends Accept. Connections go on.
+// Close makes Accept fail. Accepted connections stay open.
 func (l *Listener) Close() error {
 	l.once.Do(func() { close(l.done) })
 	return nil
@@ -60,8 +60,8 @@ type addr string
 func (a addr) Network() string { return "warden" }
 func (a addr) String() string  { return string(a) }
 
-// Credentials are gRPC transport credentials for connections that a door has authenticated already: they do no handshake
-// and pass the identity on.
+// Credentials returns gRPC transport credentials for connections that a door has already
+// authenticated. They perform no handshake, and only pass the client's identity on to gRPC.
 func Credentials() credentials.TransportCredentials { return passed{} }
 
 type passed struct{}
@@ -72,7 +72,7 @@ type Caller struct {
 	ID ca.Identity
 }
 
-// AuthType names it for gRPC.
+// AuthType implements credentials.AuthInfo.
 func (Caller) AuthType() string { return "warden-door" }
 
 func (passed) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -93,7 +93,8 @@ func (passed) Info() credentials.ProtocolInfo {
 func (passed) Clone() credentials.TransportCredentials { return passed{} }
 func (passed) OverrideServerName(string) error         { return nil }
 
-// CallerOf returns who calls, as the door authenticated it. Errors: CodeDenied where the call did not come through a door.
+// CallerOf returns the caller's identity, as authenticated by the door. Errors: CodeDenied if the
+// call did not come through a door.
 func CallerOf(ctx context.Context) (ca.Identity, error) {
 	if p, ok := peer.FromContext(ctx); ok {
 		if c, ok := p.AuthInfo.(Caller); ok {

@@ -17,7 +17,8 @@ import (
 	"warden/door"
 )
 
-// inBubble runs f on a port in memory, under a clock of its own. The bubble fails where a goroutine is left behind.
+// inBubble runs f on a port in memory, under a clock of its own. The bubble fails where a goroutine
+// is left behind.
 func inBubble(t *testing.T, handlers map[string]func(context.Context, *door.Conn), f func(t *testing.T, w *world, l *pipes)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -95,7 +96,8 @@ func TestConnectionEndsAtNotAfter(t *testing.T) {
 	})
 }
 
-// A cut session may say its one last message: its context ends at once, the connection after the grace. Other doors have none.
+// A cut session may say its one last message: its context ends at once, the connection after the
+// grace. Other doors have none.
 func TestGraceOfACut(t *testing.T) {
 	// Each handler stays until its connection is closed, as one that writes its last words.
 	handlers := map[string]func(context.Context, *door.Conn){}
@@ -143,8 +145,8 @@ type deaf struct {
 
 func (d deaf) Read([]byte) (int, error) { <-d.until; return 0, io.EOF }
 
-// TestHandshakesTakeTurns: no more handshakes use the processors at once than there are, and none keeps its turn while it waits: for its
-// client, which may take nothing, or for Judge.
+// TestHandshakesTakeTurns: no more handshakes use the processors at once than there are, and none
+// keeps its turn while it waits: for its client, which may take nothing, or for Judge.
 func TestHandshakesTakeTurns(t *testing.T) {
 	n := int32(4 * runtime.GOMAXPROCS(0))
 	for _, c := range []struct {

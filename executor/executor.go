@@ -1,13 +1,17 @@
-// Package executor defines the interface of an executor. An executor runs the program of one task on this machine, isolated from other
-// tasks, and gives it its secrets.
+// Package executor defines the interface of an executor. An executor runs the program of a task on
+// this machine, isolates it from other tasks, and gives it its secrets.
 //
-// It holds the interface and its values only; executor/docker and executor/process are the implementations,
-// executor/conformance the suite that each must pass. An executor deliberately knows nothing of services, nodes, restarts or zones: a task is started once,
-// ends once and is removed.
+// The package contains only the interface and its value types. The implementations are
+// executor/docker and executor/process, and each must pass the test suite in executor/conformance.
+// An executor knows nothing about services, nodes, restarts or zones. It starts a task once, sees
+// it end once, and removes it.
 //
-// Invariants that every implementation keeps: secrets and configs are in place before the program's first instruction; secrets are seen by
-// their task alone and end with it; they are in no argument, environment, log, error or file on disk; the death of the daemon
-// changes neither task nor secret; no task with strict confinement runs as uid 0 of the host.
+// Every implementation keeps these invariants:
+//   - Secrets and configs are in place before the program's first instruction.
+//   - A secret is visible only to its task, and disappears when the task ends.
+//   - A secret never appears in an argument, environment variable, log, error or file on disk.
+//   - Tasks and their secrets are unaffected if the daemon dies.
+//   - A task with strict confinement never runs as uid 0 of the host.
 package executor
 
 import (
@@ -18,126 +22,156 @@ import (
 	"warden/taskspec"
 )
 
-// SecretFile is a secret or config of a task. UID and GID are as the task sees them, Mode has permission bits.
+// SecretFile is a secret or a config of a task. UID and GID are ids as the task sees them. Mode
+// holds the permission bits.
 type SecretFile struct {
-	Target         string // of a secret: one path element, under warden.SecretsDir; of a config: an absolute path
+	// Target is a file name in warden.SecretsDir for a secret, and an absolute path for a config.
+	Target         string
 	UID, GID, Mode uint32
 	Data           sensitive.Bytes
-	Signal         string // that Refresh sends when this file has a new value: "SIGHUP"; "": none
+	// Signal names the signal, such as "SIGHUP", that Refresh sends when the file's value changes.
+	// If it is empty, no signal is sent.
+	Signal string
 }
 
-// Spec is what Start needs to know of a task.
+// Spec describes the task that Start is to run.
 type Spec struct {
 	TaskID      string
 	ServiceName string
 	taskspec.Program
 	Secrets []SecretFile
-	Configs []SecretFile    // files that the task can only read; they may be on disk
-	Login   sensitive.Login // for the registry of the image, to get it with; the task never sees it
+	Configs []SecretFile    // read-only for the task; may be stored on disk
+	Login   sensitive.Login // used to pull the image; the task never sees it
 
-	// Connect connects the network namespace of a task with taskspec.NetworkOwn. Start calls it when the namespace exists and has only a loopback device,
-	// before the first instruction of the program. netns is a path that opens the namespace during the call. An error of Connect is an error of Start.
-	// If Start fails afterwards, the namespace and its devices are removed. nil: the task has only the loopback device.
+	// Connect connects the network namespace of a task with taskspec.NetworkOwn. Start calls it
+	// before the program runs, when the namespace has only a loopback device. netns is a path to
+	// the namespace that is valid during the call. If Connect fails, Start fails. If Start fails
+	// later, the namespace and its devices are removed. If Connect is nil, the task has only the
+	// loopback device.
 	Connect func(ctx context.Context, netns string) error
 }
 
-// Nameserver is the DNS server of tasks with taskspec.NetworkOwn, inside their network namespace. Their /etc/resolv.conf names only this server, with
-// ndots:0, so that resolvers try the name of a service as a full name before they try any search domain.
+// Nameserver is the address of the DNS server inside the network namespace of a task with
+// taskspec.NetworkOwn. The task's /etc/resolv.conf lists only this server. It also sets ndots:0, so
+// that resolvers try a service name as it is before they append a search domain.
 const Nameserver = "127.0.0.11"
 
-// OwnGrace stands for the grace that a task was started with (Spec.StopGrace), or warden.StopGraceDefault without one.
+// OwnGrace tells Task.Stop to use the task's own Spec.StopGrace, or warden.StopGraceDefault if the
+// spec had none.
 const OwnGrace time.Duration = -1
 
-// Exit is how a task ended.
+// Exit describes how a task ended.
 type Exit struct {
-	Code        int       // of the program; 128 + number where a signal ended it
-	Signal      string    // its name, "SIGKILL"; else ""
-	Error       string    // why the program never ran, or what ended it in its stead; else ""
-	OutOfMemory bool      // the memory limit was hit and something of the task was killed for it
-	At          time.Time // UTC
+	Code        int       // the program's exit code, or 128 plus the signal's number
+	Signal      string    // the signal that killed the program, such as "SIGKILL", or ""
+	Error       string    // why the program never ran or was ended from outside, or ""
+	OutOfMemory bool      // whether a process was killed because of the memory limit
+	At          time.Time // in UTC
 }
 
-// Ability is one kind of image (warden.KindHost, warden.KindImage) that an executor runs.
+// Ability describes how an executor runs one kind of image (warden.KindHost or warden.KindImage).
 type Ability struct {
-	Kind, Executor          string // Executor is the name of the one that runs it
-	Trouble                 string // why it can start no task at present; "": it can
-	LimitsCPU, LimitsMemory bool   // it holds tasks to limits
-	SharesRoot              bool   // root of an image with ordinary confinement is root of the node
-	GrantsAny               bool   // it gives tasks each capability, also those over the node
+	Kind, Executor          string // the kind of image, and the name of the executor
+	Trouble                 string // why no task can start at the moment; "" if tasks can start
+	LimitsCPU, LimitsMemory bool   // whether the executor enforces these limits
+	SharesRoot              bool   // whether root of an ordinary task is root of the node
+	GrantsAny               bool   // whether tasks can get any capability, even over the node
 }
 
 // Executor runs tasks. Safe for concurrent use.
 type Executor interface {
-	// Name is the name that the operator chooses it by: "docker" or "process".
+	// Name returns the name by which operators select the executor: "docker" or "process".
 	Name() string
-	// SecretMounts tells how secrets come to tasks: tmpfsmount.Detached or tmpfsmount.Bind.
+	// SecretMounts returns the method that mounts secrets into tasks: tmpfsmount.Detached or
+	// tmpfsmount.Bind.
 	SecretMounts() string
-	// Ability returns how it runs images of a kind at present, and whether it knows the kind at all. It waits for nobody else; the first call for a kind may
-	// try it out.
+	// Ability describes how the executor currently runs the given kind of image, and reports
+	// whether the executor supports that kind. It does not wait for an external service, but the
+	// first call for a kind may run a trial task.
 	Ability(kind string) (Ability, bool)
-	// Start returns when the program runs. On an error nothing is left behind: CodeInvalid says that this task can never
-	// run here (rejected), any other code that it failed. Spec.Secrets, Spec.Configs and Spec.Login stay the caller's to wipe.
+	// Start starts a task and returns when its program is running. If Start fails, it leaves
+	// nothing behind. CodeInvalid means that the task can never run on this node (it is rejected),
+	// and any other code means that the task failed. The caller remains responsible for wiping
+	// Spec.Secrets, Spec.Configs and Spec.Login.
 	Start(ctx context.Context, spec Spec) (Task, error)
-	// Adopt returns the tasks of this state directory that still exist, running or ended, sorted by ID: for a daemon that
-	// starts again. It also clears away what dead daemons left half made.
+	// Adopt returns the running and ended tasks of this state directory, sorted by ID. A daemon
+	// calls it after a restart. Adopt also removes the tasks that an earlier daemon left partly
+	// created.
 	Adopt(ctx context.Context) ([]Task, error)
 }
 
-// Image is an image that a node has.
+// Image describes an image that is stored on a node.
 type Image struct {
-	ID    string // its digest
+	ID    string // the image's digest
 	Names []string
-	Size  int64     // bytes
-	Used  time.Time // when a task got it last; zero: not known
-	InUse bool      // a task has it
+	Size  int64     // in bytes
+	Used  time.Time // when a task last requested the image; zero if unknown
+	InUse bool      // whether a task is using the image
 }
 
-// Images is an Executor that knows which images the node has.
+// Images is implemented by executors that can list and prune the node's images.
 type Images interface {
 	ListImages(ctx context.Context) ([]Image, error)
-	// PruneImages removes the images that no task has, but those that keep names as specs do, and returns what it removed and how many bytes that frees, as far
-	// as is known. What may belong to somebody else stays.
+	// PruneImages removes the images that no task uses, except those in keep, which are named as in
+	// a Spec. Images that may belong to someone else are never removed. It returns the removed
+	// images and the number of bytes freed, as far as that number is known.
 	PruneImages(ctx context.Context, keep []string) (removed []Image, freed int64, err error)
 }
 
-// Volumes is an Executor whose tasks can have volumes. Start makes the named ones that do not exist yet.
+// Volumes is implemented by executors whose tasks can mount volumes. Start creates a named volume
+// if it does not exist yet.
 type Volumes interface {
-	// RemoveVolume deletes the volume with all that is in it, and returns when nothing of it is left. One that does not exist is no error.
-	// It is called only if an operator removes the volume, and not while a task that has not ended has it. Errors: CodeInUse if something outside
-	// Warden has it: then it is as before.
+	// RemoveVolume deletes a volume and returns when all of its data is gone. It returns nil if the
+	// volume does not exist. It is called only when an operator removes the volume, and never while
+	// a running task uses the volume. Errors: CodeInUse if something outside Warden uses the
+	// volume, which then stays unchanged.
 	RemoveVolume(ctx context.Context, name string) error
 }
 
-// Task is one started task. Safe for concurrent use; several handles of one task may exist.
+// Task is a handle to a started task. It is safe for concurrent use, and a task may have several
+// handles.
 type Task interface {
 	ID() string
-	// Netns returns a path that opens the task's network namespace while the task runs; "" where it has none of its own, or has ended.
+	// Netns returns a path to the task's network namespace, which is valid while the task runs. It
+	// returns "" if the task has ended or has no namespace of its own.
 	Netns() string
-	// Wait returns when the task has ended and nothing of it runs any more.
+	// Wait blocks until all processes of the task have ended, and returns the exit status.
 	Wait(ctx context.Context) (Exit, error)
-	// Stop asks the program to end (SIGTERM, or what its image names), kills all of the task after grace, which may be OwnGrace, and returns when it has ended. Stopping a
-	// task that has ended is no error. A second Stop with a shorter grace counts. If ctx ends first the order still stands.
+	// Stop sends the program its stop signal (SIGTERM by default), kills the whole task after
+	// grace, and returns when the task has ended. grace may be OwnGrace. Stop returns nil if the
+	// task has already ended. A second call with a shorter grace kills the task sooner. If ctx
+	// is done first, Stop returns but the task is still stopped.
 	Stop(ctx context.Context, grace time.Duration) error
-	// Refresh makes a running task have other values of its secrets and configs: all of those that it was started with, in any order. A reader finds the
-	// old file or the new one, with the same owner and mode, and secrets change together. Then the program gets the signals of the files that have changed, each
-	// once. Files that have their value already are left alone, so that the call can be repeated, also by a daemon that has started again. A task that has
-	// ended is left as it is. Errors: CodeConflict where the task has moved a file away; CodeUnsupported where the kernel cannot do it.
+	// Refresh replaces the values of a running task's secrets and configs. The caller passes all
+	// files that the task was started with, in any order. A reader sees either the old file or the
+	// new one, with the same owner and mode, and all secrets change at once. The program then
+	// receives the Signal of each changed file, and each distinct signal only once.
+	//
+	// Files that already have the given value are left alone, so the call is idempotent, even
+	// across a restart of the daemon. Refresh does nothing if the task has ended. Errors:
+	// CodeConflict if the task has moved one of the files; CodeUnsupported if the kernel cannot
+	// replace them.
 	Refresh(ctx context.Context, secrets, configs []SecretFile) error
-	// Health has the program checked as the spec or the image says, and calls f with the task's health: first with what is known, also where ctx has ended, then
-	// with each change, until ctx or the task ends, or the task is unhealthy. The program is checked only during such a call, of which there may be one at a time.
-	// For a task without a health check it returns at once, and does not call f. An error says that this machine could not check, and nothing of the task.
+	// Health runs the health check that the spec or the image defines, and passes the task's health
+	// to f. The first call of f gets the last known state, even if ctx is already done. After that,
+	// f is called on each change until ctx is done, the task ends, or the task becomes unhealthy.
+	//
+	// Checks run only during a call of Health, and only one call may be active at a time. If the
+	// task has no health check, Health returns at once without calling f. An error means that this
+	// machine could not run the check, and says nothing about the task's health.
 	Health(ctx context.Context, f func(Health)) error
-	// Logs calls f with each line, oldest first. It returns f's first error; or nil at the end of the log, which with Follow
-	// is the end of the task.
+	// Logs calls f with each line of the task's output, oldest first. It returns the first error of
+	// f, or nil at the end of the log. With Follow, the log ends when the task ends.
 	Logs(ctx context.Context, o LogOptions, f func(Line) error) error
-	// Remove kills what still runs and wipes all of the task, logs included. The handle's Wait keeps its answer.
+	// Remove kills the task if it is still running and deletes everything that belongs to it,
+	// including its logs. Wait on this handle still returns the exit status afterwards.
 	Remove(ctx context.Context) error
 }
 
-// Health is what the checks of a task say.
+// Health is the result of a task's health checks.
 type Health struct {
 	State   HealthState
-	Failure string // why the newest check failed, where the task is not healthy: one line that can be printed
+	Failure string // why the last check failed, as one printable line; "" if the task is healthy
 }
 
 // HealthState is the state of a task's health. The numbers are those of api.Health.
@@ -150,31 +184,38 @@ const (
 	HealthUnhealthy // too many checks failed in a row
 )
 
-// LogOptions choose lines of a log.
+// LogOptions selects the lines that Task.Logs returns.
 type LogOptions struct {
 	Follow bool
-	Tail   int64     // the last so many of the lines that exist; negative: all
-	Since  time.Time // no lines from before; zero: all
+	Tail   int64     // start with the last Tail existing lines; negative means all
+	Since  time.Time // skip older lines; the zero time skips none
 }
 
-// Line is one line of output, without its end. A line longer than warden.LogLineMax comes in several.
+// Line is one line of output without its newline. Output longer than warden.LogLineMax is split
+// into several Lines.
 type Line struct {
-	Time   time.Time // when it was read, UTC
+	Time   time.Time // when the line was read from the task, in UTC
 	Stderr bool
 	Data   []byte
 	End    LineEnd
 }
 
-// LineEnd says what stood behind a Line in the task's output. The numbers are those of api.LineEnd.
+// LineEnd tells whether a newline followed a Line in the task's output. The numbers are those of
+// api.LineEnd.
 type LineEnd int
 
 const (
-	EndUnknown LineEnd = iota // an older version of Warden, or of an engine, wrote the log; most likely a newline
+	// EndUnknown is used if an older version of Warden or of the engine wrote the log. The line
+	// most likely ended with a newline.
+	EndUnknown LineEnd = iota
 	EndNewline
-	EndNone // the next Line of the same output goes on with this one, or the output has ended
+	// EndNone means that the line continues in the next Line of the same output, or that the output
+	// ended without a newline.
+	EndNone
 )
 
-// Await waits until done is closed. Errors: that of ctx where it ended first; a task that had ended before is never one.
+// Await blocks until done is closed or ctx is done, and returns the error of ctx in the second
+// case. If done is already closed, Await returns nil even if ctx is done too.
 func Await(ctx context.Context, done <-chan struct{}) error {
 	select {
 	case <-done:

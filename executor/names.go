@@ -12,7 +12,7 @@ import (
 // replaced HostGateway with the node's address in the cluster's pools.
 const Loopback = "127.0.0.1"
 
-const resolvConfMax = 1 << 20 // bytes that are read of the node's resolv.conf
+const resolvConfMax = 1 << 20 // limit for reading the node's resolv.conf, in bytes
 
 // NodeSearchDomains returns the DNS search domains of this node, which a task inherits unless its
 // service names some. It returns nil if /etc/resolv.conf names none or cannot be read.
@@ -26,8 +26,8 @@ func NodeSearchDomains() []string {
 	return SearchDomains(conf)
 }
 
-// SearchDomains returns the search domains of a resolv.conf(5): those of its last line "search" or
-// "domain". The root domain, which systemd-resolved writes if it has no other, is left out. Pure.
+// SearchDomains returns the domains of the last "search" or "domain" line in a resolv.conf(5). It
+// omits the root domain, which systemd-resolved writes when it has no other domain.
 func SearchDomains(conf []byte) (domains []string) {
 	for line := range strings.Lines(string(conf)) {
 		if i := strings.IndexAny(line, "#;"); i >= 0 {

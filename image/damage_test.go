@@ -8,7 +8,8 @@ import (
 	"warden/image"
 )
 
-// TestNamesCutShort: the names can be fetched again, so their loss must not keep images from running.
+// TestNamesCutShort: the names can be fetched again, so their loss must not keep images from
+// running.
 func TestNamesCutShort(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: layers have trusted attributes")

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Carrier returns what carries requests to registries, with something else in the place of the network.
+// Carrier returns what carries requests to registries, with something else in the place of the
+// network.
 func Carrier(inner http.RoundTripper) http.RoundTripper {
 	return &carrier{inner: inner, patience: time.Minute}
 }

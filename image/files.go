@@ -20,13 +20,14 @@ import (
 	"warden"
 )
 
-// shelf has files under names: a folder, or a tar archive.
+// A shelf is a collection of named files: a folder or a tar archive.
 type shelf interface {
-	open(name string) (io.ReadCloser, int64, error) // fs.ErrNotExist where there is none
+	open(name string) (io.ReadCloser, int64, error) // returns fs.ErrNotExist for a missing file
 	Close() error
 }
 
-// openShelf opens what a local reference names. A compressed archive is first unpacked to a file of the store.
+// openShelf opens the folder or archive that a local reference names. A compressed archive is first
+// decompressed into a temporary file in the store.
 func (s *Store) openShelf(ctx context.Context, r reference) (shelf, error) {
 	if r.kind == ociFolder {
 		if st, err := os.Stat(r.path); err != nil || !st.IsDir() {
@@ -52,7 +53,8 @@ func (s *Store) openShelf(ctx context.Context, r reference) (shelf, error) {
 	return t, nil
 }
 
-// openRegular opens a file that is there to be read, and never waits for a writer.
+// openRegular opens a regular file for reading and returns its size. It does not block if the path
+// is a named pipe.
 func openRegular(path string) (*os.File, int64, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -69,7 +71,8 @@ func openRegular(path string) (*os.File, int64, error) {
 	return f, st.Size(), nil
 }
 
-// inflated returns f, or where it is compressed what is in it, as a file that has no name any more. It takes f over.
+// inflated returns f itself if it is not compressed. Otherwise it returns an unlinked temporary
+// file with the decompressed content. It takes ownership of f.
 func (s *Store) inflated(ctx context.Context, f *os.File) (*os.File, error) {
 	var head [magicMax]byte
 	if n, _ := f.ReadAt(head[:], 0); !isCompressed(head[:n]) {
@@ -113,19 +116,20 @@ func (s folderShelf) open(name string) (io.ReadCloser, int64, error) {
 
 func (folderShelf) Close() error { return nil }
 
-// tarShelf knows where in an archive each file is, so that layers are read in any order and side by side.
+// tarShelf indexes the files of an archive, so that layers can be read concurrently and in any
+// order.
 type tarShelf struct {
 	f     *os.File
 	files map[string]span
 }
 
-// span is where a file is, or what it is a link to.
+// span is the position of a file in an archive, or the target of a link.
 type span struct {
 	at, size int64
 	link     string
 }
 
-// membersMax is the number of files of an archive: some per layer.
+// membersMax limits the number of files in an archive. It allows many files for each layer.
 const membersMax = 16 * layersMax * 16
 
 func newTarShelf(ctx context.Context, f *os.File) (*tarShelf, error) {
@@ -144,14 +148,15 @@ func newTarShelf(ctx context.Context, f *os.File) (*tarShelf, error) {
 		if len(s.files) == membersMax {
 			return nil, warden.Errorf(warden.CodeTooLarge, "", "the archive has more than %d files", membersMax)
 		}
-		at, err := f.Seek(0, io.SeekCurrent) // the reader reads no further than the header
+		// The tar reader does not read past the header, so this is the offset of the content.
+		at, err := f.Seek(0, io.SeekCurrent)
 		if err != nil {
 			return nil, failed("reading the archive", err)
 		}
 		switch file := path.Clean(h.Name); h.Typeflag {
 		case tar.TypeReg:
 			s.files[file] = span{at: at, size: h.Size}
-		case tar.TypeSymlink: // older versions of Docker save a layer once
+		case tar.TypeSymlink: // older versions of Docker save a repeated layer as a symlink
 			s.files[file] = span{link: path.Join(path.Dir(file), h.Linkname)}
 		case tar.TypeLink:
 			s.files[file] = span{link: path.Clean(h.Linkname)}
@@ -175,7 +180,7 @@ func (s *tarShelf) open(name string) (io.ReadCloser, int64, error) {
 
 func (s *tarShelf) Close() error { return s.f.Close() }
 
-// read returns a small file.
+// read returns the content of a small file, such as a manifest.
 func read(s shelf, name string) ([]byte, error) {
 	r, _, err := s.open(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -207,7 +212,8 @@ func local(ctx context.Context, r reference, s shelf) (*found, error) {
 	return f, nil
 }
 
-// dockerImage reads what `docker save` writes. Only the configuration of an image says there which one it is.
+// dockerImage reads the format of `docker save`. In that format, only the digest of the
+// configuration identifies an image.
 func dockerImage(r reference, s shelf) (*found, error) {
 	raw, err := read(s, "manifest.json")
 	if err != nil {
@@ -266,7 +272,8 @@ func sameTag(a, b string) bool {
 	return err == nil && err2 == nil && x.Name() == y.Name()
 }
 
-// choose says which images there are, where the reference does not name one of them.
+// choose returns the error for a reference that does not select one image. The error lists the
+// available tags.
 func choose(r reference, tags []string) error {
 	have := "none with a name"
 	if len(tags) > 0 {
@@ -286,7 +293,8 @@ func missing(what string, err error) error {
 	return failed("opening "+short(what), err)
 }
 
-// The names that an image can have in an OCI layout: what tools of the specification write, and containerd's.
+// The annotations that name an image in an OCI layout. The first is from the OCI specification, and
+// the second is containerd's.
 const (
 	refName        = "org.opencontainers.image.ref.name"
 	containerdName = "io.containerd.image.name"
@@ -326,7 +334,8 @@ func ociImage(ctx context.Context, r reference, s shelf) (*found, error) {
 	case len(fitting) == 0 || fitting[0].Platform == nil:
 		return nil, choose(r, tags)
 	}
-	digest, _, err := v1.SHA256(strings.NewReader(string(raw))) // one image for several platforms
+	// The matching entries are builds of one image for several platforms.
+	digest, _, err := v1.SHA256(strings.NewReader(string(raw)))
 	if err != nil {
 		return nil, err
 	}
@@ -336,7 +345,7 @@ func ociImage(ctx context.Context, r reference, s shelf) (*found, error) {
 	return find(ctx, raw, digest, from)
 }
 
-// layout are the blobs of an OCI image layout.
+// layout implements blobs for an OCI image layout.
 type layout struct{ shelf }
 
 func (l layout) manifest(ctx context.Context, digest v1.Hash) ([]byte, error) {
@@ -356,7 +365,7 @@ func (l layout) blob(_ context.Context, digest v1.Hash) (io.ReadCloser, error) {
 	return verified(r, digest)
 }
 
-// verifier reads from r and fails at its end if the bytes do not have the digest.
+// verifier is a reader that fails at EOF if the bytes do not match the wanted digest.
 type verifier struct {
 	io.ReadCloser
 	sum  hash.Hash

@@ -129,7 +129,8 @@ func serve(t testing.TB) *server {
 	h := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if u, p, _ := r.BasicAuth(); u != user || p != password {
 			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
-			http.Error(w, "who are you, "+r.Header.Get("Authorization")+"?", http.StatusUnauthorized) // some registries repeat what they got
+			// some registries repeat what they got
+			http.Error(w, "who are you, "+r.Header.Get("Authorization")+"?", http.StatusUnauthorized)
 			return
 		}
 		s.http.ServeHTTP(w, r)

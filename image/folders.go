@@ -14,26 +14,29 @@ import (
 	"warden"
 )
 
-// Attributes of overlayfs, which only root can set and see.
+// The extended attribute that makes a folder opaque in overlayfs, and its value. Only root can set
+// and read it.
 const (
 	opaque    = "trusted.overlay.opaque"
 	opaqueYes = "y"
 )
 
-// meta is what a layer says of a file beside its content.
+// meta is the metadata of a file in a layer.
 type meta struct {
 	uid, gid int
 	mode     uint32
 	time     time.Time
 }
 
-// folders makes files below one folder, and never outside of it: paths are resolved by the kernel as if that folder were the root. It
-// holds the folder that it works in open, since entries of one folder mostly follow each other, and gives it back its time when it leaves.
+// folders creates files below a root folder and never outside it, because the kernel resolves all
+// paths as if that folder were "/". It keeps the current folder open in the field in, since
+// consecutive entries of a layer are usually in the same folder. It restores that folder's
+// modification time when it leaves.
 type folders struct {
 	root, in int
-	name     string        // of in, as enter was given it; "" is the root
-	depth    int           // of in
-	time     unix.Timespec // of in
+	name     string        // path of the current folder, as passed to enter; "" is the root
+	depth    int           // depth of the current folder
+	time     unix.Timespec // modification time to restore on the current folder
 }
 
 func openFolders(root string) (*folders, error) {
@@ -45,7 +48,7 @@ func openFolders(root string) (*folders, error) {
 	return f, f.enter("")
 }
 
-// close leaves. The tree is not synced.
+// close leaves the current folder and closes the root. It does not sync the tree to disk.
 func (f *folders) close() error {
 	err := f.leave()
 	return errors.Join(err, unix.Close(f.root))
@@ -61,7 +64,7 @@ func (f *folders) leave() error {
 	return failed("setting the time of folder "+short(f.name), setTime(fd, "", f.time))
 }
 
-// enter goes to a folder, and makes it and those above it where the layer has none of the name.
+// enter makes name the current folder. It creates the folder and its parents if they are missing.
 func (f *folders) enter(name string) error {
 	if f.in >= 0 && f.name == name {
 		return nil
@@ -95,7 +98,8 @@ func (f *folders) enter(name string) error {
 	return nil
 }
 
-// open opens a path below the root and says how deep it is. Symlinks count in full: with them a layer could dig deeper than any path says.
+// open opens a path below the root and returns its depth. The depth is measured after resolving
+// symlinks, because a layer could use them to nest folders deeper than its paths show.
 func (f *folders) open(name string, flags uint64) (fd, depth int, err error) {
 	if name == "" {
 		name = "."
@@ -106,7 +110,7 @@ func (f *folders) open(name string, flags uint64) (fd, depth int, err error) {
 		return fd, strings.Count(name, "/") + 1, err
 	}
 	how.Resolve = unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS
-	for range 100 { // the kernel asks to try again where anybody renames a folder meanwhile
+	for range 100 { // the kernel returns EAGAIN if any folder is renamed concurrently
 		if fd, err = unix.Openat2(f.root, name, how); !errors.Is(err, unix.EAGAIN) {
 			break
 		}
@@ -125,8 +129,9 @@ func (f *folders) open(name string, flags uint64) (fd, depth int, err error) {
 
 func descriptor(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
-// mkdir makes a folder where there is none. One in the place of something else shows nothing of lower layers. What only implies a folder
-// replaces nothing but a whiteout.
+// mkdir creates the folder base unless it exists. If the folder replaces another kind of file, it
+// is made opaque, so that it hides the lower layers. implied means that the folder has no entry of
+// its own and only appears in another entry's path. Such a folder may replace only a whiteout.
 func (f *folders) mkdir(base string, implied bool) error {
 	if f.depth >= depthMax {
 		return warden.Errorf(warden.CodeInvalid, "", "it is more than %d folders deep", depthMax)
@@ -158,7 +163,7 @@ func (f *folders) mkdir(base string, implied bool) error {
 	return failed("making the folder", err)
 }
 
-// at calls g with the folder base, opened.
+// at opens the folder base and calls g with its descriptor.
 func (f *folders) at(base string, g func(fd int) error) error {
 	fd, err := unix.Openat(f.in, base, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -168,18 +173,19 @@ func (f *folders) at(base string, g func(fd int) error) error {
 	return g(fd)
 }
 
-// own sets what m says of a file that is no symlink.
+// own sets the owner, mode and time of base, which must not be a symlink.
 func (f *folders) own(base string, m meta) error {
 	if err := unix.Fchownat(f.in, base, m.uid, m.gid, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return err
 	}
-	if err := unix.Fchmodat(f.in, base, m.mode, 0); err != nil { // after its owner, which takes set-uid bits away
+	// Set the mode after the owner, because chown clears the set-uid bits.
+	if err := unix.Fchmodat(f.in, base, m.mode, 0); err != nil {
 		return err
 	}
 	return setTime(f.in, base, stamp(m.time))
 }
 
-// folder makes a folder, or gives one that is there what m says.
+// folder creates the folder base unless it exists, and applies m to it.
 func (f *folders) folder(base string, m meta) error {
 	if base == "" { // the root
 		f.time = stamp(m.time)
@@ -200,7 +206,8 @@ func (f *folders) create(base string) (fd int, err error) {
 	return fd, err
 }
 
-// finish gives a written file its owner, mode, capabilities and time, in the order in which none undoes another.
+// finish sets the owner, mode, capabilities and time of a written file. The order matters, because
+// chown clears set-uid bits and capabilities.
 func (f *folders) finish(fd int, base string, m meta, caps string) error {
 	if err := unix.Fchown(fd, m.uid, m.gid); err != nil {
 		return failed("setting the owner", err)
@@ -228,7 +235,7 @@ func (f *folders) symlink(base, target string, m meta) error {
 	})
 }
 
-// link makes a hard link to a file that the layer has.
+// link creates a hard link to a file in the same layer.
 func (f *folders) link(base, target string) error {
 	parent, file := path.Split(target)
 	from, _, err := f.open(strings.TrimSuffix(parent, "/"), unix.O_PATH|unix.O_DIRECTORY)
@@ -260,7 +267,8 @@ func (f *folders) fifo(base string, m meta) error {
 
 func isWhiteout(st *unix.Stat_t) bool { return st.Mode&unix.S_IFMT == unix.S_IFCHR && st.Rdev == 0 }
 
-// hide makes lower layers' file of this name unseen. What this layer itself has of the name stays, in either order.
+// hide creates a whiteout that hides the file base of the lower layers. If this layer has its own
+// file of that name, that file stays, whether it comes before or after the whiteout.
 func (f *folders) hide(base string) error {
 	err := unix.Mknodat(f.in, base, unix.S_IFCHR, 0)
 	if !errors.Is(err, unix.EEXIST) {
@@ -276,12 +284,13 @@ func (f *folders) hide(base string) error {
 	return failed("making the whiteout", f.at(base, func(fd int) error { return unix.Fsetxattr(fd, opaque, []byte(opaqueYes), 0) }))
 }
 
-// hideBelow makes all unseen that lower layers have in this folder.
+// hideBelow makes the current folder opaque, which hides its content in all lower layers.
 func (f *folders) hideBelow() error {
 	return failed("hiding lower layers", unix.Fsetxattr(f.in, opaque, []byte(opaqueYes), 0))
 }
 
-// put makes something new with g, in the place of what the layer had under this name.
+// put calls g to create the file base. If the layer already has a file of that name, put removes it
+// and calls g again.
 func (f *folders) put(op, base string, g func() error) error {
 	if base == "" {
 		return warden.Errorf(warden.CodeInvalid, "", "the image's root must be a folder")
@@ -308,7 +317,8 @@ func stamp(t time.Time) unix.Timespec {
 	return ts
 }
 
-// setTime sets the time of the file base in the folder fd, or of fd itself.
+// setTime sets the times of the file base in the folder fd. If base is "", it sets those of fd
+// itself.
 func setTime(fd int, base string, t unix.Timespec) error {
 	flags := unix.AT_SYMLINK_NOFOLLOW
 	if base == "" {
@@ -317,8 +327,8 @@ func setTime(fd int, base string, t unix.Timespec) error {
 	return unix.UtimesNanoAt(fd, base, []unix.Timespec{t, t}, flags)
 }
 
-// failed gives an error of the file system its code: CodeUnavailable for a disk that is full or broken, CodeInvalid for what no file
-// system takes.
+// failed adds a code to a file system error: CodeUnavailable if the disk is full or broken, and
+// CodeInvalid for an entry that no file system would accept.
 func failed(op string, err error) error {
 	switch {
 	case err == nil:

@@ -1,14 +1,19 @@
-// Package image keeps the images of a node for the process executor, which runs them without a Docker Engine. It gets them from a
-// registry, a file or a folder, and unpacks each layer once, into a folder that overlayfs takes as a lower one.
+// Package image stores a node's images for the process executor, which runs them without a Docker
+// Engine. It fetches images from a registry, a file or a folder. It unpacks each layer once, into a
+// folder that can serve as a lower layer of overlayfs.
 //
-// It does not mount, run or confine anything, and does not decide which images a node keeps or may run. An image that a node has is for
-// every caller: who may run it is decided before.
+// It does not mount, run or confine anything, and does not decide which images a node keeps or may
+// run. Every caller can get any image that the node has, so callers must check permission first.
 //
-// Invariants: a layer below its own name, and an image in List, are whole, whatever was killed when; every byte is checked against the
-// digest of the image; credentials are in no error, log or file; nothing of a layer is written outside of its folder.
+// Invariants:
+//   - A layer under its final name and an image in List are complete, even after a crash.
+//   - Every byte is checked against the digest of the image.
+//   - Credentials appear in no error, log or file.
+//   - Unpacking a layer writes nothing outside the layer's folder.
 //
-// Errors: CodeInvalid, CodeTooLarge, CodeCorrupt and CodeUnsupported say that this image can never run here. CodeNotFound, CodeDenied and
-// CodeUnauthentic ask for somebody's help, CodeUnavailable and CodeTimeout for patience.
+// CodeInvalid, CodeTooLarge, CodeCorrupt and CodeUnsupported mean that the image can never run on
+// this node. CodeNotFound, CodeDenied and CodeUnauthentic mean that a person must act.
+// CodeUnavailable and CodeTimeout mean that a later retry may succeed.
 package image
 
 import (
@@ -18,19 +23,26 @@ import (
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
 )
 
-// Image is an image that a node has. It stays until its Hold is released.
+// Image is an image that is stored on the node. It cannot be pruned while its Hold file is open.
 type Image struct {
-	Digest string    // of its manifest for this node's platform; of its configuration if a docker-archive has no manifest
-	Layers []string  // their folders, lowest first; all are in one folder
-	Config v1.Config // what it asks for: entrypoint, command, environment, user, working folder, volumes, ports, stop signal, health check
+	// Digest is the digest of the manifest for this node's platform. For a docker-archive without a
+	// manifest, it is the digest of the configuration.
+	Digest string
+	// Layers lists the folders of the layers, lowest first. They share one parent folder.
+	Layers []string
+	// Config holds the image's defaults: entrypoint, command, environment, user, working folder,
+	// volumes, ports, stop signal and health check.
+	Config v1.Config
 
-	Health *dockerspec.HealthcheckConfig // its health check, of which Config lacks a part; nil: it has none
+	// Health is the image's complete health check, or nil. Config has only some of its fields.
+	Health *dockerspec.HealthcheckConfig
 
 	hold *os.File
 }
 
-// Hold returns the file that keeps the image on the node: while any process has it open, Prune leaves the image alone. Give it to the
-// process that must have the image for as long as it lives, and the kernel releases it with that process.
+// Hold returns the file that keeps the image on the node. Prune skips the image while any process
+// has this file open. Pass the file to a process that needs the image for its whole life; the
+// kernel releases the hold when that process exits.
 func (i *Image) Hold() *os.File { return i.hold }
 
 // Close releases the caller's own hold.

@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// merged returns what a task sees of an image: its layers under overlayfs, in a mount namespace of this call.
+// merged returns what a task sees of an image: its layers under overlayfs, in a mount namespace of
+// this call.
 func merged(t *testing.T, layers []string) map[string]string {
 	t.Helper()
 	dir := t.TempDir()
@@ -53,7 +54,8 @@ func merged(t *testing.T, layers []string) map[string]string {
 // What a task sees of an image is what its layers say together.
 func TestLayersTogether(t *testing.T) {
 	t.Parallel()
-	capability := "\x01\x00\x00\x02\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" // cap_net_bind_service=ep
+	// cap_net_bind_service=ep
+	capability := "\x01\x00\x00\x02\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 	low := pack(t, folder("./"), folder("etc/"), file("etc/gone", "1"), file("etc/changed", "old"), folder("data/"), file("data/a", "1"), file("data/b", "1"),
 		file("kind", "a file"), folder("replaced"), file("replaced/low", "1"), folder("usr"), folder("usr/lib"), symlink("lib", "usr/lib"), file("lib/so", "through the link"),
 		file("again/before", "1"), file("twice", "first"), file("twice", "second"))

@@ -12,12 +12,13 @@ import (
 	"warden/internal/sensitive"
 )
 
-// LogIn asks a registry, "docker.io" or "registry.example:5000", whether it takes the credentials. Errors: CodeDenied where it does not; others where it
-// did not tell.
+// LogIn checks whether a registry, such as "docker.io" or "registry.example:5000", accepts the
+// credentials. Errors: CodeDenied if the registry refuses them; any other code means that the
+// answer is unknown.
 func LogIn(ctx context.Context, registry string, c sensitive.Login) error {
 	var options []name.Option
 	if isLoopback(registry) {
-		options = append(options, name.Insecure) // HTTPS first, then plain HTTP
+		options = append(options, name.Insecure) // try HTTPS first, then plain HTTP
 	}
 	r, err := name.NewRegistry(registry, options...)
 	if err != nil {
@@ -42,16 +43,18 @@ func LogIn(ctx context.Context, registry string, c sensitive.Login) error {
 	return nil
 }
 
-// noLogin returns why there was no login.
+// noLogin converts the error of a failed login attempt into an error with a code.
 func noLogin(ctx context.Context, registry string, err error) error {
 	why := explain(ctx, registry, err)
-	if _, answered := errors.AsType[*transport.Error](err); !answered && warden.CodeOf(why) == warden.CodeDenied { // Warden refuses to ask, and a Docker Engine may not
+	// If Warden itself refused to contact the server, the credentials are not known to be wrong. A
+	// Docker Engine might still log in with them.
+	if _, answered := errors.AsType[*transport.Error](err); !answered && warden.CodeOf(why) == warden.CodeDenied {
 		return warden.Recode(warden.CodeUnsupported, "", why)
 	}
 	return wrongLogin(registry, why)
 }
 
-// wrongLogin says what a refusal means where no image was asked for.
+// wrongLogin rewords a registry's refusal for a login, in which no image was requested.
 func wrongLogin(registry string, err error) error {
 	if warden.CodeOf(err) != warden.CodeDenied {
 		return err

@@ -16,8 +16,9 @@ import (
 	"warden/test/leaktest"
 )
 
-// TestMain gives the tests a trust store of their own, which has the CA of httptest alone: the daemon, too, takes registries' CAs from the
-// host's. Processes that tests start of this program do one thing and end.
+// TestMain gives the tests a trust store of their own, which has the CA of httptest alone: the
+// daemon, too, takes registries' CAs from the host's. Processes that tests start of this program do
+// one thing and end.
 func TestMain(m *testing.M) {
 	if do, ok := children[os.Getenv("IMAGE_TEST_CHILD")]; ok {
 		do()

@@ -17,46 +17,49 @@ import (
 )
 
 const (
-	manifestMax = 4 << 20 // bytes, as registries have it
-	layersMax   = 256     // of an image; overlayfs takes 500 folders
+	manifestMax = 4 << 20 // in bytes; registries have the same limit
+	layersMax   = 256     // per image; overlayfs allows 500 lower folders
 )
 
-// blobs are where the parts of an image are found by their digests.
+// blobs is a source that looks up the parts of an image by digest.
 type blobs interface {
-	// manifest returns the bytes that have the digest.
+	// manifest returns the manifest with the given digest.
 	manifest(ctx context.Context, digest v1.Hash) ([]byte, error)
-	// blob opens what has the digest. Its reader fails at the end where the bytes do not have it.
+	// blob opens the blob with the given digest. The reader fails at EOF if the bytes do not match
+	// the digest.
 	blob(ctx context.Context, digest v1.Hash) (io.ReadCloser, error)
 }
 
-// found is an image that a source has, before anything of its layers is read.
+// found describes an image that was found at a source, before its layers are read.
 type found struct {
-	named  string // digest of what the reference names: a list of images for several platforms, or the image
-	digest string // of the image for this platform
+	// digest that the reference resolves to: that of a multi-platform index, or of the image
+	named  string
+	digest string // digest of the image for this platform
 	config []byte
 	layers []layer // lowest first
 }
 
 // layer is a part of an image.
 type layer struct {
-	id   v1.Hash // of its uncompressed bytes, its diff ID
-	size int64   // as it comes; 0: unknown
+	id   v1.Hash // the diff ID: the digest of the uncompressed bytes
+	size int64   // size at the source, possibly compressed; 0 if unknown
 	open func(ctx context.Context) (io.ReadCloser, error)
 }
 
-// platform is the one whose images this node runs.
+// platform is the platform of this node.
 var platform = v1.Platform{OS: "linux", Architecture: runtime.GOARCH}
 
-// baseline has the variant of each architecture that all its machines run.
+// baseline maps an architecture to the variant that all of its machines can run.
 var baseline = map[string]string{"amd64": "v1", "arm64": "v8"}
 
-// fits tells whether an image for p runs on this node.
+// fits reports whether an image for p runs on this node.
 func fits(p *v1.Platform) bool {
 	return p != nil && p.OS == platform.OS && p.Architecture == platform.Architecture && (p.Variant == "" || p.Variant == baseline[p.Architecture])
 }
 
-// platformsOf returns the platforms that an index names, each once; none: it is no index, or one with images of an unknown platform. What says how an image was
-// built has the platform "unknown". Variants are left out: whether a node runs them, it knows itself.
+// platformsOf returns the distinct platforms of an index. It returns nil if raw is not an index, or
+// if the platform of some image is not stated. It skips build attestations, which have the platform
+// "unknown". It omits variants, because each node checks those itself.
 func platformsOf(raw []byte) (names []string) {
 	var index struct {
 		Manifests []v1.Descriptor `json:"manifests"`
@@ -76,7 +79,8 @@ func platformsOf(raw []byte) (names []string) {
 	return names
 }
 
-// pick returns the manifest for this platform that an index has, and its digest. Indexes may have indexes in them.
+// pick returns the manifest for this node's platform and its digest. If raw is an index, pick
+// follows it, and also a nested index.
 func pick(ctx context.Context, raw []byte, digest v1.Hash, from blobs) ([]byte, v1.Hash, error) {
 	for range 3 {
 		var kind struct {
@@ -94,7 +98,7 @@ func pick(ctx context.Context, raw []byte, digest v1.Hash, from blobs) ([]byte, 
 		if kind.Manifests == nil && !kind.MediaType.IsIndex() {
 			return raw, digest, nil
 		}
-		if kind.Layers != nil { // two readers could take it for two images
+		if kind.Layers != nil { // ambiguous: two programs could read it as different images
 			return nil, digest, warden.Errorf(warden.CodeInvalid, "", "its manifest is both one of an image and a list of images")
 		}
 		var next *v1.Descriptor
@@ -103,7 +107,7 @@ func pick(ctx context.Context, raw []byte, digest v1.Hash, from blobs) ([]byte, 
 			switch {
 			case d.Platform == nil && len(kind.Manifests) == 1, fits(d.Platform):
 				next = &kind.Manifests[i]
-			case d.Platform != nil && d.Platform.OS != "unknown": // what says how an image was built has no platform
+			case d.Platform != nil && d.Platform.OS != "unknown": // skip build attestations
 				others = append(others, d.Platform.String())
 			}
 			if next != nil {
@@ -129,7 +133,8 @@ func otherPlatform(have []string) error {
 	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "it is for %s; this node runs %s", short(strings.Join(have, ", ")), platform), "build the image for "+platform.String())
 }
 
-// find reads the manifest and the configuration of an image. named is the digest of what raw is.
+// find reads the manifest and the configuration of an image. raw is a manifest or an index, and
+// named is its digest.
 func find(ctx context.Context, raw []byte, named v1.Hash, from blobs) (*found, error) {
 	raw, digest, err := pick(ctx, raw, named, from)
 	if err != nil {
@@ -139,7 +144,8 @@ func find(ctx context.Context, raw []byte, named v1.Hash, from blobs) (*found, e
 	if err != nil {
 		return nil, warden.Errorf(warden.CodeCorrupt, "", "its manifest is damaged: %w", err)
 	}
-	if t := m.Config.MediaType; !t.IsConfig() && t != "application/octet-stream" { // as old versions of Docker say
+	// Old versions of Docker give the configuration the type application/octet-stream.
+	if t := m.Config.MediaType; !t.IsConfig() && t != "application/octet-stream" {
 		return nil, warden.Errorf(warden.CodeInvalid, "", "it is no image of a program, but %q", short(string(m.Config.MediaType)))
 	}
 	f := &found{named: named.String(), digest: digest.String()}
@@ -160,7 +166,7 @@ func find(ctx context.Context, raw []byte, named v1.Hash, from blobs) (*found, e
 	return f, f.check()
 }
 
-// check gives the layers their diff IDs, which the configuration has.
+// check validates the image's configuration, and copies the diff IDs from it to the layers.
 func (f *found) check() error {
 	c, err := v1.ParseConfigFile(bytes.NewReader(f.config))
 	if err != nil {
@@ -184,7 +190,7 @@ func (f *found) check() error {
 	return nil
 }
 
-// readAll reads a small part of an image.
+// readAll reads a manifest or configuration of at most manifestMax bytes. what names it in errors.
 func readAll(r io.Reader, what string) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, manifestMax+1))
 	if err != nil {

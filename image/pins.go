@@ -1,6 +1,7 @@
 package image
 
-// begin pins the layers of an image, and returns how many bytes of them are to come.
+// begin pins the layers of an image, so that Prune keeps them. It returns the total size of the
+// layers that must still be downloaded.
 func (s *Store) begin(f *found) (missing int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -13,7 +14,7 @@ func (s *Store) begin(f *found) (missing int64) {
 	return missing
 }
 
-// end releases them.
+// end unpins the layers that begin has pinned.
 func (s *Store) end(f *found) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,13 +12,13 @@ import (
 	"warden"
 )
 
-// Info says what there is of an image on a node.
+// Info describes an image that is stored on a node.
 type Info struct {
 	Digest string
-	Names  []string  // references that it was got by, sorted
-	Size   int64     // bytes of its files, with those that it shares with other images
-	Used   time.Time // when Get returned it last, or List saw that somebody held it
-	InUse  bool      // somebody holds it
+	Names  []string  // the references by which the image was fetched, sorted
+	Size   int64     // bytes of its files, including layers shared with other images
+	Used   time.Time // when Get last returned the image, or List last found it held
+	InUse  bool      // some process holds the image
 }
 
 // List returns the images of the node, sorted by digest.
@@ -28,7 +28,7 @@ func (s *Store) List() ([]Info, error) {
 	return s.list()
 }
 
-// list is called with mu held.
+// list implements List. The caller must hold mu.
 func (s *Store) list() ([]Info, error) {
 	all := make([]Info, 0, len(s.images))
 	for _, r := range s.images {
@@ -56,7 +56,8 @@ func (s *Store) list() ([]Info, error) {
 	return all, nil
 }
 
-// held tells whether anybody holds an image. It is called with mu held, so that nobody begins to meanwhile.
+// held reports whether any process holds the image. The caller must hold mu, so that no new hold
+// can be taken concurrently.
 func (s *Store) held(r *record) (bool, error) {
 	f, err := os.Open(s.record(r))
 	if err != nil {
@@ -66,14 +67,16 @@ func (s *Store) held(r *record) (bool, error) {
 	return flock(f, unix.LOCK_EX) != nil, nil
 }
 
-// use notes that an image is in use. It is called with mu held.
+// use records the current time as the image's last use. The caller must hold mu.
 func (s *Store) use(r *record) error {
 	r.used = time.Now()
 	return failed("noting the use of image "+r.Digest, os.Chtimes(s.record(r), r.used, r.used))
 }
 
-// Prune removes the images that nobody holds, but those for which keep is true, and layers that no image has. It returns the removed
-// images, and how many bytes that frees; the disk has them soon after. keep must not call the store.
+// Prune removes each image that is not held and for which keep returns false. It also removes the
+// layers that no image uses. It returns the removed images and the number of bytes freed. The files
+// are deleted in the background, so the space becomes available shortly afterwards. keep must not
+// call the store.
 func (s *Store) Prune(keep func(Info) bool) (removed []Info, freed int64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,7 +126,8 @@ func (s *Store) Prune(keep func(Info) bool) (removed []Info, freed int64, err er
 	return removed, freed, nil
 }
 
-// Is tells whether the image is what a reference stands for: for a keep of Prune that has the references of services.
+// Is reports whether ref refers to this image. Prune's keep function can use it to keep the images
+// of services.
 func (i Info) Is(ref string) bool {
 	r, err := parse(ref)
 	return err == nil && (r.digest == i.Digest || slices.Contains(i.Names, familiar(r.String())))

@@ -11,24 +11,25 @@ import (
 	"warden"
 )
 
-// Kinds of references that name something on the node, as skopeo and podman write them. All others name a registry.
+// The prefixes of references to a file or folder on the node, as skopeo and podman write them. All
+// other references name an image in a registry.
 const (
 	dockerArchive = "docker-archive"
 	ociArchive    = "oci-archive"
 	ociFolder     = "oci"
 )
 
-// referenceMax is in bytes: a path, a name and a digest.
+// referenceMax limits the bytes of a reference. It has room for a path, a name and a digest.
 const referenceMax = 4096 + 512
 
 // reference is where an image comes from.
 type reference struct {
-	text   string         // as it was given
-	kind   string         // dockerArchive, ociArchive or ociFolder; "": a registry
-	path   string         // of the file or folder
-	tag    string         // which of the images there; "": the only one
-	digest string         // what it must have; "": anything
-	remote name.Reference // at a registry
+	text   string         // the original text
+	kind   string         // dockerArchive, ociArchive or ociFolder; "" for a registry
+	path   string         // path of the file or folder
+	tag    string         // selects an image at path; "" if there is only one
+	digest string         // the digest that the image must have; "" accepts any
+	remote name.Reference // set only for an image in a registry
 }
 
 // parse reads a reference. Pure. Errors: CodeInvalid.
@@ -41,7 +42,7 @@ func parse(text string) (reference, error) {
 	for _, kind := range []string{dockerArchive, ociArchive, ociFolder} {
 		rest, ok := strings.CutPrefix(text, kind+":")
 		if !ok || kind == ociFolder && !strings.HasPrefix(rest, "/") && !strings.HasPrefix(rest, ".") {
-			continue // "oci:1.2" is an image of a registry
+			continue // "oci:1.2" is the image "oci" with the tag "1.2"
 		}
 		r.kind = kind
 		if i := strings.LastIndex(rest, "@sha256:"); i >= 0 {
@@ -59,7 +60,7 @@ func parse(text string) (reference, error) {
 	}
 	remote, err := name.ParseReference(text)
 	if err == nil && isLoopback(remote.Context().RegistryStr()) {
-		remote, err = name.ParseReference(text, name.Insecure) // HTTPS first, then plain HTTP
+		remote, err = name.ParseReference(text, name.Insecure) // try HTTPS first, then plain HTTP
 	}
 	if err != nil {
 		return reference{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is no name of an image"), "write it as for docker run: [REGISTRY/]NAME[:TAG][@DIGEST], in lower case")
@@ -71,7 +72,8 @@ func parse(text string) (reference, error) {
 	return r, nil
 }
 
-// String returns the one spelling of what the reference names: references that name the same have the same one.
+// String returns the canonical form of the reference. Equivalent references have the same canonical
+// form.
 func (r reference) String() string {
 	switch {
 	case r.remote != nil:
@@ -84,7 +86,8 @@ func (r reference) String() string {
 	return r.kind + ":" + r.path
 }
 
-// pinned returns the reference to an image of a registry with the digest, in the caller's words, as Docker writes it: "nginx:latest@sha256:…".
+// pinned returns a registry reference with the digest appended, as Docker writes it:
+// "nginx:latest@sha256:…". It keeps the caller's spelling of the name.
 func (r reference) pinned(digest string) string {
 	text := r.text
 	if strings.LastIndexByte(text, ':') <= strings.LastIndexByte(text, '/') {
@@ -93,7 +96,8 @@ func (r reference) pinned(digest string) string {
 	return text + "@" + digest
 }
 
-// familiar returns a String of a reference as people write it: "nginx:latest". Pure.
+// familiar shortens a canonical reference to the form that people write, such as "nginx:latest".
+// Pure.
 func familiar(canonical string) string {
 	if short, ok := strings.CutPrefix(canonical, name.DefaultRegistry+"/"); ok {
 		return strings.TrimPrefix(short, "library/")
@@ -101,7 +105,8 @@ func familiar(canonical string) string {
 	return canonical
 }
 
-// isLoopback tells whether a host, with a port or without, is this one by its very name. No name is looked up.
+// isLoopback reports whether host, which may include a port, is "localhost" or a loopback address.
+// It does no DNS lookup.
 func isLoopback(host string) bool {
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h
@@ -110,7 +115,8 @@ func isLoopback(host string) bool {
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// short returns foreign text for a message: on one line and not longer than people read.
+// short prepares untrusted text for a message. It shortens long text and replaces control
+// characters.
 func short(text string) string {
 	const most = 200
 	if len(text) > most {

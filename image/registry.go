@@ -23,17 +23,17 @@ import (
 	"warden/internal/sensitive"
 )
 
-// authenticator is a login as the library takes it.
+// authenticator adapts a login to go-containerregistry.
 type authenticator sensitive.Login
 
-// Authorization makes it an authn.Authenticator.
+// Authorization implements authn.Authenticator.
 func (c *authenticator) Authorization() (*authn.AuthConfig, error) {
 	a := &authn.AuthConfig{Username: c.User}
 	err := c.Password.Use(func(b []byte) error { a.Password = string(b); return nil })
 	return a, err
 }
 
-// registry is one repository of a registry, as blobs.
+// registry implements blobs for one repository of a registry.
 type registry struct {
 	repository name.Repository
 	puller     *remote.Puller
@@ -50,7 +50,7 @@ func dial(r reference, c sensitive.Login) (*registry, error) {
 	return &registry{r.remote.Context(), p}, err
 }
 
-// top returns what the reference names, and its digest.
+// top returns the manifest or index that the reference names, and its digest.
 func (g *registry) top(ctx context.Context, r reference) ([]byte, v1.Hash, error) {
 	d, err := g.puller.Get(ctx, r.remote)
 	if err != nil {
@@ -83,7 +83,7 @@ func (g *registry) blob(ctx context.Context, digest v1.Hash) (io.ReadCloser, err
 	return &answer{r, ctx, g.repository.RegistryStr()}, nil
 }
 
-// answer is a blob whose errors say what they mean.
+// answer reads a blob from a registry, and adds codes and explanations to read errors.
 type answer struct {
 	io.ReadCloser
 	ctx  context.Context
@@ -96,7 +96,7 @@ func (a *answer) Read(b []byte) (int, error) {
 	case err == nil || errors.Is(err, io.EOF):
 	case isNetwork(err) || a.ctx.Err() != nil:
 		err = explain(a.ctx, a.host, err)
-	default: // the library compares digests
+	default: // any other error comes from the library's digest check
 		err = warden.Errorf(warden.CodeCorrupt, "", "what registry %s sent has another digest", a.host)
 	}
 	return n, err
@@ -108,8 +108,8 @@ func isNetwork(err error) bool {
 	return op || cut || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// refusals are the words of registries for why they do not give something. Nothing else of their answers is in an error: it may repeat
-// what it was sent.
+// refusals maps the error codes of registries to HTTP statuses. Warden's errors use nothing else
+// from a registry's answer, because the answer may echo the request and its credentials.
 var refusals = map[transport.ErrorCode]int{
 	transport.UnauthorizedErrorCode:    http.StatusUnauthorized,
 	transport.DeniedErrorCode:          http.StatusForbidden,
@@ -120,10 +120,13 @@ var refusals = map[transport.ErrorCode]int{
 	transport.UnavailableErrorCode:     http.StatusServiceUnavailable,
 }
 
-// privateAddress finds the library's refusals to log in at, or to be redirected to, a private address other than the registry's own. They have no type.
+// privateAddress matches the errors with which the library refuses to log in at, or follow a
+// redirect to, a private address other than the registry's own. These errors have no type, so their
+// text is matched.
 var privateAddress = regexp.MustCompile(`private(/| or )link-local`)
 
-// explain returns why a registry did not give what it was asked for, without anything that the registry wrote or an address that may log in.
+// explain converts the error of a registry request into an error with a code. The result contains
+// no text from the registry, and no URL, because a URL may carry credentials.
 func explain(ctx context.Context, host string, err error) error {
 	if _, known := errors.AsType[*warden.Error](err); known {
 		return err
@@ -146,7 +149,8 @@ func explain(ctx context.Context, host string, err error) error {
 			"add the registry's CA to the node's trust store (Debian: /usr/local/share/ca-certificates, then update-ca-certificates), and restart Warden")
 	}
 	if plain, ok := errors.AsType[*plainHTTP](err); ok {
-		// The library tried HTTPS before, and its error comes first.
+		// The library tries HTTPS before plain HTTP. If both attempts failed, the HTTPS error comes
+		// first in err, and is the one to report.
 		if u, ok := errors.AsType[*url.Error](err); !ok || errors.Is(u.Err, plain) {
 			return warden.Hint(warden.Errorf(warden.CodeDenied, op, "%w", plain), "give the registry a certificate")
 		}
@@ -194,14 +198,14 @@ func refused(host string, status int) error {
 	return warden.Errorf(warden.CodeUnavailable, op, "it answers with HTTP status %d", status)
 }
 
-// plainHTTP is why no request was sent.
+// plainHTTP is the error for a request that was not sent because it would have used plain HTTP.
 type plainHTTP struct{ host string }
 
 func (p *plainHTTP) Error() string {
 	return fmt.Sprintf("%s wants plain HTTP, which is for registries on this host", short(p.host))
 }
 
-// transports carries all requests to registries.
+// transports is the HTTP transport for all requests to registries.
 var transports = &carrier{inner: &http.Transport{
 	Proxy:                 http.ProxyFromEnvironment,
 	DialContext:           (&net.Dialer{Timeout: 30 * time.Second}).DialContext,
@@ -210,18 +214,20 @@ var transports = &carrier{inner: &http.Transport{
 	IdleConnTimeout:       10 * time.Second,
 	TLSHandshakeTimeout:   10 * time.Second,
 	ResponseHeaderTimeout: time.Minute,
-	DisableCompression:    true, // digests are of the bytes as they are stored
+	DisableCompression:    true, // digests cover the bytes as they are stored
 }, patience: time.Minute, pause: 500 * time.Millisecond}
 
-// carrier sends nothing over plain HTTP but to this host, and goes on with an answer that breaks off.
+// carrier is an http.RoundTripper that allows plain HTTP only to loopback addresses, and resumes
+// interrupted downloads.
 type carrier struct {
 	inner    http.RoundTripper
-	patience time.Duration // how long an answer may stall
-	pause    time.Duration // before it is asked for again; doubles
+	patience time.Duration // how long a response body may stall
+	pause    time.Duration // delay before the first retry; doubles with each retry
 }
 
 func (c *carrier) RoundTrip(q *http.Request) (*http.Response, error) {
-	lured := q.Response != nil && !isLoopback(q.Response.Request.URL.Host) // another host redirects it
+	// A remote host must not be able to redirect a request to plain HTTP on this host.
+	lured := q.Response != nil && !isLoopback(q.Response.Request.URL.Host)
 	if q.URL.Scheme != "https" && (lured || !isLoopback(q.URL.Host)) {
 		return nil, &plainHTTP{q.URL.Host}
 	}
@@ -240,27 +246,30 @@ func (c *carrier) RoundTrip(q *http.Request) (*http.Response, error) {
 	return a, nil
 }
 
-// An answer may break off so often before as many further bytes have come.
+// A download is resumed at most tries times. The count is reset once the download has advanced by
+// the number of bytes in further.
 const (
 	tries   = 5
 	further = 1 << 20
 )
 
-// brokenOff is why an answer has no end.
+// brokenOff is the error for an interrupted download that could not be resumed.
 type brokenOff struct{ cause error }
 
 func (b *brokenOff) Error() string { return "the download broke off: " + b.cause.Error() }
 
 var errStalled = errors.New("nothing came for a minute")
 
-// body is an answer that is asked for again from where it broke off. Whoever reads it checks its digest.
+// body is a response body that resumes an interrupted download with a range request. The code that
+// reads it must check the digest.
 type body struct {
 	*carrier
-	request  *http.Request
-	now      io.ReadCloser
-	cancel   context.CancelFunc // ends the request that now belongs to
-	at, size int64              // size is 0 or less where there is no more to ask for
-	mark     int64              // where it was when failures were none
+	request *http.Request
+	now     io.ReadCloser
+	cancel  context.CancelFunc // cancels the request that the field now reads from
+	// offset and total size; size <= 0 if the download cannot be resumed
+	at, size int64
+	mark     int64 // the offset at which failures was last reset
 	failures int
 }
 
@@ -268,7 +277,7 @@ func (b *body) Read(p []byte) (int, error) {
 	for {
 		n, err := b.next(p)
 		if b.at += int64(n); n > 0 {
-			return n, nil // an error comes again with the next call
+			return n, nil // the next call will get any error again
 		}
 		if err == nil || b.at >= b.size || b.request.Context().Err() != nil {
 			return 0, err
@@ -285,7 +294,7 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 }
 
-// next reads what comes, or gives up after some patience.
+// next reads from the current response. It fails if no data arrives within b.patience.
 func (b *body) next(p []byte) (int, error) {
 	stalled := time.AfterFunc(b.patience, func() { b.cancel() })
 	n, err := b.now.Read(p)
@@ -295,7 +304,7 @@ func (b *body) next(p []byte) (int, error) {
 	return n, err
 }
 
-// again asks for the rest.
+// again requests the rest of the body, starting at b.at.
 func (b *body) again() error {
 	b.Close()
 	ctx, cancel := context.WithCancel(b.request.Context())
@@ -313,7 +322,8 @@ func (b *body) again() error {
 	case a.StatusCode != http.StatusOK:
 		return fmt.Errorf("it answers with HTTP status %d", a.StatusCode)
 	}
-	skip := make([]byte, 64<<10) // it begins anew
+	// The server ignored the range and sends the whole body, so skip the bytes already read.
+	skip := make([]byte, 64<<10)
 	for left := b.at; left > 0; {
 		n, err := b.next(skip[:min(left, int64(len(skip)))])
 		if left -= int64(n); err != nil && left > 0 {

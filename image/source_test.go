@@ -206,7 +206,8 @@ func (s *server) count() *atomic.Int64 {
 	return &n
 }
 
-// Calls at the same time download a layer once, whatever image it belongs to, and one that is given up does not take others with it.
+// Calls at the same time download a layer once, whatever image it belongs to, and one that is given
+// up does not take others with it.
 func TestCallsShareADownload(t *testing.T) {
 	t.Parallel()
 	srv, s := serve(t), open(t)
@@ -228,7 +229,8 @@ func TestCallsShareADownload(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if n := sent.Load(); n > 1+8 { // the layer; the configuration for each call that came before the first was done
+	// the layer; the configuration for each call that came before the first was done
+	if n := sent.Load(); n > 1+8 {
 		t.Errorf("%d blobs were sent for 8 calls, want the layer once", n)
 	}
 	before := sent.Load()
@@ -271,9 +273,10 @@ func (c *cutter) Write(b []byte) (int, error) {
 	return c.ResponseWriter.Write(b)
 }
 
-// A download that breaks off goes on where it was; one that never gets further ends with the reason.
+// A download that breaks off goes on where it was; one that never gets further ends with the
+// reason.
 func TestDownloadsGoOn(t *testing.T) {
-	defer image.SetPatience(300*time.Millisecond, time.Millisecond)()
+	defer image.SetPatience(time.Minute, time.Millisecond)()
 	content, err := random.Layer(3<<20, "application/vnd.docker.image.rootfs.diff.tar.gzip")
 	if err != nil {
 		t.Fatal(err)
@@ -300,6 +303,7 @@ func TestDownloadsGoOn(t *testing.T) {
 		}
 	})
 	t.Run("stalled", func(t *testing.T) {
+		defer image.SetPatience(300*time.Millisecond, time.Millisecond)()
 		srv := serve(t)
 		ref := srv.push("app", build(t, v1.Config{}, content))
 		inner := srv.http

@@ -25,52 +25,59 @@ import (
 	"warden/internal/sensitive"
 )
 
-// What is in the folder of a store.
+// The entries of a store's folder.
 const (
-	layersDir = "layers"     // a folder for each whole layer, named by its diff ID
-	imagesDir = "images"     // a record for each whole image, named by its digest; who holds its lock holds the image
-	namesFile = "names.json" // the names by which images were got
-	workDir   = "work"       // what is being made or removed; emptied when the store opens
-	lockFile  = "lock"       // held by the process that has the store open
+	layersDir = "layers" // a folder for each complete layer, named by its diff ID
+	// imagesDir has a record for each complete image, named by its digest. A process holds an image
+	// by locking its record.
+	imagesDir = "images"
+	namesFile = "names.json" // the references by which images were fetched
+	workDir   = "work"       // files being created or removed; emptied by Open
+	lockFile  = "lock"       // locked by the process that has the store open
 )
 
-// sizeAttr is on the folder of a layer and says how many bytes its files have; and as long as they may not be on disk, which boot of the
-// machine has them in memory. Only root sees it.
+// sizeAttr is an extended attribute on a layer's folder that holds the total size of the layer's
+// files. Until the layer is synced to disk, it also holds the machine's boot ID, so that the layer
+// can be discarded after a reboot. Only root can read it.
 const sizeAttr = "trusted.warden.size"
 
 // unpacking is how many layers a store unpacks at once.
 const unpacking = 3
 
-// Store has the images of a node. Safe for concurrent use. One process has a folder open at a time.
+// Store holds the images of a node. Only one process at a time can open a store's folder. Safe for
+// concurrent use.
 type Store struct {
 	dir   string
-	boot  string // the machine's, since it started
+	boot  string // the machine's boot ID
 	lock  *os.File
 	most  bounds
-	turns chan struct{} // one for each layer that is being unpacked
+	turns chan struct{} // semaphore that limits how many layers are unpacked at once
 
-	mu      sync.Mutex // guards the fields below, and the names in imagesDir and layersDir
-	images  map[string]*record
-	names   map[string]string        // the digest of the image that each reference stands for
-	layers  map[string]int64         // bytes of each whole layer
-	busy    map[string]chan struct{} // layers that a call unpacks; closed when it is done
-	pins    map[string]int           // how many calls of Get need a layer: Prune leaves it alone, though no record may name it yet
-	loose   []string                 // layers that may not be on disk
+	mu     sync.Mutex // guards the fields below, and the names in imagesDir and layersDir
+	images map[string]*record
+	names  map[string]string        // the image digest that each reference resolved to
+	layers map[string]int64         // size in bytes of each complete layer
+	busy   map[string]chan struct{} // layers being unpacked; the channel is closed when that ends
+	// pins counts the calls of Get that need each layer. Prune keeps a pinned layer even if no
+	// record names it yet.
+	pins    map[string]int
+	loose   []string // layers that are not yet synced to disk
 	syncing bool
 }
 
 // record is an image on disk.
 type record struct {
 	Digest string          `json:"digest"`
-	Config json.RawMessage `json:"config"` // as the image has it
+	Config json.RawMessage `json:"config"` // the image's configuration
 	Layers []string        `json:"layers"` // names of folders, lowest first
 
-	used time.Time // when Get returned it last
+	used time.Time // when the image was last used
 }
 
-// Open opens the store in dir, which it makes where it is missing, readable for root alone. It removes what a process that was killed left
-// half done, after it returns. Errors: CodeInUse while another process has it open; CodePermissions where others can read dir;
-// CodeUnsupported where the file system cannot have layers.
+// Open opens the store in dir. If dir is missing, Open creates it so that only root can read it.
+// The leftovers of a killed process are removed in the background. Errors: CodeInUse if another
+// process has the store open; CodePermissions if other users can read dir; CodeUnsupported if the
+// file system cannot hold overlayfs layers.
 func Open(dir string) (*Store, error) {
 	op := "opening the images in " + dir
 	for _, d := range []string{dir, filepath.Join(dir, layersDir), filepath.Join(dir, imagesDir), filepath.Join(dir, workDir)} {
@@ -107,7 +114,7 @@ func Open(dir string) (*Store, error) {
 	return s, nil
 }
 
-// canHave tries whether a folder takes whiteouts and the attributes of overlayfs.
+// canHave checks that the file system of dir supports whiteouts and the attributes of overlayfs.
 func canHave(dir string) error {
 	temp, err := os.MkdirTemp(dir, "try-")
 	if err != nil {
@@ -117,17 +124,20 @@ func canHave(dir string) error {
 	return errors.Join(unix.Setxattr(temp, opaque, []byte(opaqueYes), 0), unix.Mknod(filepath.Join(temp, "whiteout"), unix.S_IFCHR, 0))
 }
 
-// Close ends the use of the store. No call may be running. Images stay held by those who have their Hold.
+// Close closes the store. No other call may be in progress. An image remains held while its Hold
+// file is open.
 func (s *Store) Close() error { return s.lock.Close() }
 
-// flock takes a lock on an open file, which its last descriptor releases. It does not wait.
+// flock locks an open file without blocking. The lock is released when the file's last descriptor
+// is closed.
 func flock(f *os.File, how int) error { return unix.Flock(int(f.Fd()), how|unix.LOCK_NB) }
 
 func (s *Store) path(names ...string) string {
 	return filepath.Join(append([]string{s.dir}, names...)...)
 }
 
-// load reads what is there and has the rest removed. It is called with mu held.
+// load reads the layers, images and names from disk, and discards incomplete ones. The caller must
+// hold mu.
 func (s *Store) load() error {
 	old, err := os.ReadDir(s.path(workDir))
 	if err != nil {
@@ -142,7 +152,9 @@ func (s *Store) load() error {
 	}
 	for _, e := range layers {
 		size, boot, err := noted(s.path(layersDir, e.Name()))
-		if err != nil || boot != "" && boot != s.boot { // the machine went down before all was on disk
+		// A boot ID from an earlier boot means that the machine went down before the layer was
+		// synced.
+		if err != nil || boot != "" && boot != s.boot {
 			if err := s.discard(layersDir, e.Name()); err != nil {
 				return err
 			}
@@ -183,7 +195,7 @@ func (s *Store) load() error {
 	return nil
 }
 
-// noted returns what note said of a layer.
+// noted returns the size and boot ID that note has stored on a layer's folder.
 func noted(path string) (size int64, boot string, err error) {
 	value := make([]byte, 100)
 	n, err := unix.Lgetxattr(path, sizeAttr, value)
@@ -199,14 +211,14 @@ func note(path string, size int64, boot string) error {
 	return unix.Setxattr(path, sizeAttr, []byte(strings.TrimSpace(strconv.FormatInt(size, 10)+" "+boot)), 0)
 }
 
-// settle has a layer written to disk, and notes when it is there. Nobody waits for that: it takes as long as all that the machine has to
-// write. It is called with mu held.
+// settle syncs a layer to disk in the background, and then clears its boot ID. Callers do not wait,
+// because the sync has to flush all pending writes of the file system. The caller must hold mu.
 func (s *Store) settle(id string) {
 	if s.loose = append(s.loose, id); s.syncing {
 		return
 	}
 	s.syncing = true
-	go func() { // until there is nothing left to do
+	go func() { // ends when all layers are synced, or a sync fails
 		for {
 			s.mu.Lock()
 			ids := s.loose
@@ -218,11 +230,13 @@ func (s *Store) settle(id string) {
 			if err := syncAll(s.path(layersDir)); err != nil {
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				s.loose, s.syncing = append(s.loose, ids...), false // the next layer tries again
+				// the next call of settle retries
+				s.loose, s.syncing = append(s.loose, ids...), false
 				return
 			}
 			for _, id := range ids {
-				if size, _, err := noted(s.path(layersDir, id)); err == nil { // else it was removed meanwhile
+				// An error means that the layer was removed in the meantime.
+				if size, _, err := noted(s.path(layersDir, id)); err == nil {
 					note(s.path(layersDir, id), size, "")
 				}
 			}
@@ -230,7 +244,7 @@ func (s *Store) settle(id string) {
 	}()
 }
 
-// syncAll writes all that the file system of path has not written yet, which is faster than file by file.
+// syncAll syncs the whole file system that contains path. That is faster than syncing file by file.
 func syncAll(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -240,12 +254,12 @@ func syncAll(path string) error {
 	return unix.Syncfs(int(f.Fd()))
 }
 
-// whole tells whether the store has all layers of an image.
+// whole reports whether the store has all layers of an image.
 func (s *Store) whole(r *record) bool {
 	return !slices.ContainsFunc(r.Layers, func(id string) bool { _, ok := s.layers[id]; return !ok })
 }
 
-// discard takes the names of layers or records away, durably, and has them removed.
+// discard durably moves the named layers or records out of dir, and deletes them in the background.
 func (s *Store) discard(dir string, names ...string) error {
 	if len(names) == 0 {
 		return nil
@@ -263,20 +277,20 @@ func (s *Store) discard(dir string, names ...string) error {
 	return durable.SyncDir(s.path(dir))
 }
 
-// sweep removes something in workDir. Nobody waits for that; what it leaves, the next Open removes.
+// sweep removes an entry of workDir in the background. The next Open removes any leftovers.
 func (s *Store) sweep(name string) { go os.RemoveAll(s.path(workDir, name)) }
 
 func (s *Store) room(size int64) error { return roomIn(s.dir, size) }
 
-// roomIn fails where the disk of dir has less than size bytes to give. A twentieth of it, 1 GiB at most, stays free for all else that the
-// node stores.
+// roomIn fails if the file system of dir has less than size bytes available. It reserves 5% of the
+// file system, but at most 1 GiB, for the node's other data.
 func roomIn(dir string, size int64) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return failed("looking for free space", err)
 	}
 	free := max(0, int64(fs.Bavail)*fs.Bsize-min(int64(fs.Blocks)*fs.Bsize/20, 1<<30))
-	if fs.Ffree < fs.Files/20 { // file systems without a limit say 0
+	if fs.Ffree < fs.Files/20 { // a file system without an inode limit reports 0 for both
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the node's disk has too many files: of %d that it can have, %d are left", fs.Files, fs.Ffree), hintDisk)
 	}
 	if size > free {
@@ -287,8 +301,10 @@ func roomIn(dir string, size int64) error {
 
 func megabytes(n int64) string { return strconv.FormatInt((n+1<<20-1)>>20, 10) + " MiB" }
 
-// Resolve returns the reference to an image of a registry with the digest of what its tag names at present, "nginx:1.27@sha256:…", with which every
-// node gets the same image, whatever its platform, and the platforms that a list of images names; none: they are unknown. It asks for a manifest and downloads nothing else.
+// Resolve pins a registry reference to the digest that its tag currently names, as in
+// "nginx:1.27@sha256:…". With the pinned reference, every node gets the same image for its
+// platform. Resolve also returns the platforms of a multi-platform image, or nil if they are
+// unknown. It downloads only one manifest.
 func Resolve(ctx context.Context, ref string, c sensitive.Login) (pinned string, platforms []string, err error) {
 	r, err := parse(ref)
 	if err != nil || r.digest != "" {
@@ -308,7 +324,8 @@ func Resolve(ctx context.Context, ref string, c sensitive.Login) (pinned string,
 	return r.pinned(digest.String()), platformsOf(raw), nil
 }
 
-// look finds what a reference names. Its layers can be opened until done is called.
+// look finds the image that a reference names. The image's layers can be opened until done is
+// called.
 func (s *Store) look(ctx context.Context, r reference, c sensitive.Login) (f *found, done func(), err error) {
 	if r.remote != nil {
 		g, err := dial(r, c)
@@ -333,8 +350,9 @@ func (s *Store) look(ctx context.Context, r reference, c sensitive.Login) (f *fo
 	return f, func() { files.Close() }, nil
 }
 
-// Get returns an image, which it downloads where the node does not have it. It asks the registry where the reference has no digest; if that
-// cannot be reached, the node's own copy has to do. The caller closes the image. Calls at the same time share what they download.
+// Get returns an image, and downloads it if the node does not have it. For a reference without a
+// digest it always asks the registry, and falls back to the node's copy if the registry is
+// unreachable. Concurrent calls share their downloads. The caller must close the image.
 func (s *Store) Get(ctx context.Context, ref string, c sensitive.Login) (*Image, error) {
 	r, err := parse(ref)
 	if err != nil {
@@ -354,7 +372,8 @@ func (s *Store) Get(ctx context.Context, ref string, c sensitive.Login) (*Image,
 	return img, warden.Wrap("getting image "+short(ref), err)
 }
 
-// have returns the image that a reference stood for when it was last asked for; nil where the node does not have it.
+// have returns the stored image that the reference last resolved to, or nil if the node does not
+// have it.
 func (s *Store) have(r reference) (*Image, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -395,7 +414,8 @@ func (s *Store) get(ctx context.Context, r reference, c sensitive.Login) (*Image
 	return s.keep(r, f)
 }
 
-// layer unpacks a layer that the store does not have, and returns when it is whole. One call does it, others wait.
+// layer unpacks a layer unless the store has it, and returns when the layer is complete. If several
+// calls need the same layer, one unpacks it and the others wait.
 func (s *Store) layer(ctx context.Context, l layer) error {
 	id := l.id.Hex
 	for {
@@ -434,13 +454,13 @@ func (s *Store) layer(ctx context.Context, l layer) error {
 	return s.unpack(ctx, l)
 }
 
-// unpack makes the folder of a layer. It has its name only when it is whole.
+// unpack unpacks a layer into a temporary folder, and renames the folder once it is complete.
 func (s *Store) unpack(ctx context.Context, l layer) error {
 	temp, err := os.MkdirTemp(s.path(workDir), "layer-")
 	if err != nil {
 		return failed("making a folder", err)
 	}
-	defer s.sweep(filepath.Base(temp)) // nothing, once it has its name
+	defer s.sweep(filepath.Base(temp)) // a no-op after the rename
 	if err := os.Chmod(temp, 0o755); err != nil {
 		return failed("making a folder", err)
 	}
@@ -475,7 +495,7 @@ func (s *Store) unpack(ctx context.Context, l layer) error {
 	return nil
 }
 
-// keep records an image whose layers are whole, and returns it.
+// keep writes the record of an image whose layers are complete, and returns the image.
 func (s *Store) keep(r reference, f *found) (*Image, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -507,7 +527,7 @@ func (r *record) file() string {
 	return hex + ".json"
 }
 
-// name notes what a reference stands for. It is called with mu held.
+// name records that ref resolves to digest. The caller must hold mu.
 func (s *Store) name(ref, digest string) error {
 	if s.names[ref] == digest {
 		return nil
@@ -529,11 +549,11 @@ func healthOf(config []byte) *dockerspec.HealthcheckConfig {
 	var c struct {
 		Config struct{ Healthcheck *dockerspec.HealthcheckConfig } `json:"config"`
 	}
-	_ = json.Unmarshal(config, &c) // what v1.ParseConfigFile takes is fine here
+	_ = json.Unmarshal(config, &c) // cannot fail, because v1.ParseConfigFile has accepted config
 	return c.Config.Healthcheck
 }
 
-// take returns an image and holds it. It is called with mu held.
+// take returns the image with a new hold on it. The caller must hold mu.
 func (s *Store) take(r *record) (*Image, error) {
 	c, err := v1.ParseConfigFile(bytes.NewReader(r.Config))
 	if err != nil {
@@ -553,11 +573,15 @@ func (s *Store) take(r *record) (*Image, error) {
 	}
 	img := &Image{Digest: r.Digest, Config: c.Config, Health: healthOf(r.Config), hold: hold}
 	for i, id := range r.Layers {
-		if above := r.Layers[i+1:]; !slices.Contains(above, id) { // overlayfs takes a folder once, and the highest decides
+		// overlayfs accepts each folder only once. Keep the highest occurrence of a repeated layer,
+		// because that one determines what is visible.
+		if above := r.Layers[i+1:]; !slices.Contains(above, id) {
 			img.Layers = append(img.Layers, s.path(layersDir, id))
 		}
 	}
-	for i := len(img.Layers) - 1; i > 0; i-- { // overlayfs does not look whether a root is opaque
+	// overlayfs ignores the opaque attribute on a layer's root, so drop the layers below such a
+	// layer here.
+	for i := len(img.Layers) - 1; i > 0; i-- {
 		if _, err := unix.Lgetxattr(img.Layers[i], opaque, make([]byte, 1)); err == nil {
 			img.Layers = img.Layers[i:]
 			break

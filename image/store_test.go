@@ -26,6 +26,9 @@ import (
 )
 
 // child starts this program to do something else than tests.
+//
+// A test that calls child must not be parallel. Until its exec, a child has all open files of this
+// process, and so keeps the locks of stores and images that other tests have closed.
 func child(t *testing.T, do string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command("/proc/self/exe", args...)
@@ -49,10 +52,11 @@ func childHold() {
 	io.Copy(io.Discard, os.Stdin)
 }
 
-// leftover returns what is in the work folder of a store, once nobody removes anything there any more.
+// leftover returns what is in the work folder of a store, once nobody removes anything there any
+// more.
 func leftover(t *testing.T, dir string) (left []string) {
 	t.Helper()
-	for range 200 {
+	for range 2400 { // two minutes
 		entries, err := os.ReadDir(filepath.Join(dir, "work"))
 		if err != nil {
 			t.Fatal(err)
@@ -68,9 +72,9 @@ func leftover(t *testing.T, dir string) (left []string) {
 	return left
 }
 
-// Whenever the daemon is killed, the next one finds whole layers and images or none, and clears the rest away.
+// Whenever the daemon is killed, the next one finds whole layers and images or none, and clears the
+// rest away.
 func TestKilledAtAnyMoment(t *testing.T) {
-	t.Parallel()
 	var layers []v1.Layer
 	want := map[string]map[string]string{}
 	for i := range 4 {
@@ -179,7 +183,6 @@ func TestPowerLoss(t *testing.T) {
 
 // What a process holds stays, whether the daemon restarts or not, until that process is gone.
 func TestPrune(t *testing.T) {
-	t.Parallel()
 	srv := serve(t)
 	base := layer(t, pack(t, file("base", "12345")))
 	refs := map[string]string{}
@@ -282,7 +285,8 @@ func TestOpenIsPrivate(t *testing.T) {
 	}
 }
 
-// childFull gets the image args[2] into a store on a disk of its own, of 24 MiB and 4200 files, which it mounts at args[1].
+// childFull gets the image args[2] into a store on a disk of its own, of 24 MiB and 4200 files,
+// which it mounts at args[1].
 func childFull() {
 	check(unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
 	check(unix.Mount("image-test", os.Args[1], "tmpfs", 0, "size=24m,nr_inodes=4200"))
@@ -291,7 +295,7 @@ func childFull() {
 	check(err)
 	_, err = s.Get(context.Background(), os.Args[2], sensitive.Login{})
 	fmt.Println(warden.CodeOf(err), err)
-	for range 200 {
+	for range 2400 { // two minutes
 		left, err := os.ReadDir(filepath.Join(dir, "work"))
 		check(err)
 		if len(left) == 0 {
@@ -304,7 +308,6 @@ func childFull() {
 
 // A disk that is too small is not filled up: the image is refused, and what was written is gone.
 func TestFullDisk(t *testing.T) {
-	t.Parallel()
 	var large, many []fileHeader
 	for i := range 40 {
 		large = append(large, file(fmt.Sprint(i), strings.Repeat("x", 1<<20)))

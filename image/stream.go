@@ -15,10 +15,11 @@ import (
 	"warden"
 )
 
-// windowMax is how far back zstd may look, which takes as much memory: what `zstd --long` makes.
+// windowMax limits the window of zstd, and thereby the decoder's memory. It is the window size of
+// `zstd --long`.
 const windowMax = 128 << 20
 
-// How compressed bytes begin.
+// The magic numbers at the start of compressed data.
 var (
 	gzipMagic = []byte{0x1f, 0x8b}
 	zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
@@ -30,7 +31,9 @@ func isCompressed(head []byte) bool {
 	return bytes.HasPrefix(head, gzipMagic) || bytes.HasPrefix(head, zstdMagic)
 }
 
-// decompress returns what r has in it, be it compressed with gzip or zstd or not at all. Names of formats in manifests are often wrong.
+// decompress returns the content of r, which may be compressed with gzip or zstd, or be
+// uncompressed. It detects the format from the data, because the media types in manifests are often
+// wrong.
 func decompress(r io.Reader) (io.ReadCloser, error) {
 	b := bufio.NewReaderSize(r, 1<<20)
 	head, err := b.Peek(magicMax)
@@ -50,11 +53,13 @@ func decompress(r io.Reader) (io.ReadCloser, error) {
 	return io.NopCloser(b), nil
 }
 
-// What people publish shrinks to a tenth, and whole disks of nothing to less. Beyond bounds.sure, nothing grows more than growthMax times: a few megabytes can
-// have a terabyte in them.
+// growthMax limits the compression ratio once the output exceeds bounds.sure. It stops
+// decompression bombs, in which a few megabytes expand to a terabyte. Published layers have a ratio
+// of about 10, though images of empty disks have more.
 const growthMax = 200
 
-// inflate returns what r has in it, as decompress does, and fails where that is out of proportion.
+// inflate is like decompress, but reading fails once the output exceeds both sure bytes and
+// growthMax times the input.
 func inflate(r io.Reader, sure int64) (io.ReadCloser, error) {
 	in := &counter{r: r}
 	out, err := decompress(in)
@@ -64,7 +69,7 @@ func inflate(r io.Reader, sure int64) (io.ReadCloser, error) {
 	return &inflating{out, in, 0, sure}, nil
 }
 
-// counter counts what is read of r.
+// counter counts the bytes that are read from r.
 type counter struct {
 	r io.Reader
 	n int64
@@ -90,11 +95,12 @@ func (i *inflating) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// sparse writes a file from its start, and leaves holes for pieces of zeros, which take no room on the disk.
+// sparse writes a file sequentially from its start. It leaves holes for blocks of zeros, so that
+// they take no disk space.
 type sparse struct {
 	fd   int
 	at   int64
-	hole bool // the last piece is one
+	hole bool // the last block was a hole
 }
 
 var zeros [32 << 10]byte
@@ -113,7 +119,7 @@ func (s *sparse) Write(b []byte) (done int, err error) {
 	return done, nil
 }
 
-// end gives the file its size.
+// end extends the file to its full size if it ends in a hole.
 func (s *sparse) end() error {
 	if !s.hole {
 		return nil

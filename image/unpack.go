@@ -14,33 +14,36 @@ import (
 	"warden"
 )
 
-// bounds are what one layer may take.
+// bounds are the limits for one layer.
 type bounds struct {
-	bytes int64 // of all its files
+	bytes int64 // total size of its files
 	files int64 // entries: files, folders, links, whiteouts
-	sure  int64 // bytes that may come out of however few, see growthMax
+	sure  int64 // decompressed bytes that are allowed at any compression ratio; see growthMax
 }
 
-// Bounds of a layer that are the same for all. The largest layers that people publish are a tenth of the bytes.
+// usual holds the default limits. The largest published layers have about a tenth of this many
+// bytes.
 var usual = bounds{bytes: 128 << 30, files: 4 << 20, sure: 2 << 30}
 
 const (
-	pathMax     = 4095     // bytes of a path, as the kernel has it
-	depthMax    = 256      // folders in one another
-	headerMax   = 4 << 20  // bytes in front of a file; the tar reader takes 1 MiB of names and attributes
-	trailingMax = 16 << 20 // bytes behind the last file: tar pads its last record
+	pathMax  = 4095 // bytes of a path; the kernel's limit
+	depthMax = 256  // depth of nested folders
+	// bytes before a file; the tar reader allows 1 MiB of names and attributes
+	headerMax   = 4 << 20
+	trailingMax = 16 << 20 // bytes after the last file; tar pads its last record
 	idMax       = 65535    // a task has the users and groups 0 to 65535
 )
 
-// Names with which a layer removes what lower ones have.
+// The special file names with which a layer deletes files of lower layers.
 const (
 	whiteout       = ".wh."
-	whiteoutMeta   = ".wh..wh."     // notes of aufs
-	whiteoutOpaque = ".wh..wh..opq" // nothing of lower layers is seen in this folder
+	whiteoutMeta   = ".wh..wh."     // metadata of aufs, which is ignored
+	whiteoutOpaque = ".wh..wh..opq" // hides this folder's content in all lower layers
 )
 
-// capabilities are the only extended attribute that is taken over. Docker's builders write no other one, and some would let the image
-// speak to overlayfs.
+// capabilities is the PAX record for file capabilities, the only extended attribute that is
+// unpacked. Docker's builders write no others, and some others would let an image control
+// overlayfs.
 const capabilities = "SCHILY.xattr.security.capability"
 
 // unpacker writes one layer into one folder.
@@ -50,13 +53,14 @@ type unpacker struct {
 	into  *folders
 	most  bounds
 	left  bounds
-	room  func(bytes int64) error // fails where the disk has not as much to give
-	asked int64                   // bytes written since room was asked
+	room  func(bytes int64) error // fails if the disk has less free space than bytes
+	asked int64                   // bytes written since the last call of room
 	buf   []byte
 }
 
-// unpack writes the layer that r has, uncompressed, into the folder root, which exists and is empty. It returns the size of its files.
-// Errors name the file and the cause: CodeCorrupt, CodeInvalid, CodeTooLarge, or those of r and room.
+// unpack writes the uncompressed layer in r into root, which must be an empty folder. It returns
+// the total size of the files. Errors name the file and the cause: CodeCorrupt, CodeInvalid,
+// CodeTooLarge, or the errors of r and room.
 func unpack(ctx context.Context, r io.Reader, root string, most bounds, room func(bytes int64) error) (size int64, err error) {
 	into, err := openFolders(root)
 	if err != nil {
@@ -87,7 +91,7 @@ func (u *unpacker) all() error {
 		if u.left.files--; u.left.files < 0 {
 			return warden.Errorf(warden.CodeTooLarge, "", "it has more than %d files", u.most.files)
 		}
-		if u.left.files%4096 == 0 { // empty files fill a disk, too
+		if u.left.files%4096 == 0 { // even empty files use up the disk
 			if err := u.room(0); err != nil {
 				return err
 			}
@@ -97,11 +101,13 @@ func (u *unpacker) all() error {
 		}
 	}
 	u.in.left = trailingMax
-	_, err := io.CopyBuffer(io.Discard, struct{ io.Reader }{u.in}, u.buf) // the digest is one of the whole
+	// Read to the end, because the digest covers the whole stream.
+	_, err := io.CopyBuffer(io.Discard, struct{ io.Reader }{u.in}, u.buf)
 	return unreadable("", err)
 }
 
-// unreadable says that what was read makes no sense, unless the source says more.
+// unreadable reports a read error as CodeCorrupt, unless the error already has a code or comes from
+// a context.
 func unreadable(op string, err error) error {
 	if err == nil {
 		return nil
@@ -112,7 +118,7 @@ func unreadable(op string, err error) error {
 	return warden.Errorf(warden.CodeCorrupt, op, "it is damaged, or no tar archive: %w", err)
 }
 
-// within returns the path of an entry below the root, without dots; "" is the root itself.
+// within returns the cleaned path of an entry, relative to the root. The root itself is "".
 func within(name string) (string, error) {
 	clean := path.Clean("./" + name)
 	switch {
@@ -128,7 +134,7 @@ func within(name string) (string, error) {
 	return clean, nil
 }
 
-// leaves tells whether a clean relative path leads out of where it starts.
+// leaves reports whether a clean relative path escapes from its starting folder.
 func leaves(clean string) bool { return clean == ".." || strings.HasPrefix(clean, "../") }
 
 func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
@@ -177,12 +183,12 @@ func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
 	case tar.TypeFifo:
 		return u.into.fifo(base, m)
 	case tar.TypeChar, tar.TypeBlock:
-		return nil // a task has the devices that its executor gives it
+		return nil // skipped, because the executor provides a task's devices
 	}
 	return warden.Errorf(warden.CodeInvalid, "", "it has the unknown type %q", h.Typeflag)
 }
 
-// file writes a regular file. What it says of its size is checked before anything is written.
+// file writes a regular file. It checks the size in the header before it writes anything.
 func (u *unpacker) file(base string, m meta, h *tar.Header, content io.Reader) error {
 	if h.Size > u.left.bytes {
 		return warden.Errorf(warden.CodeTooLarge, "", "with this file of %d bytes, the layer has more than %d", h.Size, u.most.bytes)
@@ -219,7 +225,8 @@ func (u *unpacker) file(base string, m meta, h *tar.Header, content io.Reader) e
 	return u.into.finish(fd, base, m, h.PAXRecords[capabilities])
 }
 
-// metered reads from r until left is used up: a layer cannot hide a flood between its files.
+// metered reads at most left bytes from r, so that a layer cannot hide unlimited data between its
+// files.
 type metered struct {
 	r    io.Reader
 	left int64

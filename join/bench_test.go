@@ -14,7 +14,8 @@ import (
 	"warden/tokens"
 )
 
-// One exchange over loopback, both ends, without what Admit does: handshake, CSR made and checked, proofs, the grant judged.
+// One exchange over loopback, both ends, without what Admit does: handshake, CSR made and checked,
+// proofs, the grant judged.
 func BenchmarkExchange(b *testing.B) {
 	c := newCluster(b)
 	req := newRequest(b)

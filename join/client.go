@@ -18,42 +18,51 @@ import (
 	"warden/tokens"
 )
 
-// Request is what a joiner says of itself. Key stays here (I3): a CSR for it is sent.
+// Request describes the joining node. Key never leaves this host (I3); only a CSR for it is sent.
 type Request struct {
-	Key          crypto.Signer
-	Hostname     string
-	Advertise    string // managers: host:port, or :port for the address that the manager sees
+	Key      crypto.Signer
+	Hostname string
+	// for managers: host:port, or :port to use the IP address that the manager sees
+	Advertise    string
 	Availability api.Availability
 	Version      string
-	Answers      bool // Answer runs at the advertised address
-	Approve      bool // Key is that of a node which waits for an approval: the token is to give it, and the grant has no chain
-	withdraw     bool
+	Answers      bool // the caller is running Answer at the advertised address
+	// Approve uses the token to approve an existing node, whose key is Key, instead of adding a
+	// node. The grant then has no chain.
+	Approve  bool
+	withdraw bool
 }
 
-// Join asks the manager at addr once for an identity, within JoinTimeout. The grant that it returns is authentic: it came
-// from a manager under the root that t pins, which holds t, and its leaf is for our key and for the ID, role, zone and
-// cluster that the grant names. dial opens the TCP connection; nil: net.Dialer.
+// Join asks the manager at addr for an identity. It waits at most JoinTimeout, and does not retry
+// after a failure. dial opens the TCP connection; if it is nil, Join uses a net.Dialer.
 //
-// Errors: CodeWrongRoot, CodeWrongRole where a node that is no manager answers, CodeUnauthentic, CodeWrongCluster, CodeExpired
-// and CodeClock of the manager's leaf or of clocks that differ, CodeUnavailable and CodeTimeout where nobody answers, and
-// whatever the manager refuses with. CodeTimeout leaves open whether the node was made: to repeat with the same key is safe.
+// The returned grant is authentic. It comes from a manager that knows t and has a chain to the root
+// that t pins. Its leaf is for req.Key and for the ID, role, zone and cluster that the grant names.
+//
+// Errors: CodeWrongRoot; CodeWrongRole if the answering node is not a manager; CodeUnauthentic;
+// CodeWrongCluster; CodeExpired and CodeClock if the manager's leaf is not valid or the clocks
+// differ; CodeUnavailable and CodeTimeout if nobody answers; any error with which the manager
+// refuses. After CodeTimeout the node may or may not have been created. It is safe to retry with
+// the same key.
 func Join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
 	grant, err := join(ctx, addr, t, req, dial, warden.ApplyVersion)
-	if warden.CodeOf(err) == warden.CodeInvalid && !req.Approve { // managers of the first release refuse a request with fields that are newer
+	// Managers of the first release refuse a request with newer fields, so try again without them.
+	if warden.CodeOf(err) == warden.CodeInvalid && !req.Approve {
 		grant, err = join(ctx, addr, t, req, dial, 0)
 	}
 	return grant, err
 }
 
-// Withdraw takes back the join that was made with this token and key, at any manager: the node's record goes, and the token gets its use back. It
-// is refused where the node had a session, and by managers of earlier versions.
+// Withdraw undoes the join that was made with this token and key. Any manager can do it. The node's
+// record is removed, and the token gets its use back. Withdraw fails if the node has ever had a
+// session, or if the manager is too old to support it.
 func Withdraw(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error)) error {
 	req.withdraw = true
 	_, err := join(ctx, addr, t, req, dial, warden.ApplyVersion)
 	return err
 }
 
-// join is one try. applyVersion is what the joiner says that it knows.
+// join makes one attempt. applyVersion is the version that the request announces.
 func join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error), applyVersion uint32) (*api.JoinGrant, error) {
 	op := "joining through " + addr
 	ctx, cancel := context.WithTimeout(ctx, warden.JoinTimeout)
@@ -80,7 +89,9 @@ func join(ctx context.Context, addr string, t tokens.Token, req Request, dial fu
 	}
 	defer conn.Close()
 	grant, err := exchange(conn, t, req, csr, applyVersion)
-	if warden.CodeOf(err) == warden.CodeUnknownToken && !(ca.Trust{Root: root}).Read(conn.ConnectionState().PeerCertificates).Root.Equal(root) { // the cluster has forgotten the token
+	// If the manager has a newer root, the token is unknown because the cluster has dropped it
+	// along with the old root.
+	if warden.CodeOf(err) == warden.CodeUnknownToken && !(ca.Trust{Root: root}).Read(conn.ConnectionState().PeerCertificates).Root.Equal(root) {
 		err = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "", "the root CA that the token names was replaced"), "create a new token on a manager: wardenctl swarm join-token")
 	}
 	if err != nil {
@@ -104,7 +115,7 @@ func join(ctx context.Context, addr string, t tokens.Token, req Request, dial fu
 	return grant, nil
 }
 
-// shake makes the TLS handshake, in which the manager is judged, and returns the pinned root.
+// shake performs the TLS handshake, which verifies the manager, and returns the pinned root.
 func shake(ctx context.Context, raw net.Conn, pin [32]byte) (*tls.Conn, *x509.Certificate, error) {
 	const op = "verifying the manager"
 	var root *x509.Certificate
@@ -114,7 +125,9 @@ func shake(ctx context.Context, raw net.Conn, pin [32]byte) (*tls.Conn, *x509.Ce
 		NextProtos:             []string{warden.DoorJoin},
 		ServerName:             ca.RootName(pin),
 		SessionTicketsDisabled: true,
-		InsecureSkipVerify:     true, // no name and no system root is of use here: VerifyConnection judges
+		// Host names and the system's roots do not apply here. VerifyConnection verifies the
+		// manager.
+		InsecureSkipVerify: true,
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			root, verdict = verifyManager(cs.PeerCertificates, pin)
 			return verdict
@@ -136,7 +149,8 @@ func shake(ctx context.Context, raw net.Conn, pin [32]byte) (*tls.Conn, *x509.Ce
 	return conn, root, nil
 }
 
-// verifyManager finds the pinned root among the presented certificates and verifies the leaf under it, or under the root that has replaced it (I2).
+// verifyManager finds the pinned root among the presented certificates and verifies the leaf under
+// it, or under the root that has replaced it (I2).
 func verifyManager(chain []*x509.Certificate, pin [32]byte) (*x509.Certificate, error) {
 	root, err := ca.FindPinned(chain, pin)
 	if err != nil {
@@ -153,7 +167,8 @@ func verifyManager(chain []*x509.Certificate, pin [32]byte) (*x509.Certificate, 
 	return root, nil
 }
 
-// exchange sends the request and returns the grant, whose MAC it has checked before parsing it.
+// exchange sends the request and returns the grant. It checks the grant's MAC before parsing the
+// grant.
 func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVersion uint32) (*api.JoinGrant, error) {
 	cs := conn.ConnectionState()
 	export, err := exporter(&cs)
@@ -196,7 +211,8 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	return grant, nil
 }
 
-// refusal returns what the manager said, without what could confuse a terminal.
+// refusal converts the manager's refusal into an error, without characters that could confuse a
+// terminal.
 func refusal(d *api.ErrorDetail) error {
 	return (&api.ErrorDetail{Code: printable(d.GetCode()), Text: printable(d.GetText()), Hint: printable(d.GetHint())}).Err()
 }
@@ -213,7 +229,8 @@ func printable(s string) string {
 	}, s)
 }
 
-// checkGrant wants a leaf for our key, under the pinned root or its successor, that says what the grant says.
+// checkGrant checks that the grant's leaf is for the key pub, verifies under the pinned root or its
+// successor, and agrees with the grant's other fields.
 func checkGrant(g *api.JoinGrant, root *x509.Certificate, pub crypto.PublicKey) error {
 	const op = "checking the grant"
 	chain, err := ca.ParseChain(g.GetChain())

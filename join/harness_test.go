@@ -95,7 +95,8 @@ func (c *cluster) token(id string) ([32]byte, tokens.Rule, bool) {
 	return c.keys[id], rule, ok
 }
 
-// admit does what the store's command and the CA do: counts the use, issues by the token's role and zone.
+// admit does what the store's command and the CA do: counts the use, issues by the token's role and
+// zone.
 func (c *cluster) admit(_ context.Context, a join.Admission) (*api.JoinGrant, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,8 +24,8 @@ import (
 	"warden/tokens"
 )
 
-// TestI2TrustIsDecidedInTheHandshake: whoever does not prove to be a manager under the pinned root gets no byte from the
-// joiner.
+// TestI2TrustIsDecidedInTheHandshake: whoever does not prove to be a manager under the pinned root
+// gets no byte from the joiner.
 func TestI2TrustIsDecidedInTheHandshake(t *testing.T) {
 	c, other := newCluster(t), newCluster(t)
 	now, day := time.Now(), 24*time.Hour
@@ -110,7 +110,8 @@ func TestOtherServers(t *testing.T) {
 	wantCode(t, "nobody listens", err, warden.CodeUnavailable)
 }
 
-// TestRelayInTheMiddle: an evicted manager still has a leaf and its key. It answers the joiner and relays to a real manager.
+// TestRelayInTheMiddle: an evicted manager still has a leaf and its key. It answers the joiner and
+// relays to a real manager.
 func TestRelayInTheMiddle(t *testing.T) {
 	c := newCluster(t)
 	realManager := c.serve(t, c.manager(t))
@@ -245,7 +246,8 @@ func TestHostileFrames(t *testing.T) {
 	}
 }
 
-// TestHostileReplies: a manager under the pinned root that does not hold the token, or holds it and lies.
+// TestHostileReplies: a manager under the pinned root that does not hold the token, or holds it and
+// lies.
 func TestHostileReplies(t *testing.T) {
 	c := newCluster(t)
 	cert := c.manager(t)

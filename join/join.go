@@ -1,24 +1,31 @@
-// Package join is the wire protocol of the door warden-join/1, both sides: how a node that holds nothing but a join token
-// gets its identity from a manager that it has never seen.
+// Package join implements both sides of the protocol warden-join/1. With it, a node that has only a
+// join token gets its identity from a manager that it has never seen.
 //
-// The joiner pins the cluster's root inside its first handshake (I2), sends a CSR and the proof that it holds the token, and
-// takes no byte of the answer for true before the answer's MAC has shown that the manager holds the token too. The secret
-// itself never crosses the wire; both proofs are bound to this TLS connection by its exporter, so that a relay in the middle
-// or a replay on another connection proves nothing.
+// The joining node checks the cluster's root against its token during the first handshake (I2). It
+// then sends a CSR and a proof that it holds the token. It trusts the grant in the reply only after
+// the reply's MAC has shown that the manager holds the token too. The token's secret is never sent.
+// Both proofs are bound to the TLS connection by its exporter, so they are useless if they are
+// relayed or replayed on another connection.
 //
-// It does not decide what a token allows (package tokens), make nodes or certificates (Server.Admit does, elsewhere), keep
-// the granted identity, or try again. It has no listener: it is given established connections.
+// The package does not decide what a token allows (package tokens), and does not create nodes or
+// certificates (the Server.Admit callback does). It does not store the granted identity or retry.
+// It has no listener; the caller passes established connections.
 //
-// Invariants: role, zone and ID come from the token and from Admit, never from the request (I1); an unknown token and a
-// wrong secret are answered alike; an answer holds a grant or an error, never both; everything is bounded in size and time.
+// Invariants:
+//   - The role, zone and ID come from the token and from Admit, never from the request (I1).
+//   - An unknown token and a wrong secret get the same answer.
+//   - A reply holds either a grant or an error, never both.
+//   - Every message is limited in size and time.
 //
-// The server trusts what Token and Admit tell it, and nothing in the request but the public key whose CSR the proof covers;
-// host name, versions and addresses are the joiner's own word. The joiner trusts its token and its clock.
+// The server trusts its Token and Admit callbacks. In the request it trusts only the public key,
+// whose CSR the proof covers. The host name, versions and addresses are unverified claims. The
+// joining node trusts its token and its clock.
 //
 // # Frames
 //
-// One request and one reply, then the connection is closed. Each is a length of four bytes, big-endian, and that many bytes
-// of protobuf: JoinRequest of at most JoinFrameMax, JoinReply of at most JoinReplyMax.
+// A connection carries one request and one reply, and is then closed. Each frame is a four-byte
+// big-endian length, followed by that many bytes of protobuf. A JoinRequest has at most
+// JoinFrameMax bytes, and a JoinReply at most JoinReplyMax.
 //
 // References: RFC 8446 §7.5 (exporters), RFC 9266 (why an exporter binds the channel).
 package join
@@ -49,7 +56,7 @@ const (
 	grantMax      = warden.JoinReplyMax - 128 // leaves room for the MAC
 )
 
-// exporter returns the secret that both ends of this very connection share, and nobody else.
+// exporter returns a secret that only the two ends of this TLS connection know.
 func exporter(cs *tls.ConnectionState) ([]byte, error) {
 	key, err := cs.ExportKeyingMaterial(exporterLabel, nil, exporterSize)
 	if err != nil {
@@ -86,7 +93,8 @@ func writeFrame(w io.Writer, m proto.Message, limit int) error {
 	return nil
 }
 
-// readLength reads the head of a frame, readBody the rest. Nothing is allocated before the length has been judged.
+// readLength reads and checks the length of a frame, so that readBody never allocates more than
+// limit bytes.
 func readLength(r io.Reader, limit int) (int, error) {
 	const op = "receiving frame"
 	var head [4]byte
@@ -111,7 +119,8 @@ func readBody(r io.Reader, n int) ([]byte, error) {
 	return body, nil
 }
 
-// network gives an error of a connection its code: CodeTimeout, CodeInvalid for a frame that ends early, or CodeUnavailable.
+// network adds a code to a connection error: CodeTimeout for a timeout, CodeInvalid for a truncated
+// frame, and otherwise CodeUnavailable.
 func network(op string, err error) error {
 	if _, ok := errors.AsType[*warden.Error](err); ok {
 		return warden.Wrap(op, err)

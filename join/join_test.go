@@ -48,7 +48,8 @@ func TestI1RoleAndZoneComeFromTheToken(t *testing.T) {
 	}
 }
 
-// A host that is about to become a manager answers at its port already. Who takes it for one is told to try again, not that it presents a wrong root.
+// A host that is about to become a manager answers at its port already. Who takes it for one is
+// told to try again, not that it presents a wrong root.
 func TestJoinThroughAJoiner(t *testing.T) {
 	c := newCluster(t)
 	l := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
@@ -217,7 +218,8 @@ func TestI10NothingSecretInLogsAndErrors(t *testing.T) {
 	}
 }
 
-// TestI3TheKeyStays: nothing that the joiner sends, seen inside TLS by the manager, holds its private key.
+// TestI3TheKeyStays: nothing that the joiner sends, seen inside TLS by the manager, holds its
+// private key.
 func TestI3TheKeyStays(t *testing.T) {
 	c := newCluster(t)
 	addr := c.serve(t, c.manager(t))

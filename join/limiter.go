@@ -11,29 +11,34 @@ import (
 	"warden"
 )
 
-// Bounds of attempts at the join door. A cluster behind one address can still join as a whole; the secret of a token has
-// 128 bits, so what is bounded is work, not guessing.
+// Limits on attempts at the join door. They are high enough for a whole cluster to join from behind
+// one address. They limit the manager's work rather than guessing, since a token's secret has 128
+// bits.
 const (
-	failuresPerAddress = 128 // at once, then failureRate each second
+	failuresPerAddress = 128 // burst size; refills by failureRate each second
 	failureRate        = 2
 	failuresInTotal    = 1024
 	failureRateTotal   = 20
-	pendingPerAddress  = 128 // under way at once, and not proven yet
+	pendingPerAddress  = 128 // concurrent attempts that have not proven their token yet
 	pendingInTotal     = 1024
-	provenInTotal      = 2048 // under way at once, with a token that is proven
-	addressesMax       = 4096 // remembered; more than pendingInTotal
+	provenInTotal      = 2048 // concurrent attempts that have proven their token
+	addressesMax       = 4096 // tracked addresses; must exceed pendingInTotal
 )
 
-// Limiter bounds the failed and the unfinished attempts to join, per address and in total, in bounded memory: the address
-// that was seen longest ago, and has nothing under way, is forgotten first. An attempt that has proven its token counts no
-// more for its address: it waits for this manager, not this manager for it, and a rack behind one address has many of them at
-// once. IPv6 addresses count by their /64. The time is an argument. Safe for concurrent use.
+// Limiter limits failed and unfinished attempts to join, per address and in total. IPv6 addresses
+// are grouped by their /64. To bound its memory, it forgets the least recently seen address that
+// has no pending attempt.
+//
+// Once an attempt has proven its token, it stops counting against its address. From then on any
+// delay is the manager's, and a rack behind one address can have many such attempts at once.
+//
+// The caller passes the time. Safe for concurrent use.
 type Limiter struct {
-	mu      sync.Mutex // guards all below; held across nothing
+	mu      sync.Mutex // guards the fields below; never held while blocking
 	total   bucket
-	atWork  int                            // proven attempts under way
-	entries map[netip.Prefix]*list.Element // of *entry
-	order   *list.List                     // front: seen last
+	atWork  int                            // attempts in progress that have proven their token
+	entries map[netip.Prefix]*list.Element // elements are *entry
+	order   *list.List                     // most recently seen first
 }
 
 type entry struct {
@@ -47,7 +52,7 @@ type bucket struct {
 	pending  int
 }
 
-// NewLimiter returns a limiter that has seen nothing.
+// NewLimiter returns an empty limiter.
 func NewLimiter() *Limiter {
 	return &Limiter{
 		total:   bucket{failures: rate.NewLimiter(failureRateTotal, failuresInTotal)},
@@ -56,22 +61,23 @@ func NewLimiter() *Limiter {
 	}
 }
 
-// Allow reports whether an attempt from ip may begin: nil, or CodeLimited with a hint. It counts nothing, and is cheap: for
-// the door to ask before the handshake.
+// Allow returns nil if an attempt from ip may begin, and otherwise CodeLimited with a hint. It is
+// cheap and does not count the attempt, so the door can call it before the handshake.
 func (l *Limiter) Allow(ip netip.Addr, now time.Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.allow(ip, now)
 }
 
-// Failed counts an attempt that failed before Serve had it: a handshake that broke off. Serve counts its own.
+// Failed counts an attempt that failed before it reached Serve, such as an aborted handshake. Serve
+// counts its own failures.
 func (l *Limiter) Failed(ip netip.Addr, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.fail(ip, now)
 }
 
-// begin is Allow, and counts the attempt as under way until end.
+// begin is like Allow, but also counts the attempt as in progress until end is called.
 func (l *Limiter) begin(ip netip.Addr, now time.Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,7 +89,7 @@ func (l *Limiter) begin(ip netip.Addr, now time.Time) error {
 	return nil
 }
 
-// proven says that an attempt under way has proven its token. Errors: CodeLimited.
+// proven records that a pending attempt has proven its token. Errors: CodeLimited.
 func (l *Limiter) proven(ip netip.Addr) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -130,7 +136,8 @@ func (l *Limiter) allow(ip netip.Addr, now time.Time) error {
 	return nil
 }
 
-// entry returns the entry of ip, seen now, and makes room for it.
+// entry returns the entry for ip and marks it as most recently seen. If there is none, it creates
+// one, and evicts old entries as needed.
 func (l *Limiter) entry(ip netip.Addr) *entry {
 	key := keyOf(ip)
 	if e, ok := l.entries[key]; ok {

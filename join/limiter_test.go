@@ -75,7 +75,8 @@ func TestLimiterInTotal(t *testing.T) {
 	wantCode(t, "a second later", l.Allow(netip.MustParseAddr("192.0.2.1"), start.Add(time.Second)), "")
 }
 
-// TestLimiterForgetsTheOldest: 4096 addresses are remembered; in 30 seconds each gets 60 attempts back, one forgotten all 128.
+// TestLimiterForgetsTheOldest: 4096 addresses are remembered; in 30 seconds each gets 60 attempts
+// back, one forgotten all 128.
 func TestLimiterForgetsTheOldest(t *testing.T) {
 	l, ip := join.NewLimiter(), netip.MustParseAddr("192.0.2.1")
 	exhaust(l, ip, start)
@@ -90,7 +91,8 @@ func TestLimiterForgetsTheOldest(t *testing.T) {
 	}
 }
 
-// TestServeCountsAttempts: unfinished ones while they last, failed ones afterwards, granted ones not at all.
+// TestServeCountsAttempts: unfinished ones while they last, failed ones afterwards, granted ones
+// not at all.
 func TestServeCountsAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -125,8 +127,8 @@ func TestServeCountsAttempts(t *testing.T) {
 	})
 }
 
-// TestProvenAttemptsWaitTogether: a rack behind one address joins at once; what has proven its token counts for nobody's
-// address.
+// TestProvenAttemptsWaitTogether: a rack behind one address joins at once; what has proven its
+// token counts for nobody's address.
 func TestProvenAttemptsWaitTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)

@@ -14,15 +14,17 @@ import (
 	"warden/ca"
 )
 
-// Before a manager admits another one it looks whether that can be reached: the joiner answers at its port already, and proves the key that it
-// joins with. Nothing else is said there.
+// Before a manager admits another manager, it checks that the new one is reachable. The joining
+// node already listens on its port, and proves in a TLS handshake that it holds the key that it
+// joins with. No other data is exchanged.
 
 const (
-	reachMax    = 5 * time.Second // for the connection and the handshake
-	answersOnce = 16              // handshakes of a joiner at once
+	reachMax    = 5 * time.Second // timeout for connecting and the handshake
+	answersOnce = 16              // concurrent handshakes that Answer accepts
 )
 
-// Answer has the joiner prove its key to whoever connects, until l is closed. Errors: CodeInternal where the key makes no certificate.
+// Answer starts a goroutine that proves possession of key to every client of l, until l is closed.
+// Errors: CodeInternal if no certificate can be created for the key.
 func Answer(l net.Listener, key crypto.Signer) error {
 	now := time.Now()
 	own := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: now.Add(-joinerSkewMax), NotAfter: now.Add(time.Hour)}
@@ -33,9 +35,11 @@ func Answer(l net.Listener, key crypto.Signer) error {
 	cfg := &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true,
 		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
-		NextProtos:   []string{"warden-joining/1"}, // so another joiner that takes this host for a manager learns that there is none yet, not that the root is a wrong one
+		// With this protocol name, another joining node that mistakes this host for a manager
+		// learns that there is no manager here yet. Otherwise it would report a wrong root.
+		NextProtos: []string{"warden-joining/1"},
 	}
-	go func() { // ends with l
+	go func() { // ends when l is closed
 		room := make(chan struct{}, answersOnce)
 		for {
 			raw, err := l.Accept()
@@ -52,7 +56,9 @@ func Answer(l net.Listener, key crypto.Signer) error {
 				defer func() { raw.Close(); <-room }()
 				_ = raw.SetDeadline(time.Now().Add(reachMax))
 				if c := tls.Server(raw, cfg); c.Handshake() == nil {
-					_, _ = c.Read(make([]byte, 1)) // the other side closes, so that the port is free at once
+					// Wait for the client to close first, so that this port is not left in
+					// TIME_WAIT.
+					_, _ = c.Read(make([]byte, 1))
 				}
 			}()
 		}
@@ -60,14 +66,15 @@ func Answer(l net.Listener, key crypto.Signer) error {
 	return nil
 }
 
-// Reach wants the joiner that has the key to answer at its advertised address. Errors: CodeUnsupported.
+// Reach checks that the joining node with the given key answers at its advertised address. Errors:
+// CodeUnsupported.
 func Reach(ctx context.Context, address string, keyHash [32]byte) error {
 	op := "connecting to the new manager at " + address
 	ctx, cancel := context.WithTimeout(ctx, reachMax)
 	defer cancel()
 	d := tls.Dialer{Config: &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true,
-		InsecureSkipVerify: true, // the key says who it is
+		InsecureSkipVerify: true, // VerifyConnection identifies the node by its key
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			if len(cs.PeerCertificates) > 0 {
 				if h, err := ca.KeyHash(cs.PeerCertificates[0].PublicKey); err == nil && h == keyHash {

@@ -17,8 +17,10 @@ var (
 	versionPattern  = regexp.MustCompile(`^[A-Za-z0-9.+_~-]*$`)
 )
 
-// ParseRequest reads a JoinRequest from a frame's body, every field within its bounds and charset. What a newer joiner says beside them is
-// dropped. The CSR is bounded here and judged by package ca, after the proof. Errors: CodeInvalid, CodeTooLarge. Pure.
+// ParseRequest parses a JoinRequest from the body of a frame, and checks the length and character
+// set of every field. It drops unknown fields from newer versions. It checks only the size of the
+// CSR; package ca verifies the CSR after the token is proven. Errors: CodeInvalid, CodeTooLarge.
+// Pure.
 func ParseRequest(body []byte) (*api.JoinRequest, error) {
 	const op = "parsing join request"
 	bad := func(what string) (*api.JoinRequest, error) {

@@ -54,8 +54,8 @@ func TestParseRequest(t *testing.T) {
 	}
 }
 
-// TestParseRequestIsTheInverseOfMarshal, and no byte added to or taken from a valid request makes another valid one with
-// more in it than its fields.
+// TestParseRequestIsTheInverseOfMarshal, and no byte added to or taken from a valid request makes
+// another valid one with more in it than its fields.
 func TestParseRequestIsTheInverseOfMarshal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := &api.JoinRequest{

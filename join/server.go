@@ -20,32 +20,38 @@ import (
 
 // Admission is a request to join that has proven its token and that the token's rule admits.
 type Admission struct {
-	TokenID      string
-	CSR          []byte   // parses; only its public key is to be used (I1)
-	Parsed       *ca.CSR  // that key; ca.Authority.Vet takes it without a second check of its signature
-	KeyHash      [32]byte // SHA-256 of that key's SubjectPublicKeyInfo; with TokenID it makes a repeated join the same join
-	Hostname     string   // the joiner's word
+	TokenID string
+	CSR     []byte  // a valid CSR; only its public key may be used (I1)
+	Parsed  *ca.CSR // the parsed CSR, so that ca.Authority.Vet need not verify it again
+	// KeyHash is the SHA-256 of the CSR's SubjectPublicKeyInfo. Together with TokenID it identifies
+	// a repeated join.
+	KeyHash      [32]byte
+	Hostname     string // as claimed by the joining node; unverified
 	IP           netip.Addr
-	Advertise    string // managers: host:port; workers: empty
+	Advertise    string // host:port for a manager; empty for a worker
 	Availability api.Availability
 	Version      string
 	ApplyVersion uint32 // see warden.ApplyVersion
-	Answers      bool   // Reach finds it
-	Withdraw     bool   // it takes its join back: Admit removes the node, and says so in the grant
-	Approve      bool   // it is a node that waits for an approval: Admit gives that, and says so in the grant
+	Answers      bool   // the joining node runs Answer, so Reach can check its address
+	Withdraw     bool   // asks Admit to undo the join, and to confirm that in the grant
+	Approve      bool   // asks Admit to approve an existing node, and to confirm that in the grant
 }
 
-// Server answers at the join door. Its fields are set before the first Serve. Safe for concurrent use.
+// Server serves the join door. Set its fields before the first call of Serve. Safe for concurrent
+// use.
 type Server struct {
-	// Admit commits the node, issues its leaf, and returns the grant. It must be idempotent by (TokenID, KeyHash), and it alone
-	// counts the token's uses, in the commit: a used-up token is still passed to it, since the request may be the repeat of a
-	// join whose reply was lost. It gives CodeUsedUp where it is not, and CodeUnavailable where no leader can be asked.
+	// Admit commits the node, issues its leaf, and returns the grant. It must be idempotent for
+	// each pair of TokenID and KeyHash. Only Admit counts a token's uses, as part of the commit. It
+	// is called even for a used-up token, because the request may repeat a join whose reply was
+	// lost. It returns CodeUsedUp if the request is not such a repeat, and CodeUnavailable if no
+	// leader is reachable.
 	Admit func(ctx context.Context, a Admission) (*api.JoinGrant, error)
-	// Token returns what the state holds of a token.
+	// Token looks up the key and the rule of a token in the replicated state.
 	Token func(id string) (key [32]byte, rule tokens.Rule, ok bool)
-	// Now is the clock by which joiners and rules are judged. nil: time.Now.
+	// Now is the clock for checking clock skew and the rules of tokens. If it is nil, time.Now is
+	// used.
 	Now func() time.Time
-	// Limiter bounds attempts. nil: they are not bounded here.
+	// Limiter limits attempts. If it is nil, the server applies no limit.
 	Limiter *Limiter
 	Logger  *slog.Logger
 }
@@ -53,16 +59,17 @@ type Server struct {
 // attempt is one connection at the door.
 type attempt struct {
 	conn    *tls.Conn
-	a       Admission // as far as it is known
-	key     [32]byte  // of the token, once it is proven
+	a       Admission // filled in as the request is checked
+	key     [32]byte  // the token's key, set once the proof is verified
 	export  []byte
-	proven  bool // the limiter knows that the token is
-	reached bool // Admit was asked: an error may be this side's fault, and the node may exist
+	proven  bool // the limiter counts this attempt as proven
+	reached bool // Admit was called, so an error may be the manager's fault, and the node may exist
 }
 
-// Serve takes one request from the connection, answers it, and closes the connection, all within JoinTimeout, the first byte
-// within HandshakeTimeout. The error is what was answered, or why nothing could be; it has been logged. It ends early when ctx
-// does.
+// Serve reads one request, answers it, and closes the connection. The exchange must finish within
+// JoinTimeout, and the request must begin within HandshakeTimeout. Serve returns early if ctx ends.
+// It returns the error that it sent to the client, or the error that prevented an answer. That
+// error has already been logged.
 func (s *Server) Serve(ctx context.Context, conn *tls.Conn) error {
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, warden.JoinTimeout)
@@ -81,7 +88,7 @@ func (s *Server) Serve(ctx context.Context, conn *tls.Conn) error {
 	return err
 }
 
-// answer sends a grant with its MAC, or what refuse makes of the error.
+// answer handles the request, and sends either a grant with its MAC or a refusal.
 func (s *Server) answer(ctx context.Context, t *attempt) error {
 	grant, err := s.judge(ctx, t)
 	if err != nil {
@@ -113,12 +120,12 @@ func (s *Server) answer(ctx context.Context, t *attempt) error {
 	return nil
 }
 
-// refuse logs the error, answers with it and nothing else, and returns it. What went wrong inside is for the log alone.
-// That the answer may not arrive changes nothing.
+// refuse logs err, sends it as the reply, and returns it. The details of an internal error go only
+// to the log. A failure to send the reply is ignored.
 func (s *Server) refuse(t *attempt, err error) error {
 	code := warden.CodeOf(err)
 	level := slog.LevelWarn
-	if code == warden.CodeLimited { // anybody can cause these by the thousand
+	if code == warden.CodeLimited { // anybody could flood the log with these
 		level = slog.LevelDebug
 	}
 	s.Logger.Log(context.Background(), level, "refused join", "remote_ip", t.a.IP, "token_id", t.a.TokenID, "hostname", t.a.Hostname, "code", code, "error", err)
@@ -131,7 +138,7 @@ func (s *Server) refuse(t *attempt, err error) error {
 	return err
 }
 
-// judge reads the request and takes it through every check to Admit, the cheap ones first.
+// judge reads the request, runs all checks with the cheapest first, and then calls Admit.
 func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) {
 	r, err := s.receive(ctx, t)
 	if err != nil {
@@ -172,7 +179,7 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 	grant, err := s.Admit(ctx, t.a)
 	switch {
 	case used != nil && warden.CodeOf(err) == warden.CodeUsedUp:
-		return nil, used // says the same, with the hint
+		return nil, used // the same error, but with a hint
 	case err != nil:
 		return nil, err
 	case grant == nil:
@@ -181,7 +188,7 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 	return grant, nil
 }
 
-// receive checks the connection, takes its exporter, and reads the request.
+// receive checks the connection, derives its exporter secret, and reads the request.
 func (s *Server) receive(ctx context.Context, t *attempt) (*api.JoinRequest, error) {
 	if err := t.conn.HandshakeContext(ctx); err != nil {
 		return nil, network("shaking hands", err)
@@ -206,8 +213,8 @@ func (s *Server) receive(ctx context.Context, t *attempt) (*api.JoinRequest, err
 	return ParseRequest(body)
 }
 
-// prove looks the token up and checks the proof. An unknown token costs and says the same as a wrong secret: its proof is
-// checked against a key that nobody knows.
+// prove looks up the token and checks the proof. For an unknown token it checks the proof against a
+// random key, so that the time taken and the error are the same as for a wrong secret.
 func (s *Server) prove(t *attempt, r *api.JoinRequest) (tokens.Rule, error) {
 	var nobody [32]byte
 	rand.Read(nobody[:]) // never fails (crypto/rand since Go 1.24)

@@ -70,7 +70,8 @@ func TestSlowJoiners(t *testing.T) {
 	}
 }
 
-// TestReplyThatNobodyReads: the whole exchange is over after JoinTimeout, even if the joiner reads nothing.
+// TestReplyThatNobodyReads: the whole exchange is over after JoinTimeout, even if the joiner reads
+// nothing.
 func TestReplyThatNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)

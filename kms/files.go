@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	pinFolder   = "/etc/warden/pins" // tasks on the host's file system do not see /etc/warden
+	pinFolder   = "/etc/warden/pins" // hidden from tasks that run on the host's file system
 	pinBytesMax = 1024
-	linksMax    = 40 // as in Linux
+	linksMax    = 40 // symbolic links in a path; the same limit as in Linux
 
 	hintModule = "as root, install the module below /usr/lib or /usr/local/lib, or put a symbolic link to the file there; only root may write to it and its folders"
 )
@@ -30,10 +30,13 @@ func inLibraries(name string) bool {
 	return slices.ContainsFunc(libraryFolders, func(folder string) bool { return strings.HasPrefix(name+"/", folder) })
 }
 
-// trustedModule returns the path, without links, of a module that root has installed on the host.
+// trustedModule checks that root has installed the module on the host, and returns its path with
+// all links resolved.
 //
-// Ownership does not prove that: the files of images, volumes and bind mounts can belong to root, too. So the name must be in a library
-// folder, and not below a private folder such as Warden's or Docker's state. It may be a link to a vendor's folder, which is root's consent.
+// Ownership alone does not prove that, because files in images, volumes and bind mounts can also
+// belong to root. So the name must be in a library folder, and not below a private folder such as
+// Warden's or Docker's state. It may be a link to a vendor's folder, because only root can have put
+// that link there.
 func trustedModule(host fs.FS, name string) (string, error) {
 	name = path.Clean(name)
 	outside := protocol.Errorf(warden.CodeDenied, hintModule, "the module %s is not in a public library folder of the system", name)
@@ -55,10 +58,12 @@ func trustedModule(host fs.FS, name string) (string, error) {
 	return resolve(host, name)
 }
 
-// resolve follows the links of an absolute path. Only root may be able to change any step, so the result still holds when it is loaded.
-// An ACL that lets somebody write shows in the group's bits.
+// resolve follows the links of an absolute path. It fails if anyone but root can change any
+// element, so the result is still valid when the module is loaded. An ACL that grants write access
+// is caught too, because it shows in the group's permission bits.
 func resolve(host fs.FS, name string) (string, error) {
-	at, rest, links := "/", strings.Split(name, "/"), 0 // the first step is empty, and checks "/"
+	// The first element of rest is empty, so the loop checks "/" first.
+	at, rest, links := "/", strings.Split(name, "/"), 0
 	for len(rest) > 0 {
 		at, rest = path.Join(at, rest[0]), rest[1:]
 		info, err := fs.Lstat(host, cmp.Or(at[1:], "."))
@@ -86,7 +91,8 @@ func resolve(host fs.FS, name string) (string, error) {
 
 func owner(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
 
-// checkExports refuses any other library before it is loaded, because loading runs its constructors.
+// checkExports refuses a library that is not a PKCS#11 module. It must run before the library is
+// loaded, because loading runs the library's constructors.
 func checkExports(module string) error {
 	refusal := protocol.Errorf(warden.CodeInvalid, "set module-path to the PKCS#11 library of the HSM's vendor", "%s is not a PKCS#11 module", module)
 	if info, err := os.Stat(module); err != nil || !info.Mode().IsRegular() {
@@ -104,8 +110,9 @@ func checkExports(module string) error {
 	return nil
 }
 
-// readPIN returns the PIN in a file of the folder. It touches no other file: an operator could have any file sent to a token as a PIN,
-// or test guesses of its content.
+// readPIN returns the PIN from the file source, which must be directly in folder. Without this
+// restriction, an operator could have any file sent to a token as a PIN, or could test guesses
+// about its content.
 func readPIN(folder, source string) (string, error) {
 	folder, source = path.Clean(folder), path.Clean(strings.TrimPrefix(source, "file:"))
 	hint := "as root, write the PIN to a file with mode 600 in " + folder + " on this host, and set pin-source to its full path"
@@ -125,7 +132,8 @@ func readPIN(folder, source string) (string, error) {
 	}
 	data, err := io.ReadAll(io.LimitReader(file, pinBytesMax+1))
 	pin := strings.TrimRight(strings.TrimPrefix(string(data), "\ufeff"), " \t\r\n")
-	if err != nil || len(data) > pinBytesMax || pin == "" || strings.ContainsAny(pin, "\x00\r\n") { // not worth one of the token's few attempts
+	// Do not waste one of the token's few login attempts on a malformed PIN.
+	if err != nil || len(data) > pinBytesMax || pin == "" || strings.ContainsAny(pin, "\x00\r\n") {
 		return "", protocol.Errorf(warden.CodeInvalid, hint, "the PIN file must hold one line of UTF-8, of at most %d bytes", pinBytesMax)
 	}
 	return pin, nil

@@ -1,8 +1,9 @@
-// Command warden-kms uses a key in an HSM for the Warden daemon, which runs it once for each operation (ca/hsm). It is a module of
-// its own because PKCS#11 needs cgo and the daemon is static.
+// Command warden-kms performs operations with a key in an HSM. The Warden daemon runs it once for
+// each operation (see ca/hsm). It is a separate Go module because PKCS#11 needs cgo, and the daemon
+// is linked statically.
 //
-// It runs as root, with a URI from an operator who may not be root. files.go therefore decides which files a URI may name.
-// No response holds a PIN or the text of a library's error.
+// It runs as root, with a URI from an operator who may not be root. files.go therefore restricts
+// which files a URI may name. No response contains a PIN or the text of a library's error.
 package main
 
 import (
@@ -34,7 +35,8 @@ func main() {
 		}
 		os.Exit(2)
 	}
-	time.AfterFunc(2*protocol.Timeout, func() { os.Exit(1) }) // in case the daemon has died and the HSM hangs
+	// in case the daemon has died and the HSM hangs
+	time.AfterFunc(2*protocol.Timeout, func() { os.Exit(1) })
 	if err := serve(); err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
 		os.Exit(1)
@@ -42,7 +44,8 @@ func main() {
 }
 
 func serve() error {
-	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil { // a core file would hold the PIN
+	// a core file would hold the PIN
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
 		return err
 	}
 	// Modules print to standard output, so the response gets a descriptor of its own.

@@ -21,13 +21,14 @@ import (
 	"warden/ca/hsm/protocol"
 )
 
-// session is a login to a token, and the name of one key there.
+// session is a login to a token, together with the name of one key in that token.
 type session struct {
 	kms        apiv1.KeyManager
 	object, id string
 }
 
-// login opens the token of a URI. The library gets a new URI with only the checked values, so it cannot read the operator's in another way.
+// login logs in to the token that a URI names. It passes the library a new URI with only the
+// checked values, so that the library cannot interpret the operator's URI differently.
 func login(text string) (*session, error) {
 	a, _, err := protocol.ParseURI(text)
 	if err != nil {
@@ -46,7 +47,8 @@ func login(text string) (*session, error) {
 		return nil, protocol.InvalidURI("pin-value in the URI is empty")
 	}
 	values := url.Values{}
-	switch _, slotErr := strconv.ParseUint(a["slot-id"], 10, 63); { // the library accepts only one of the three
+	// The library accepts only one of serial, token and slot-id.
+	switch _, slotErr := strconv.ParseUint(a["slot-id"], 10, 63); {
 	case a["serial"] != "":
 		values.Set("serial", a["serial"])
 	case a["token"] != "":
@@ -105,8 +107,9 @@ func (s *session) create() (crypto.Signer, error) {
 
 var errKeyType = protocol.Errorf(warden.CodeUnsupported, "name an RSA, P-256, P-384 or P-521 key", "the algorithm or curve of the key is not supported")
 
-// explain replaces an error of the libraries, and keeps only its PKCS#11 return value. nil stays nil.
-// crypto11 does not export its errors, so some are recognised by their text.
+// explain replaces a library's error by an error with a code, and keeps only the PKCS#11 return
+// value. It returns nil if err is nil. crypto11 does not export its errors, so some are recognised
+// by their text.
 func explain(attempt string, err error) error {
 	const hint = "check that this host can reach the HSM, and that the module is configured in the daemon's environment"
 	if err == nil {

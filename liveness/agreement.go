@@ -7,33 +7,37 @@ import (
 	"warden"
 )
 
-// Reading is one look at this manager's clocks.
+// Reading is a simultaneous reading of this manager's wall clock and monotonic clock.
 type Reading struct {
 	Wall int64         // ns since 1970
-	Mono time.Duration // since some moment; nobody sets it
+	Mono time.Duration // monotonic time since an arbitrary start
 }
 
-// heard is what another manager's clock said.
+// heard is another manager's wall time, with this manager's own reading at the same moment.
 type heard struct {
 	wall int64
 	at   Reading
 }
 
-// skew returns how far a manager's clock is ahead of this one's, if it was heard within LeaseHold and this one was not set since.
+// skew returns how far the other manager's clock is ahead of this manager's. known is false if h is
+// older than LeaseHold, or if this manager's clock has been set since.
 func (h heard) skew(now Reading) (d time.Duration, known bool) {
 	since := now.Mono - h.at.Mono
 	set := time.Duration(now.Wall-h.at.Wall) - since
 	return time.Duration(h.wall-now.Wall) + since, since < warden.LeaseHold && set.Abs() <= warden.SkewMax
 }
 
-// agreement says whether a majority of the voters, this manager among them, has the same time within SkewMax. Where it does not,
-// successor is one of those, heard of within LeasePush, that agree among one another and are a majority without this manager. One
-// voter agrees with itself. Errors: CodeClock; CodeUnavailable while too few have told their time. Pure.
+// agreement returns a nil error if a majority of the voters, including this manager, has the same
+// time within SkewMax. A single voter always agrees with itself. Otherwise the error is CodeClock,
+// or CodeUnavailable while too few clocks are known. Pure.
+//
+// If the clocks of a majority agree with each other but not with this manager's, successor is a
+// voter of that majority that has answered within LeasePush.
 func agreement(self string, voters []string, all map[string]heard, now Reading) (successor string, err error) {
 	const op = "comparing the clocks of the managers"
 	skews := map[string]time.Duration{self: 0}
 	agree, differ := 0, 0
-	var other string // the first that differs
+	var other string // the first voter whose clock differs
 	for _, id := range voters {
 		if h, ok := all[id]; ok && id != self {
 			if skew, known := h.skew(now); known {

@@ -12,27 +12,29 @@ import (
 	"warden/ca"
 )
 
-// Bounds of alarms.
+// Limits on alarms.
 const (
-	alarmsMax = 64               // that a manager remembers and reports, one per node
-	alarmKept = 15 * time.Minute // since it was last raised
+	alarmsMax = 64               // alarms that a manager keeps, one per node
+	alarmKept = 15 * time.Minute // how long an alarm lasts after it was last raised
 )
 
-// Alarms remembers the nodes whose key somebody else has, or had (I4). They go to the leader with each
-// report and show in status until they are alarmKept old. Its zero value is ready. Safe for concurrent use.
+// Alarms remembers the nodes whose key may be or have been in someone else's hands (I4). The alarms
+// are sent to the leader with each report, and appear in the status for alarmKept. The zero value
+// is ready to use. Safe for concurrent use.
 type Alarms struct {
-	Logger *slog.Logger // for clones; nil: none. Set it before the first use
+	Logger *slog.Logger // logs detected clones; may be nil; set it before the first use
 
-	mu  sync.Mutex // guards all
+	mu  sync.Mutex // guards the field all
 	all []alarm
 }
 
 type alarm struct {
 	*api.Alarm
-	raised time.Time // with its monotonic reading: setting the clock neither ends nor prolongs an alarm
+	raised time.Time // monotonic, so that setting the clock does not affect the alarm's age
 }
 
-// Raise notes that a valid leaf of a live node came with another key than the recorded one.
+// Raise records that a client presented a valid leaf of a live node with a key other than the
+// recorded one.
 func (a *Alarms) Raise(id ca.Identity, remote netip.Addr, now time.Time) {
 	a.raise(id.NodeID, fmt.Sprintf("a client at %s used a certificate of this node with a key that is not the recorded one", remote), now)
 }
@@ -50,7 +52,8 @@ func (a *Alarms) Cloned(nodeID, ip, otherIP string) {
 	}
 }
 
-// raise notes an alarm in place of an older one of the same node. It reports whether the alarm is news.
+// raise records an alarm, which replaces any older alarm for the same node. It reports whether the
+// alarm is new or its text has changed.
 func (a *Alarms) raise(nodeID, what string, now time.Time) (news bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -63,7 +66,7 @@ func (a *Alarms) raise(nodeID, what string, now time.Time) (news bool) {
 	return news
 }
 
-// Recent returns those that still count.
+// Recent returns the alarms that were raised within alarmKept before now.
 func (a *Alarms) Recent(now time.Time) (recent []*api.Alarm) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

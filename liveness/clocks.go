@@ -13,14 +13,15 @@ import (
 	"warden/store/rafttransport"
 )
 
-// Raft is whose clocks are compared.
+// Raft is the part of the store that Clocks needs to list the managers and to hand leadership over.
 type Raft interface {
 	Configuration() ([]store.Member, error)
 	IsLeader() bool
 	TransferLeadershipTo(ctx context.Context, id string) error
 }
 
-// Clocks is what this manager knows of the others' clocks: a leader asks them. Safe for concurrent use.
+// Clocks tracks the clocks of the other managers, which this manager polls while it leads. Safe for
+// concurrent use.
 type Clocks struct {
 	self   string // node ID
 	read   func() Reading
@@ -28,15 +29,16 @@ type Clocks struct {
 
 	mu      sync.Mutex       // guards all below; not held across I/O
 	heard   map[string]heard // by node ID
-	changed chan struct{}    // closed by the next that is heard
+	changed chan struct{}    // closed and replaced by each call of Hear
 }
 
-// NewClocks returns what compares this manager's clock with others'. read is called under a lock; OwnClock returns the host's.
+// NewClocks returns the Clocks of the manager self. read returns this manager's time, and is called
+// with a lock held. Use OwnClock for the host's clock.
 func NewClocks(self string, read func() Reading, logger *slog.Logger) *Clocks {
 	return &Clocks{self: self, read: read, logger: logger, heard: map[string]heard{}, changed: make(chan struct{})}
 }
 
-// OwnClock returns what reads this host's clocks.
+// OwnClock returns a function that reads this host's clocks.
 func OwnClock() func() Reading {
 	start := time.Now()
 	return func() Reading {
@@ -45,18 +47,19 @@ func OwnClock() func() Reading {
 	}
 }
 
-// Time is what other managers are told.
+// Time returns the wall time that this manager reports to other managers.
 func (c *Clocks) Time() time.Time { return time.Unix(0, c.Read().Wall) }
 
-// Read returns what this manager's clocks say.
+// Read returns the current reading of this manager's clocks.
 func (c *Clocks) Read() Reading {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.read()
 }
 
-// Hear stores what a manager's clock said at some moment after asked, a reading of this manager's; half of what the call took is as far
-// as this may be off. It reports whether the clock was known before.
+// Hear records the wall time that the manager id has answered. asked is this manager's reading from
+// when it sent the request. The answer is dated to the middle of the round trip, so it is off by at
+// most half of the round trip. Hear reports whether that manager's clock was known before.
 func (c *Clocks) Hear(id string, wall int64, asked Reading) (before bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +72,9 @@ func (c *Clocks) Hear(id string, wall int64, asked Reading) (before bool) {
 	return before
 }
 
-// agreed returns the time where a majority of the voters has it, and a channel that is closed when that may have changed.
-// Otherwise successor is a voter that a majority agrees with, "" for none. Errors: those of agreement.
+// agreed returns this manager's time, and an error from agreement unless a majority of the voters
+// agrees with that time. With an error, successor is a voter that a majority agrees with, or "".
+// The channel changed is closed when the result may have changed.
 func (c *Clocks) agreed(voters []string) (now time.Time, successor string, changed <-chan struct{}, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,7 +83,8 @@ func (c *Clocks) agreed(voters []string) (now time.Time, successor string, chang
 	return time.Unix(0, at.Wall), successor, c.changed, err
 }
 
-// Skew returns how far a manager's clock is ahead of this one's; 0 where that is not known.
+// Skew returns how far the clock of the manager id is ahead of this manager's, or 0 and false if
+// that is not known.
 func (c *Clocks) Skew(id string) (d time.Duration, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,7 +96,7 @@ func (c *Clocks) Skew(id string) (d time.Duration, known bool) {
 	return 0, false
 }
 
-// Near reports whether a manager's clock is known to agree with this one's.
+// Near reports whether the clock of the manager id is known to be within SkewMax of this manager's.
 func (c *Clocks) Near(id string) bool {
 	skew, known := c.Skew(id)
 	return known && skew.Abs() <= warden.SkewMax
@@ -108,7 +113,8 @@ func voters(r Raft) (ids []string, err error) {
 	return ids, err
 }
 
-// Check returns why this manager cannot give commands their time, as far as that is known. Errors: CodeClock, CodeUnavailable.
+// Check returns an error if this manager cannot timestamp commands, because no majority is known to
+// agree with its clock. Errors: CodeClock, CodeUnavailable.
 func (c *Clocks) Check(r Raft) error {
 	ids, err := voters(r)
 	if err == nil {
@@ -117,7 +123,9 @@ func (c *Clocks) Check(r Raft) error {
 	return err
 }
 
-// CommandTime returns the time of a command: it is the store's Config.CommandTime. A leader that has just been elected, or whose clock was just set, waits for the others' answers.
+// CommandTime returns the timestamp for a new command. It implements store.Config.CommandTime. If
+// the leader was just elected or its clock was just set, it waits up to LeasePush for the other
+// managers to report their time.
 func (c *Clocks) CommandTime(ctx context.Context, r Raft) (time.Time, error) {
 	var patience, look <-chan time.Time
 	for {
@@ -137,7 +145,7 @@ func (c *Clocks) CommandTime(ctx context.Context, r Raft) (time.Time, error) {
 		}
 		select {
 		case <-changed:
-		case <-look: // leads no more, or with other voters
+		case <-look: // Leadership or the voters may have changed.
 		case <-patience:
 			return now, err
 		case <-ctx.Done():
@@ -146,11 +154,11 @@ func (c *Clocks) CommandTime(ctx context.Context, r Raft) (time.Time, error) {
 	}
 }
 
-// Dial connects to a manager to ask it for its time, as often as is wanted.
+// Dial opens a connection on which a manager can be asked for its time repeatedly.
 type Dial func(ctx context.Context, id string) (*rafttransport.Clock, error)
 
-// Ask asks all other members of raft for their time, each on a connection of its own, until ctx ends. It calls met when a clock was heard for the
-// first time.
+// Ask polls all other members of raft for their time until ctx ends, each on a separate connection.
+// It calls met when a member answers for the first time.
 func (c *Clocks) Ask(ctx context.Context, r Raft, dial Dial, met func()) {
 	asked := map[string]context.CancelFunc{}
 	var wg sync.WaitGroup
@@ -176,13 +184,14 @@ func (c *Clocks) Ask(ctx context.Context, r Raft, dial Dial, met func()) {
 		}
 		select {
 		case <-ctx.Done():
-			return // with all that it asks
+			return // The polling goroutines end with ctx too.
 		case <-tick.C:
 		}
 	}
 }
 
-// ask asks one manager every ReportPeriod; where that fails soon again, then less often.
+// ask polls one manager every ReportPeriod. After a failure it retries sooner, with a backoff that
+// grows to ReportPeriod.
 func (c *Clocks) ask(ctx context.Context, id string, dial Dial, met func()) {
 	const soon = warden.ReportPeriod / 10
 	retry := soon
@@ -220,8 +229,9 @@ func (c *Clocks) ask(ctx context.Context, id string, dial Dial, met func()) {
 	}
 }
 
-// Yield hands leadership over, until ctx ends, where at two looks in a row a majority of the managers had another time: to
-// one after the other, since who tells its time may still be unable to lead.
+// Yield hands leadership over if two consecutive checks find that a majority of the managers agrees
+// on a different time. After a failed transfer it tries the next candidate, because a manager that
+// reports its time may still be unable to lead. Yield returns when ctx ends.
 func (c *Clocks) Yield(ctx context.Context, r Raft) {
 	tick := time.NewTicker(warden.ReportPeriod)
 	defer tick.Stop()

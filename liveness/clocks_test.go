@@ -15,7 +15,8 @@ func newClocks(self string) *Clocks {
 	return NewClocks(self, OwnClock(), slog.New(slog.DiscardHandler))
 }
 
-// TestAgreement: a majority of the voters has the leader's time, or another, or too few have told theirs.
+// TestAgreement: a majority of the voters has the leader's time, or another, or too few have told
+// theirs.
 func TestAgreement(t *testing.T) {
 	const ahead, behind, near = 3 * time.Hour, -3 * time.Hour, 9 * time.Second
 	now := Reading{Wall: 1e18, Mono: time.Hour}
@@ -91,8 +92,9 @@ func TestClocksRunOn(t *testing.T) {
 	})
 }
 
-// TestSkewThroughSessions: a manager that refuses to tell its time, since the certificates of the others are not valid by it, has a session
-// with one whose clock is known, and so is its own; and those of the nodes that have theirs with it are not taken for wrong.
+// TestSkewThroughSessions: a manager that refuses to tell its time, since the certificates of the
+// others are not valid by it, has a session with one whose clock is known, and so is its own; and
+// those of the nodes that have theirs with it are not taken for wrong.
 func TestSkewThroughSessions(t *testing.T) {
 	clocks := newClocks("leader")
 	m := NewLeader(LeaderConfig{NodeID: "leader", Clocks: clocks})

@@ -7,23 +7,24 @@ import (
 	"warden"
 )
 
-// takeover is a session's loss of its claim to another session of the node. If both sessions answer
-// afterwards, two daemons have the node's key. One answer proves nothing: a new leader may hear of a
-// dead session after the live one.
+// takeover records that one session of a node has replaced another. If both sessions answer
+// afterwards, two daemons have the node's key. An answer on only one session proves nothing,
+// because a new leader may learn of a dead session after the live one.
 type takeover struct {
 	nodeID            string
 	at                time.Time
 	winner            string // session ID
 	loserIP, winnerIP string
-	outlived          bool // the loser has answered since
+	outlived          bool // the losing session has answered since the takeover
 }
 
 // clone is a node whose key two daemons use, with their IP addresses.
 type clone struct{ nodeID, ip, otherIP string }
 
-// clones takes the IDs of the sessions that answered after they had lost their claim, and returns the
-// nodes that have newly proved to be clones. It covers the sessions at different managers; the
-// dispatcher compares those at one manager. Cost: one look at each takeover of the last lostKept.
+// clones takes the IDs of the sessions that answered after they were replaced, and returns the
+// nodes that are newly proved to be clones. It covers sessions at different managers. The
+// dispatcher compares sessions at the same manager. The cost is linear in the number of takeovers
+// within lostKept.
 func (t *Table) clones(outlived []string, now time.Time) (found []clone) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -36,14 +37,14 @@ func (t *Table) clones(outlived []string, now time.Time) (found []clone) {
 	for _, o := range t.takeovers {
 		if o.outlived && o.winner != "" && t.winnerLives(o) {
 			found = append(found, clone{o.nodeID, o.loserIP, o.winnerIP})
-			o.winner = "" // reported
+			o.winner = "" // Report each takeover only once.
 		}
 	}
 	return found
 }
 
-// winnerLives reports whether the winning session has answered after the takeover. A report may take
-// warden.LeasePush to arrive, so an answer may be that much older than it seems. t.mu is held.
+// winnerLives reports whether the winning session has answered after the takeover. A report may
+// take warden.LeasePush to arrive, so an answer may be that much older than it seems. t.mu is held.
 func (t *Table) winnerLives(o *takeover) bool {
 	if next := t.takeovers[o.winner]; next != nil {
 		return next.outlived

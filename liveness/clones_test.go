@@ -10,7 +10,8 @@ import (
 )
 
 func TestClonesAtTwoManagers(t *testing.T) {
-	// A step is one report, a second after the last. Sessions whose names begin alike have one address.
+	// A step is one report, a second after the last. Sessions whose names begin alike have one
+	// address.
 	type step struct {
 		claim, outlived string
 		silent          time.Duration // since the claimed session last answered

@@ -5,20 +5,23 @@ import (
 	"sync"
 )
 
-// flight lets callers share: a run begins after each call of join that it serves, and runs follow one another. So many nodes
-// that dial at once, or guess, ask the leader once, not each. Its zero value is ready.
+// flight lets concurrent callers share one run of a function. Unlike with singleflight, a caller
+// only gets the result of a run that began after its call. Runs never overlap. Many nodes that dial
+// at once, or guess tokens, thus cause one request to the leader instead of one each. The zero
+// value is ready to use.
 type flight struct {
 	mu      sync.Mutex // guards all below; not held while f runs
 	running bool
-	next    *run // that nobody has begun; nil: nobody waits for it
+	next    *run // the run that has not begun yet; nil if nobody waits for one
 }
 
 type run struct {
 	done chan struct{}
-	err  error // once done is closed
+	err  error // valid once done is closed
 }
 
-// join returns what a run of f gave that began after the call. f is the same for all callers, and bounds its own time.
+// join returns the result of a run of f that began after this call. All callers must pass the same
+// f, and f must have its own timeout.
 func (fl *flight) join(ctx context.Context, f func() error) error {
 	fl.mu.Lock()
 	r := fl.next
@@ -27,7 +30,7 @@ func (fl *flight) join(ctx context.Context, f func() error) error {
 		fl.next = r
 		if !fl.running {
 			fl.running = true
-			go fl.fly(f) // ends when nobody waits
+			go fl.fly(f) // ends when no further run is requested
 		}
 	}
 	fl.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// TestFlight: who comes while a run is under way gets the next one, together with all others, and its error.
+// TestFlight: who comes while a run is under way gets the next one, together with all others, and
+// its error.
 func TestFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fl flight

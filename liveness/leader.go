@@ -15,23 +15,29 @@ import (
 	"warden/store"
 )
 
-// LeaderConfig is what a Leader needs of its manager. All fields are required.
+// LeaderConfig holds the dependencies of a Leader. All fields but Cloned are required.
 type LeaderConfig struct {
-	NodeID   string
-	Store    *store.Store
-	Clocks   *Clocks
-	Origins  func(map[string]string)          // takes where another manager sees connections of managers come from, by node ID
-	Refused  func(error)                      // counts what a node was refused
-	Reported func()                           // called after each report of what a manager says of itself
-	Cloned   func(nodeID, ip, otherIP string) // told when two daemons are connected with one key of a node; may be nil
-	Logger   *slog.Logger
+	NodeID string
+	Store  *store.Store
+	Clocks *Clocks
+	// Origins receives the IP addresses from which managers connect to the reporting manager, by
+	// node ID.
+	Origins func(map[string]string)
+	// Refused counts a refusal of something that a node sent.
+	Refused func(error)
+	// Reported is called after each report about a manager itself, but not after reports of tasks.
+	Reported func()
+	// Cloned is called when two daemons are connected with the same key of a node. It may be nil.
+	Cloned func(nodeID, ip, otherIP string)
+	Logger *slog.Logger
 }
 
-// Leader is what a manager does with the reports of all managers while it leads, and what it knows by them. Safe for concurrent use.
+// Leader processes the reports of all managers while this manager leads, and answers questions from
+// them about the state of nodes. Safe for concurrent use.
 type Leader struct {
 	*Table
 	cfg       LeaderConfig
-	described allowance.Allowance // descriptions
+	described allowance.Allowance // rate limit for storing each node's description
 }
 
 // NewLeader returns the leader's side of a manager, which need not lead yet.
@@ -41,11 +47,16 @@ func NewLeader(cfg LeaderConfig) *Leader {
 	return &Leader{Table: table, cfg: cfg, described: allowance.Allowance{Burst: describeBurst, Period: warden.DescribePeriod}}
 }
 
-// Report takes a manager's report: claims into memory, descriptions and task states into the log. Errors: CodeNotLeader, or another of the store's,
-// where this manager does not lead; CodeUnsupported where the other does not know the rules in force; those of a command.
+// Report processes a manager's report. It keeps the claims in memory, and commits descriptions and
+// task states to the log.
+//
+// It returns CodeNotLeader or another error of the store if this manager does not lead,
+// CodeUnsupported if the reporting manager does not support the cluster's apply version, or the
+// error of a failed command.
 func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest) (*api.ReportReply, error) {
 	start := time.Now()
-	if err := l.cfg.Store.Fresh(ctx); err != nil { // the reply extends a lease: it may not come from who was a leader
+	// The reply extends the sender's lease, so a deposed leader must not answer.
+	if err := l.cfg.Store.Fresh(ctx); err != nil {
 		return nil, warden.Wrap("taking a report", err)
 	}
 	if err := l.cfg.Store.View().KnowsRules(req.ApplyVersion); err != nil {
@@ -67,19 +78,24 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 		}}})
 	}
 	pctx := ctx
-	if len(req.Tasks) == 0 { // what nodes say of themselves comes again, and the lease of the manager that reports it does not wait for it
+	// Use a short timeout for descriptions. They will be reported again, and the renewal of the
+	// sender's lease must not wait for them.
+	if len(req.Tasks) == 0 {
 		var cancel context.CancelFunc
 		pctx, cancel = context.WithTimeout(ctx, warden.ReportPeriod)
 		defer cancel()
 	}
 	for left := batches(ops); len(left) > 0; left = left[1:] {
 		if _, err := l.cfg.Store.Propose(pctx, l.command(left[0])); err != nil {
-			for _, op := range slices.Concat(left...) { // an honest node does not pay for a leader that can commit nothing
+			// Refund the rate limit, so that an honest node is not penalised when the leader cannot
+			// commit.
+			for _, op := range slices.Concat(left...) {
 				if d := op.GetDescribeNode(); d != nil {
 					l.described.Refund(d.NodeId)
 				}
 			}
-			refused := []warden.Code{warden.CodeClock, warden.CodeUnavailable, warden.CodeTimeout} // whatever the command is
+			// These errors do not depend on the content of the command.
+			refused := []warden.Code{warden.CodeClock, warden.CodeUnavailable, warden.CodeTimeout}
 			if len(req.Tasks) > 0 || !l.cfg.Store.IsLeader() || !slices.Contains(refused, warden.CodeOf(err)) {
 				return nil, err
 			}
@@ -87,13 +103,14 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 			break
 		}
 	}
-	if len(req.Tasks) == 0 { // what managers say of themselves
+	if len(req.Tasks) == 0 { // The report is about the manager itself.
 		l.cfg.Reported()
 	}
 	return &api.ReportReply{CommitIndex: l.cfg.Store.CommitIndex(), CloseSessions: lost, TimeNs: time.Now().UnixNano(), LeaderId: l.cfg.NodeID}, nil
 }
 
-// batches cuts operations into commands that stay within warden.CommandBytes, however much nodes say of themselves.
+// batches splits operations into groups that each fit into a command of warden.CommandBytes,
+// however large the descriptions are.
 func batches(ops []*api.Operation) (out [][]*api.Operation) {
 	start, size := 0, 0
 	for i, op := range ops {
@@ -109,29 +126,33 @@ func batches(ops []*api.Operation) (out [][]*api.Operation) {
 	return out
 }
 
-// command returns what stores a part of a report.
+// command returns the command that commits one batch of a report.
 func (l *Leader) command(ops []*api.Operation) *api.Command {
 	return store.Command(store.System("report", l.cfg.NodeID), ops...)
 }
 
-// describeBurst is how many descriptions of one node are stored at once: that of its join, and those of a few changes and restarts.
-// From then on it is one each warden.DescribePeriod.
+// describeBurst is how many descriptions of one node are stored without delay. That is enough for
+// the node's join and a few changes and restarts. After that, one description is stored per
+// warden.DescribePeriod.
 const describeBurst = 4
 
-// describe returns what stores the descriptions in a report that differ from the records, as far as their nodes have not used up what the
-// log takes of them: a manager reports a description until the record shows it, so what is held back comes again, or something newer
-// in its place. lost are the sessions that lost their claim: what they say is old.
+// describe returns the operations that store the descriptions in claims that differ from the
+// records. It skips nodes that have exceeded their rate limit. That loses nothing, because a
+// manager reports a node's latest description until the record shows it. It also skips the sessions
+// in lost, which have been replaced and are out of date.
 func (l *Leader) describe(claims []*api.SessionClaim, lost []string) (ops []*api.Operation) {
 	v, now := l.cfg.Store.View(), time.Now()
 	for _, c := range claims {
-		if c.Description == nil { // as the record says
+		if c.Description == nil { // The record is up to date.
 			continue
 		}
 		n := v.Node(c.NodeId)
 		if n == nil || n.Shows(c.Description, c.Ip) || slices.Contains(lost, c.SessionId) {
 			continue
 		}
-		if v.ApplyVersion() < 2 && n.Ip == c.Ip && proto.Equal(n.Description, c.Description) { // the host name follows later
+		// Only the record's host name differs, and the store updates it only from HostnamesVersion
+		// on.
+		if v.ApplyVersion() < warden.HostnamesVersion && n.Ip == c.Ip && proto.Equal(n.Description, c.Description) {
 			continue
 		}
 		if stores, news := l.described.Spend(c.NodeId, c.SessionId, now); !stores {
@@ -149,14 +170,15 @@ func (l *Leader) describe(claims []*api.SessionClaim, lost []string) (ops []*api
 	return ops
 }
 
-// Liveness returns how a node is: it is the orchestrator's Config.Liveness. A node that has only just joined is unknown, not down.
+// Liveness returns whether a node is ready, down or unknown. It implements
+// orchestrator.Config.Liveness. A node that has just joined is unknown, not down.
 func (l *Leader) Liveness(nodeID string) api.Liveness {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.of(nodeID, l.cfg.Store.View().Node(nodeID), time.Now())
 }
 
-// reachable reports whether a manager reported to this leader lately.
+// reachable reports whether the manager id has reported to this leader within LeasePush.
 func (l *Leader) reachable(id string) bool {
 	if id == l.cfg.NodeID {
 		return true
@@ -165,7 +187,7 @@ func (l *Leader) reachable(id string) bool {
 	return ok && time.Since(r.At) < warden.LeasePush
 }
 
-// Describe adds to a node's state what is known here. Raft is set already.
+// Describe adds the leader's knowledge of a node to s. The caller has already set s.Raft.
 func (l *Leader) Describe(s *api.NodeState) {
 	s.Liveness = l.Liveness(s.NodeId)
 	if c, ok := l.Claim(s.NodeId); ok {
@@ -189,9 +211,12 @@ func (l *Leader) Describe(s *api.NodeState) {
 	}
 }
 
-// skewed says how far a node's clock is from this leader's or, where it is not known how far that one's is, from that of the manager which
-// has the node's session: either may be out. raft is the node's part in it, as in api.NodeState. Of the leader itself it says why there can
-// be no changes. "" where nothing is to be said.
+// skewed returns a message if a node's clock differs from the leader's by more than SkewWarn, and
+// "" otherwise. If the skew to the leader is unknown, it compares the node with the manager that
+// has the node's session. Either of the two clocks may be the wrong one. raft is the node's role in
+// raft, as in api.NodeState.
+//
+// For the leader itself, the message explains why the clocks prevent changes.
 func (l *Leader) skewed(id, raft string) string {
 	if id == l.cfg.NodeID {
 		if err := l.cfg.Clocks.Check(l.cfg.Store); err != nil {
@@ -216,10 +241,13 @@ func (l *Leader) skewed(id, raft string) string {
 	return said
 }
 
-// ahead returns how far a node's clock is ahead of this leader's. Where that is not known, not even through those that have sessions, it is
-// how far it is ahead of another manager's.
+// ahead returns how far a node's clock is ahead of another clock, and the ID of the manager that
+// has the other clock. That manager is this leader if the skews along the node's session lead to
+// it. Otherwise it is the last manager on that path.
 func (l *Leader) ahead(id string) (skew time.Duration, of string) {
-	for range 3 { // the node, the manager that has its session, and the one that has that manager's
+	// Follow at most three steps: the node, the manager that has the node's session, and the
+	// manager that has that manager's session.
+	for range 3 {
 		if d, known := l.cfg.Clocks.Skew(id); known || id == l.cfg.NodeID {
 			return skew + d, l.cfg.NodeID
 		}

@@ -13,8 +13,9 @@ import (
 	"warden/store/storetest"
 )
 
-// A node that opens one session after the other, at one manager and then another, each with something else to say of itself, makes a few
-// entries in the log. The newest is stored when it may be, and what is stored costs nothing more.
+// A node that opens one session after the other, at one manager and then another, each with
+// something else to say of itself, makes a few entries in the log. The newest is stored when it may
+// be, and what is stored costs nothing more.
 func TestDescriptionsCostTheLogLittle(t *testing.T) {
 	worker := &api.Node{Id: warden.NewID(), Hostname: "worker", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, Zone: warden.DefaultZone}
 	s := storetest.New(t, store.Wrap(&api.Cluster{Id: warden.NewID(), ApplyVersion: warden.ApplyVersion}), store.Wrap(worker))
@@ -55,7 +56,8 @@ func TestDescriptionsCostTheLogLittle(t *testing.T) {
 			t.Fatalf("after session %d the record says %q, want %q", i, stored(), want)
 		}
 	}
-	if n := s.CommitIndex() - before; n > 3*describeBurst { // an entry, a nudge of the followers, and what else the cluster does
+	// an entry, a nudge of the followers, and what else the cluster does
+	if n := s.CommitIndex() - before; n > 3*describeBurst {
 		t.Errorf("%d sessions made %d entries in the log", sessions, n)
 	}
 	if held != sessions-describeBurst {

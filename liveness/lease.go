@@ -8,16 +8,17 @@ import (
 	"warden"
 )
 
-// Lease says how fresh this manager's replica is. LastContact of raft does not: heartbeats carry no commit index. Its zero value is that of
-// a manager that has heard nothing yet. Safe for concurrent use.
+// Lease tracks how up to date this manager's replica is. Raft's LastContact cannot tell, because
+// heartbeats carry no commit index. The zero value describes a manager that has not heard from a
+// leader yet. Safe for concurrent use.
 type Lease struct {
 	mu    sync.Mutex    // guards all below
 	ready bool          // whether the replica has caught up with a leader since its start
-	begun chan struct{} // closed when ready is set; nil until somebody asks for it
-	fresh time.Time     // when the leader last told a commit index that this replica has applied by now
+	begun chan struct{} // closed when ready is set; created by Begun
+	fresh time.Time     // the replica has all that the leader had committed at this time
 }
 
-// Renew says that this replica has all that the leader had committed at t.
+// Renew records that this replica has applied everything that the leader had committed at t.
 func (l *Lease) Renew(t time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -26,7 +27,7 @@ func (l *Lease) Renew(t time.Time) {
 	}
 }
 
-// Begin makes the manager ready. It reports whether it was not before.
+// Begin marks the manager as ready, and reports whether this is the first call.
 func (l *Lease) Begin() (first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -57,26 +58,29 @@ func (l *Lease) Ready() bool {
 	return l.ready
 }
 
-// Age returns for how long this replica has not been known to be fresh.
+// Age returns the time since this replica was last known to be up to date.
 func (l *Lease) Age(now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return now.Sub(l.fresh)
 }
 
-// CaughtUpSince reports whether, at some moment after t, this replica came to have all that the leader had committed at that moment. What a
-// view shows afterwards is at least as new as all that was committed before t.
+// CaughtUpSince reports whether this replica has applied everything that the leader had committed
+// at some moment after t. If so, a view taken afterwards includes every change that was committed
+// before t.
 func (l *Lease) CaughtUpSince(t time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ready && l.fresh.After(t)
 }
 
-// MayPush reports whether this manager may send to nodes: within LeasePush it had all that the leader had committed.
+// MayPush reports whether this manager may send to nodes, which requires that it has caught up with
+// the leader within the last LeasePush.
 func (l *Lease) MayPush() bool { return l.CaughtUpSince(time.Now().Add(-warden.LeasePush)) }
 
-// Watch calls lost whenever this manager has had no lease for LeaseHold, at that moment, however long a report is under way: whoever waits
-// for it to be cut off waits no longer. It returns when ctx ends.
+// Watch calls lost each time the lease has not been renewed for LeaseHold. The call is punctual
+// even if a report hangs, because the leader waits only that long for this manager to close its
+// sessions. Watch returns when ctx ends.
 func (l *Lease) Watch(ctx context.Context, lost func()) {
 	held := true
 	for {
@@ -84,7 +88,8 @@ func (l *Lease) Watch(ctx context.Context, lost func()) {
 		if left < 0 && held && l.Ready() {
 			lost()
 		}
-		if held = left >= 0; !held { // no session is let in; whether there is a lease again can wait
+		// Without a lease no session is accepted, so it is enough to poll for the lease's return.
+		if held = left >= 0; !held {
 			left = warden.ReportPeriod
 		}
 		if !warden.Sleep(ctx, left+time.Millisecond) {

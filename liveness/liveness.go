@@ -1,13 +1,17 @@
-// Package liveness knows which nodes and managers are alive, and what time it is.
+// Package liveness tracks which nodes and managers are alive, and whether their clocks agree.
 //
-// Every manager has a Reporter, which tells the leader what it sees: its sessions with nodes, what nodes say of themselves, alarms. By the
-// answers it keeps its Lease, the proof that its replica is fresh. The leader has a Leader, which takes those reports: it keeps short-lived
-// facts in memory (Table) and writes the rest to the log. Clocks compares the clocks of managers, and gives commands their time.
+// Every manager has a Reporter, which sends the leader its sessions, the descriptions of its nodes,
+// and its alarms. The leader's answers renew the manager's Lease, which proves that its replica is
+// up to date. On the leader, a Leader receives these reports. It keeps short-lived facts in a Table
+// in memory, and commits the rest to the log. Clocks compares the clocks of the managers, and
+// timestamps commands.
 //
-// It leaves to others what follows: who may connect (manager), which tasks move (orchestrator), who is a member of raft (manager).
+// Other packages act on this knowledge: manager decides who may connect, orchestrator which tasks
+// move, and membership who is a member of raft.
 //
-// What must always hold: a node has one valid session, the newest. A manager without a lease sends nothing to nodes. With more than one voter, a
-// command has the time that a majority of the managers has.
+// Invariants: only the newest session of a node is valid. A manager without a lease sends nothing
+// to nodes. With more than one voter, a majority of the managers agrees with the timestamp of each
+// command.
 package liveness
 
 import (
@@ -20,48 +24,51 @@ import (
 	"warden/api"
 )
 
-// Table is what the leader knows in memory: which manager holds which node's session, and which managers report. Safe for concurrent use.
+// Table is the leader's in-memory record of which manager has each node's session, and of the
+// managers' last reports. Safe for concurrent use.
 type Table struct {
 	mu        sync.Mutex           // guards all below
-	unclaimed patience             // for nodes without a claim
+	unclaimed patience             // deadlines for nodes without a claim
 	heard     map[string]time.Time // when each manager last reported its sessions
 	claims    map[string]Claim
-	lost      map[string]time.Time // session IDs that lost their claim, and when; a node may make one with each report
+	// lost holds when each replaced session lost its claim, by session ID. A node can add one entry
+	// with each report.
+	lost      map[string]time.Time
 	takeovers map[string]*takeover // by the ID of the session that lost
 	managers  map[string]Report
-	waiting   map[string]waiting      // by node ID
-	last      map[string]api.Liveness // as of told last
+	waiting   map[string]waiting      // nodes that wait for an approval, by node ID
+	last      map[string]api.Liveness // each node's liveness when notice last ran
 	change    chan struct{}
 	self      string // the node ID of this manager
 }
 
-// lostKept is how long a session that lost its claim is known by that: a manager that still holds it is told so with its next report, or
-// has closed it by itself after LeaseHold.
+// lostKept is how long a replaced session is remembered. By then, the session's manager has either
+// been told to close it in the reply to a report, or has closed it on its own after LeaseHold.
 const lostKept = 2 * warden.LeaseHold
 
-// Claim is the one valid session of a node: the newest.
+// Claim describes the newest session of a node, which is its only valid one.
 type Claim struct {
-	Manager string        // that has it
-	Seen    time.Time     // when the node last answered; the leader's clock
+	Manager string        // ID of the manager that has the session
+	Seen    time.Time     // when the node last answered, by the leader's clock
 	Skew    time.Duration // how far the node's clock is ahead of that manager's
 
 	RenewError string // why the last renewal of the session failed
 
 	session, ip string
 	patience
-	leaving, left bool // the node's own word
+	leaving, left bool // as announced by the node
 }
 
 // waiting is a node whose renewal needs an approval.
 type waiting struct {
 	ip   string
-	seen time.Time // when a manager last reported it; the leader's clock
+	seen time.Time // when a manager last reported the node, by the leader's clock
 }
 
-// Report is the last that a manager said of itself.
+// Report is a manager's latest report about itself.
 type Report struct {
-	At           time.Time       // the leader's clock
-	Applied      uint64          // index
+	At           time.Time       // time of arrival, by the leader's clock
+	Applied      uint64          // the manager's applied index
 	ApplyVersion uint32          // see warden.ApplyVersion
 	Next         <-chan struct{} // closed by the next report
 
@@ -79,8 +86,8 @@ func newTable() *Table {
 	return t
 }
 
-// Begin forgets what an earlier term knew: every node is unknown until its session is claimed, or NodeDownAfter is over. managers are
-// those whose reports are awaited.
+// Begin resets the table for a new term. Every node is unknown until a manager claims its session
+// or NodeDownAfter has passed. managers are the IDs of the managers that are expected to report.
 func (t *Table) Begin(now time.Time, managers ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -92,18 +99,21 @@ func (t *Table) Begin(now time.Time, managers ...string) {
 	t.managers, t.waiting, t.takeovers = map[string]Report{}, map[string]waiting{}, map[string]*takeover{}
 }
 
-// Take stores a manager's report and returns its sessions that lost their claim to a newer one.
+// Take records a manager's report. It returns the IDs of that manager's sessions that newer
+// sessions have replaced, which the manager must close.
 func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if old, ok := t.managers[from]; ok {
 		close(old.next)
 	}
+	_, wasSilent := t.missed(from, now)
 	next := make(chan struct{})
 	r := Report{At: now, Applied: req.AppliedIndex, ApplyVersion: max(1, req.ApplyVersion), Next: next, next: next, alarms: req.Alarms[:min(len(req.Alarms), alarmsMax)],
 		lock: &api.ManagerLock{NodeId: from, LockState: req.LockState, UnlockKeyId: req.UnlockKeyId, DekGeneration: req.DekGeneration}}
 	if len(req.Tasks) > 0 && req.LockState == "" { // a report of tasks only
-		r.lock, r.alarms = t.managers[from].lock, t.managers[from].alarms // nil where it has not reported yet
+		// Keep the values of the previous report. They are nil if there was none.
+		r.lock, r.alarms = t.managers[from].lock, t.managers[from].alarms
 		r.writeFailure = t.managers[from].writeFailure
 	} else {
 		r.writeFailure = warden.Cut(req.WriteFailure, 512)
@@ -122,12 +132,19 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		case !t.lost[c.SessionId].IsZero():
 			closes = append(closes, c.SessionId)
 			continue
-		default: // a new session: the newest wins
+		default: // A new session replaces the node's previous one.
+			before := t.unclaimed
 			if held {
+				before = old.patience
 				t.lost[old.session] = now
 				t.takeovers[old.session] = &takeover{nodeID: c.NodeId, at: now, winner: c.SessionId, loserIP: old.ip, winnerIP: c.Ip}
 			}
 			old = Claim{Manager: from, session: c.SessionId, ip: c.Ip, patience: patience{due: t.unclaimed.due}}
+			// A manager that wakes from a hang reports sessions from before the hang. The node
+			// could not answer on such a session, so the node keeps its deadlines.
+			if wasSilent {
+				old.patience = before
+			}
 		}
 		age := time.Duration(max(0, req.TimeNs-c.SeenNs))
 		old.Seen, old.Skew, old.RenewError = now.Add(-age), time.Duration(c.SkewNs), c.RenewError
@@ -148,24 +165,27 @@ func (t *Table) Claim(nodeID string) (Claim, bool) {
 	return c, ok
 }
 
-// waitsAt returns the IP address that a node connects from which needs an approval; "" where it does not wait for one.
+// waitsAt returns the IP address of a node that waits for an approval, or "" if the node is not
+// waiting.
 func (t *Table) waitsAt(nodeID string, now time.Time) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if w := t.waiting[nodeID]; now.Sub(w.seen) <= warden.NodeDownAfter { // which bridges the time between two of its sessions
+	// The entry lasts for NodeDownAfter, to bridge the gap between two sessions of the node.
+	if w := t.waiting[nodeID]; now.Sub(w.seen) <= warden.NodeDownAfter {
 		return w.ip
 	}
 	return ""
 }
 
-// Forget drops what a manager reported before: what it says from here on is proof that it runs now.
+// Forget drops a manager's last report, so that any later report proves that the manager is
+// running.
 func (t *Table) Forget(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.managers, id)
 }
 
-// Reported returns the last report of a manager, and a channel that is closed by the next one.
+// Reported returns the last report of a manager, and whether there is one.
 func (t *Table) Reported(id string) (Report, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -173,7 +193,7 @@ func (t *Table) Reported(id string) (Report, bool) {
 	return r, ok
 }
 
-// alarm returns what was raised about a node, by whichever manager, in words; "" where nothing was.
+// alarm returns a message for the newest alarm that any manager has raised about the node, or "".
 func (t *Table) alarm(nodeID string) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -191,7 +211,8 @@ func (t *Table) alarm(nodeID string) string {
 	return fmt.Sprintf("ALARM: %s at %s. Remove the node with `wardenctl node rm --force --compromised %s`", newest.What, warden.FormatTime(time.Unix(0, newest.TimeNs)), nodeID)
 }
 
-// Facts counts nodes by liveness, sessions and alarms. The lock is held for one pass over the nodes.
+// Facts counts nodes by liveness, sessions and alarms. The lock is held for one pass over the
+// nodes.
 func (t *Table) Facts(nodes []*api.Node, now time.Time) *api.LeaderFacts {
 	f := &api.LeaderFacts{}
 	alarmed := map[string]bool{}

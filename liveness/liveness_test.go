@@ -68,7 +68,8 @@ func TestSessionsThatLostAreForgotten(t *testing.T) {
 	if most := int(lostKept/reportGap) + 1; len(l.lost) > most {
 		t.Errorf("%d sessions that lost their claim are known, want at most %d", len(l.lost), most)
 	}
-	if closes := l.Take("b", says("9998", 0), now); !slices.Equal(closes, []string{"9998"}) { // a report that was overtaken
+	// a report that was overtaken
+	if closes := l.Take("b", says("9998", 0), now); !slices.Equal(closes, []string{"9998"}) {
 		t.Errorf("a session that has just lost its claim: close %v", closes)
 	}
 }
@@ -115,7 +116,8 @@ func TestNodeIsDownWithoutASession(t *testing.T) {
 	})
 }
 
-// A node that says goodbye gets nothing new from its first word on, and is down with its last, however new the leader or the node is.
+// A node that says goodbye gets nothing new from its first word on, and is down with its last,
+// however new the leader or the node is.
 func TestNodeThatLeavesIsDownAtOnce(t *testing.T) {
 	l, now := newTable(), time.Now()
 	l.Begin(now)
@@ -172,7 +174,8 @@ func TestSessionsEndWithTheLease(t *testing.T) {
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		defer cancel()
-		wg.Go(func() { lease.Watch(ctx, func() { now := time.Now(); lost.Store(&now) }) }) // there is no lease yet, and nothing to close
+		// there is no lease yet, and nothing to close
+		wg.Go(func() { lease.Watch(ctx, func() { now := time.Now(); lost.Store(&now) }) })
 		synctest.Wait()
 		lost.Store(nil)
 		for range 2 { // it is lost, and lost again
@@ -211,7 +214,8 @@ func TestReportedIsSignalledAndForgotten(t *testing.T) {
 	}
 }
 
-// However much nodes say of themselves, every command stays within its bound, and nothing is left out.
+// However much nodes say of themselves, every command stays within its bound, and nothing is left
+// out.
 func TestBatchesFitACommand(t *testing.T) {
 	long := strings.Repeat("x", 40<<10)
 	var ops []*api.Operation
@@ -234,7 +238,8 @@ func TestBatchesFitACommand(t *testing.T) {
 	}
 }
 
-// TestI4AlarmReachesTheLeader: what one manager saw shows for the node, the newest of several, until it is old.
+// TestI4AlarmReachesTheLeader: what one manager saw shows for the node, the newest of several,
+// until it is old.
 func TestI4AlarmReachesTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var seen Alarms
@@ -268,7 +273,8 @@ func TestI4AlarmReachesTheLeader(t *testing.T) {
 	})
 }
 
-// TestWaitsForApproval: a node is known to wait between two of its short sessions, and until it has a session that counts, or is gone.
+// TestWaitsForApproval: a node is known to wait between two of its short sessions, and until it has
+// a session that counts, or is gone.
 func TestWaitsForApproval(t *testing.T) {
 	l, now := newTable(), time.Now()
 	l.Begin(now)

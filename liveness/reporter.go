@@ -11,40 +11,47 @@ import (
 	"warden/store"
 )
 
-// Sessions are those that nodes have with this manager.
+// Sessions gives access to the sessions that nodes have with this manager.
 type Sessions interface {
 	Claims() []*api.SessionClaim
 	Waiting() map[string]string // IP addresses of nodes that need an approval, by node ID
 	Close(sessionID, reason string)
 }
 
-// ReporterConfig is what a Reporter needs of its manager. All fields but Outlived are required.
+// ReporterConfig holds the dependencies of a Reporter. All fields but Outlived are required.
 type ReporterConfig struct {
 	Store    *store.Store
 	Sessions Sessions
 	Lease    *Lease
 	Alarms   *Alarms
-	Lock     func() *api.ManagerLock                                             // how this manager's own keys are sealed
-	Origins  func() map[string]string                                            // where the connections of other managers come from, by node ID
-	Send     func(context.Context, *api.ReportRequest) (*api.ReportReply, error) // to the leader, which may be this manager
-	CaughtUp func()                                                              // called once, when the replica has caught up with a leader for the first time
-	Outlived func() []string                                                     // takes the IDs of sessions that still answered after Sessions.Close
+	// Lock reports how this manager's own keys are sealed.
+	Lock func() *api.ManagerLock
+	// Origins returns the IP addresses from which other managers are connected, by node ID.
+	Origins func() map[string]string
+	// Send sends a report to the leader, which may be this manager.
+	Send func(context.Context, *api.ReportRequest) (*api.ReportReply, error)
+	// CaughtUp is called once, when the replica first catches up with a leader.
+	CaughtUp func()
+	// Outlived returns the IDs of sessions that still answered after Sessions.Close, each only
+	// once.
+	Outlived func() []string
 	Logger   *slog.Logger
 }
 
-// Reporter tells the leader what this manager sees, and keeps the lease by its answers. Safe for concurrent use.
+// Reporter sends this manager's reports to the leader, and renews the lease with each answer. Safe
+// for concurrent use.
 type Reporter struct {
 	cfg      ReporterConfig
-	due      chan struct{} // asks for a report now
+	due      chan struct{} // signals Run to report at once
 	catching flight
 }
 
-// NewReporter returns a reporter, which reports by itself while Run does.
+// NewReporter returns a Reporter. Call Run to start the periodic reports.
 func NewReporter(cfg ReporterConfig) *Reporter {
 	return &Reporter{cfg: cfg, due: make(chan struct{}, 1)}
 }
 
-// Ask has Run report soon. It does not wait.
+// Ask makes Run send a report soon. It does not block.
 func (r *Reporter) Ask() { signal(r.due) }
 
 func signal(c chan struct{}) {
@@ -54,7 +61,8 @@ func signal(c chan struct{}) {
 	}
 }
 
-// reportGap is the least time between two reports that were asked for: each names every session.
+// reportGap is the minimum time between two reports of Run. Reports are costly, because each lists
+// every session.
 const reportGap = 20 * time.Millisecond
 
 // Run reports every ReportPeriod and whenever asked. It returns when ctx ends.
@@ -74,7 +82,7 @@ func (r *Reporter) Run(ctx context.Context) {
 		if err != nil {
 			r.cfg.Logger.Debug("failed to report to the leader", "error", err)
 		}
-		warden.Sleep(ctx, reportGap) // what is asked for meanwhile shares the next report
+		warden.Sleep(ctx, reportGap) // Calls of Ask during this pause share the next report.
 		if err == nil && r.cfg.Lease.Begin() {
 			r.cfg.Logger.Info("caught up with the leader", "index", r.cfg.Store.AppliedIndex())
 			r.cfg.CaughtUp()
@@ -82,7 +90,8 @@ func (r *Reporter) Run(ctx context.Context) {
 	}
 }
 
-// sync reports to the leader and returns when this replica has applied what the leader had committed then.
+// sync reports to the leader and returns when this replica has applied what the leader had
+// committed then.
 func (r *Reporter) sync(ctx context.Context) error {
 	start, lock := time.Now(), r.cfg.Lock()
 	req := &api.ReportRequest{
@@ -110,7 +119,8 @@ func (r *Reporter) sync(ctx context.Context) error {
 	return nil
 }
 
-// CatchUp returns when this replica has applied all that the leader had committed at some moment after the call. Many callers share one report.
+// CatchUp waits until this replica has applied everything that the leader had committed at some
+// moment after the call. Concurrent callers share one report.
 func (r *Reporter) CatchUp(ctx context.Context) error {
 	return r.catching.join(ctx, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
@@ -119,10 +129,11 @@ func (r *Reporter) CatchUp(ctx context.Context) error {
 	})
 }
 
-// reportTasksMax bounds how long a leader may take for states of tasks. They are told again, and then perhaps another one.
+// reportTasksMax is the timeout for a report of task states. After a timeout the states are sent
+// again, possibly to a new leader.
 const reportTasksMax = 10 * time.Second
 
-// Tasks reports states of tasks: it is the dispatcher's Config.Report.
+// Tasks sends task states to the leader. It implements dispatcher.Config.Report.
 func (r *Reporter) Tasks(ctx context.Context, reports []*api.NodeTaskReport) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTasksMax)
 	defer cancel()

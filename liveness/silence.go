@@ -9,13 +9,17 @@ import (
 )
 
 const (
-	// ownPatience is how long the leader's own node may be silent. Its daemon runs, since it leads: on a busy host it is only slow, or still adopts its tasks.
+	// ownPatience is how long the leader's own node may be silent before it counts as down. Its
+	// daemon is certainly running, so the node is only slow on a busy host, or is still adopting
+	// its tasks.
 	ownPatience = 2 * time.Minute
-	// movePatience is how much longer the nodes of a silent manager have. A node leaves such a session after 15 s, and its next dial may time out, too.
+	// movePatience is the extra time that nodes get when their manager stops reporting. A node
+	// abandons a silent session after 15 s, and its next dial may time out too.
 	movePatience = 2 * warden.HandshakeTimeout
 )
 
-// of is at for a node with this record, which may have joined just now. t.mu is held.
+// of returns the liveness of the node with the record n. It differs from t.at in one case: a node
+// that has just joined is unknown instead of down. t.mu is held.
 func (t *Table) of(nodeID string, n *api.Node, now time.Time) api.Liveness {
 	s := t.at(nodeID, now)
 	if s == api.Liveness_LIVENESS_DOWN && !t.claims[nodeID].left && now.Sub(time.Unix(0, n.GetMeta().GetCreatedNs())) < warden.NodeDownAfter {
@@ -24,7 +28,8 @@ func (t *Table) of(nodeID string, n *api.Node, now time.Time) api.Liveness {
 	return s
 }
 
-// at returns the liveness of a node. One that is unknown gets no new tasks and keeps those that it has. t.mu is held.
+// at returns the liveness of a node. A node whose liveness is unknown keeps its tasks, but gets no
+// new ones. t.mu is held.
 func (t *Table) at(nodeID string, now time.Time) api.Liveness {
 	switch c := t.claims[nodeID]; {
 	case c.left:
@@ -36,13 +41,14 @@ func (t *Table) at(nodeID string, now time.Time) api.Liveness {
 	return api.Liveness_LIVENESS_DOWN
 }
 
-// patience is how long a node is waited for.
+// patience holds the deadlines after which a silent node counts as down.
 type patience struct {
-	due   time.Time // if managers listened all the time
-	grace time.Time // if one that may have its session did not
+	due   time.Time // the normal deadline
+	grace time.Time // a later deadline, set if the node's manager stopped reporting
 }
 
-// deadline returns when a node is down unless it is heard of. t.mu is held.
+// deadline returns the time at which a node will count as down, unless it answers before. t.mu is
+// held.
 func (t *Table) deadline(nodeID string, now time.Time) time.Time {
 	c, claimed := t.claims[nodeID]
 	if !claimed {
@@ -52,7 +58,8 @@ func (t *Table) deadline(nodeID string, now time.Time) time.Time {
 	if nodeID == t.self {
 		return p.due.Add(ownPatience - warden.NodeDownAfter)
 	}
-	if _, silent := t.missed(nodeID, now); silent { // it is a manager, and its daemon does not report either
+	// The node is a manager whose reports are missing too, so it gets no grace.
+	if _, silent := t.missed(nodeID, now); silent {
 		return p.due
 	}
 	return later(p.due, p.grace)
@@ -65,7 +72,8 @@ func (t *Table) missed(manager string, now time.Time) (since time.Time, overdue 
 	return since, known && now.After(since)
 }
 
-// withGrace gives a node more time if the manager that has its session fell silent before the node was due; with "", if any did. t.mu is held.
+// withGrace extends p by movePatience if the manager that has the node's session stopped reporting
+// before p.due. If manager is "", any manager that stopped reporting counts. t.mu is held.
 func (t *Table) withGrace(p patience, manager string, now time.Time) patience {
 	for id := range t.heard {
 		if id == t.self || manager != "" && id != manager {
@@ -78,7 +86,8 @@ func (t *Table) withGrace(p patience, manager string, now time.Time) patience {
 	return p
 }
 
-// afterStall adds the time for which this leader has not even heard itself. t.mu is held.
+// afterStall extends p by the time for which this leader has been stalled, which shows in the
+// absence of its own reports. t.mu is held.
 func (t *Table) afterStall(p patience, now time.Time) patience {
 	since, stalled := t.missed(t.self, now)
 	for _, end := range []*time.Time{&p.due, &p.grace} {
@@ -89,7 +98,8 @@ func (t *Table) afterStall(p patience, now time.Time) patience {
 	return p
 }
 
-// hear notes that a manager has reported its sessions. Nodes keep the time that its silence gave them. t.mu is held.
+// hear records that a manager has reported its sessions. If the manager was overdue, nodes keep the
+// extra time that they got because of that. t.mu is held.
 func (t *Table) hear(manager string, now time.Time) {
 	if _, silent := t.missed(manager, now); silent {
 		keep := func(p patience, holder string) patience {
@@ -114,7 +124,7 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// notice signals if a node's liveness differs from what was told last. t.mu is held.
+// notice signals on t.change if the node's liveness has changed since the last call. t.mu is held.
 func (t *Table) notice(nodeID string, now time.Time) {
 	if s := t.at(nodeID, now); t.last[nodeID] != s {
 		t.last[nodeID] = s
@@ -125,7 +135,7 @@ func (t *Table) notice(nodeID string, now time.Time) {
 // Changed returns a channel that receives when the liveness of some node has changed.
 func (t *Table) Changed() <-chan struct{} { return t.change }
 
-// Run looks for nodes that fell silent, until ctx ends.
+// Run periodically checks for nodes that have stopped answering, until ctx ends.
 func (t *Table) Run(ctx context.Context) {
 	for warden.Sleep(ctx, warden.ReportPeriod) {
 		t.mu.Lock()

@@ -66,3 +66,31 @@ func TestSilence(t *testing.T) {
 		})
 	}
 }
+
+// TestOldLeaderReturns covers a leader that hangs, wakes up under a new leader, and reports a
+// session whose node last answered before the hang. The node must keep the time that it had before
+// that report, whether or not it has already opened a session with the new leader.
+func TestOldLeaderReturns(t *testing.T) {
+	for hasMoved, down := range map[bool]int{false: 32, true: 25} {
+		start := time.Now()
+		second := func(n int) time.Time { return start.Add(time.Duration(n) * time.Second) }
+		table := newTable()
+		table.self = "self"
+		table.Begin(start, "self", "other")
+		for n := 1; n < 40; n++ {
+			own := &api.ReportRequest{TimeNs: second(n).UnixNano()}
+			if hasMoved && n == 13 {
+				own.Claims = []*api.SessionClaim{{NodeId: "n", SessionId: "new", SeenNs: own.TimeNs}}
+			}
+			table.Take("self", own, second(n))
+			if n >= 13 {
+				old := []*api.SessionClaim{{NodeId: "n", SessionId: "old", SeenNs: second(-1).UnixNano()}}
+				table.Take("other", &api.ReportRequest{TimeNs: own.TimeNs, Claims: old}, second(n))
+			}
+			if got := table.at("n", second(n)); (got == api.Liveness_LIVENESS_DOWN) != (n >= down) {
+				t.Errorf("moved %t: at(%d s) = %v, want down from %d s on", hasMoved, n, got, down)
+				break
+			}
+		}
+	}
+}

@@ -13,11 +13,12 @@ import (
 	"warden/store"
 )
 
-// addressPeriod is how often a manager looks whether others still reach it where its record says. A change must show twice in a row: a host
-// that gets its addresses one after the other is not told to others by the first.
+// addressPeriod is how often a manager checks whether the address in its record is still right. A
+// new address is announced only after two consecutive checks have found it, because a host may get
+// its addresses one after the other.
 const addressPeriod = 2 * time.Second
 
-// keepAddress lets this manager's record follow its own address.
+// keepAddress updates this manager's record whenever the manager's address changes, until ctx ends.
 func (m *Manager) keepAddress(ctx context.Context) error {
 	if m.cfg.Address == nil {
 		return nil
@@ -59,8 +60,9 @@ func (m *Manager) readdress(ctx context.Context, n *api.Node, address string) er
 	return m.admission.Seen(ctx, res)
 }
 
-// completed is control's Config.Address: where a node that is promoted is reached, by what it says and where a manager saw it. A node of an
-// earlier version may say 0.0.0.0.
+// completed implements control.Config.Address. It returns the address of a node that is being
+// promoted, from the address that the node reports and the IP address that a manager saw it connect
+// from. A node of an earlier version may report 0.0.0.0, which counts as no host.
 func completed(given, seen string) (string, error) {
 	if host, port, err := net.SplitHostPort(given); err == nil {
 		if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {

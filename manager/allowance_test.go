@@ -10,7 +10,8 @@ import (
 	"warden/ca"
 )
 
-// A node that lets one renewal after the other be begun, and finishes none, makes a few entries in the log.
+// A node that lets one renewal after the other be begun, and finishes none, makes a few entries in
+// the log.
 func TestUnfinishedRenewalsCostTheLogLittle(t *testing.T) {
 	c := newCluster(t)
 	worker, m := c.join(api.Role_ROLE_WORKER, "worker"), c.first.m

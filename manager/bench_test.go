@@ -35,8 +35,9 @@ import (
 	"warden/tokens"
 )
 
-// The clients of these benchmarks run in a process of their own: this test binary again, told so by benchChild, with its
-// orders on standard input. So the processor time of this process is the manager's alone.
+// The clients of these benchmarks run in a process of their own: this test binary again, told so by
+// benchChild, with its orders on standard input. So the processor time of this process is the
+// manager's alone.
 const benchChild = "WARDEN_BENCH_CHILD"
 
 func TestMain(m *testing.M) {
@@ -52,7 +53,8 @@ func TestMain(m *testing.M) {
 
 // order is what the clients are to do; the answer is a report, when it is done.
 type order struct {
-	Do              string // "join" and leave, "sessions": join and stay, "renewed": wait until each session is a new one
+	// "join" and leave, "sessions": join and stay, "renewed": wait until each session is a new one
+	Do              string
 	Address, Token  string
 	Clients, Number int
 	Networks        bool // sessions: the nodes connect tasks, and run what they are given
@@ -180,7 +182,8 @@ func (f *fleet) stop() {
 	}
 }
 
-// join joins o.Number nodes, o.Clients at a time. A join that is refused for now is repeated with the same key, as a daemon does.
+// join joins o.Number nodes, o.Clients at a time. A join that is refused for now is repeated with
+// the same key, as a daemon does.
 func (f *fleet) join(o order, then func(key crypto.Signer, grant *api.JoinGrant)) (retries int64, err error) {
 	token, err := tokens.Parse(o.Token)
 	if err != nil {
@@ -222,7 +225,8 @@ func (f *fleet) join(o order, then func(key crypto.Signer, grant *api.JoinGrant)
 	return again.Load(), err
 }
 
-// sessions joins the nodes and keeps an agent for each, and returns when the manager has asked each what it is.
+// sessions joins the nodes and keeps an agent for each, and returns when the manager has asked each
+// what it is.
 func (f *fleet) sessions(o order) (retries int64, err error) {
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	retries, err = f.join(o, func(key crypto.Signer, grant *api.JoinGrant) {
@@ -365,7 +369,8 @@ func (c *cluster) benchToken() string {
 	return text
 }
 
-// moveAll moves all nodes that joined to a zone; what they say of themselves may be committed at the same time.
+// moveAll moves all nodes that joined to a zone; what they say of themselves may be committed at
+// the same time.
 func (c *cluster) moveAll(zone string) {
 	for {
 		var ops []*api.Operation
@@ -391,19 +396,25 @@ func (c *cluster) moveAll(zone string) {
 // benchFill is how many nodes a cluster of a benchmark has at most: the bound is warden.NodesMax.
 const benchFill = 4000
 
-// A join through the door of a real manager on loopback: handshake, request, commit to the sealed log on disk, grant.
+// A join through the door of a real manager on loopback: handshake, request, commit to the sealed
+// log on disk, grant.
 //
-// One join must pay, in primitives (S: P-256 signature, V: P-256 verification, E: X25519 key pair or secret, and ML-KEM-768):
+// One join must pay, in primitives (S: P-256 signature, V: P-256 verification, E: X25519 key pair
+// or secret, and ML-KEM-768):
 //
-//	manager  2 E + encapsulation + S (handshake) + V (CSR) + S + V (leaf, and crypto/x509's check of the signature) + its share of an fsync
-//	joiner   a P-256 key + S + V (CSR, the same check) + 2 E + ML-KEM key pair and decapsulation + V (handshake) + V (manager's leaf) + V (own leaf)
+//   - manager: 2 E + encapsulation + S (handshake) + V (CSR) + S + V (leaf, and crypto/x509's check
+//     of the signature) + its share of an fsync
+//   - joiner: a P-256 key + S + V (CSR, the same check) + 2 E + ML-KEM key pair and decapsulation +
+//     V (handshake) + V (manager's leaf) + V (own leaf)
 //
-// A joiner in a process of its own pays one V more, for the issuing CA, which this one fleet verifies once.
+// A joiner in a process of its own pays one V more, for the issuing CA, which this one fleet
+// verifies once.
 //
-// On an AMD EPYC core S is 32 µs, V 71, E 45, ML-KEM-768 60 each: the manager's part is 360 µs and its share of an fsync, the
-// joiner's 550. What the manager uses beyond that, per join at 128 clients: GC 100, DER and parsing of CSR and leaf 90,
-// system calls 80, TLS records and key schedule 80, the apply 50, raft and bbolt 60, protobuf, MACs and look-ups 80.
-// BenchmarkJudge is what it costs to judge a node at a door after 100,000 nodes were removed.
+// On an AMD EPYC core S is 32 µs, V 71, E 45, ML-KEM-768 60 each: the manager's part is 360 µs and
+// its share of an fsync, the joiner's 550. What the manager uses beyond that, per join at 128
+// clients: GC 100, DER and parsing of CSR and leaf 90, system calls 80, TLS records and key
+// schedule 80, the apply 50, raft and bbolt 60, protobuf, MACs and look-ups 80. BenchmarkJudge is
+// what it costs to judge a node at a door after 100,000 nodes were removed.
 func BenchmarkJudge(b *testing.B) {
 	key := func(i, kind int) []byte {
 		sum := sha256.Sum256(fmt.Append(nil, i, kind))
@@ -465,8 +476,9 @@ func BenchmarkJoin(b *testing.B) {
 	}
 }
 
-// 1,000 nodes from the token to a session in which the manager has asked them what they are; then all their leaves renewed
-// at once, since their zone changed, until each has a session with the new one.
+// 1,000 nodes from the token to a session in which the manager has asked them what they are; then
+// all their leaves renewed at once, since their zone changed, until each has a session with the new
+// one.
 func BenchmarkNodes(b *testing.B) {
 	const nodes = 1000
 	var joined, renewed, joinCPU, renewCPU float64

@@ -18,8 +18,9 @@ import (
 // skew puts a manager's clock out.
 func (h *host) skew(d time.Duration) { h.ahead.Store(int64(d)) }
 
-// TestClocksOfManagers: a leader whose clock differs from that of the others changes nothing and hands leadership over, and nobody refuses
-// anything when it is right again; two managers both have to agree; one alone goes by its own clock.
+// TestClocksOfManagers: a leader whose clock differs from that of the others changes nothing and
+// hands leadership over, and nobody refuses anything when it is right again; two managers both have
+// to agree; one alone goes by its own clock.
 func TestClocksOfManagers(t *testing.T) {
 	c := newCluster(t)
 	n := 0
@@ -39,7 +40,8 @@ func TestClocksOfManagers(t *testing.T) {
 			_, last = zone(c.leader(hosts...))
 			return last == nil
 		})
-		if off := time.Since(time.Unix(0, c.leader(hosts...).m.store.View().Time())); off.Abs() > time.Minute { // clocks are out by an hour or more
+		// clocks are out by an hour or more
+		if off := time.Since(time.Unix(0, c.leader(hosts...).m.store.View().Time())); off.Abs() > time.Minute {
 			t.Fatalf("%s: the time of the change is %s off", what, off)
 		}
 	}
@@ -79,7 +81,8 @@ func TestClocksOfManagers(t *testing.T) {
 	name := c.record(leader).Hostname
 	says("one of two differs", leader, leader.id, "changes are refused: ")
 	says("one of two differs", leader, other.id, "its clock is 1h0m0s behind that of manager "+name)
-	sessions = map[string]time.Duration{"right": time.Hour, "wrong": time.Minute} // both have theirs with the one that is behind
+	// both have theirs with the one that is behind
+	sessions = map[string]time.Duration{"right": time.Hour, "wrong": time.Minute}
 	says("by a manager that is out", leader, "right", "")
 	says("by a manager that is out", leader, "wrong", "its clock is 59m0s behind that of manager "+name)
 	other.skew(0)
@@ -101,7 +104,8 @@ func TestClocksOfManagers(t *testing.T) {
 	}
 }
 
-// TestLeadershipGoesToOneThatCanLead: a voter that tells its time and cannot take over does not keep a leader whose clock is out.
+// TestLeadershipGoesToOneThatCanLead: a voter that tells its time and cannot take over does not
+// keep a leader whose clock is out.
 func TestLeadershipGoesToOneThatCanLead(t *testing.T) {
 	c := newCluster(t)
 	hosts := []*host{c.first, c.join(api.Role_ROLE_MANAGER, "b"), c.join(api.Role_ROLE_MANAGER, "d")}
@@ -116,7 +120,8 @@ func TestLeadershipGoesToOneThatCanLead(t *testing.T) {
 	})
 }
 
-// TestVoteWaitsForTheClock: a manager whose clock is out follows without a vote, and it is said why; with its clock right it gets one.
+// TestVoteWaitsForTheClock: a manager whose clock is out follows without a vote, and it is said
+// why; with its clock right it gets one.
 func TestVoteWaitsForTheClock(t *testing.T) {
 	c := newCluster(t)
 	c.first.skew(time.Minute) // who is alone goes by its own clock
@@ -134,7 +139,8 @@ func TestVoteWaitsForTheClock(t *testing.T) {
 	await(t, "it gets its vote", func() bool { return state().Raft == "voter" })
 }
 
-// TestReportsWhileChangesAreRefused: a manager keeps its lease, and with it its sessions, where what a node says of itself cannot be stored.
+// TestReportsWhileChangesAreRefused: a manager keeps its lease, and with it its sessions, where
+// what a node says of itself cannot be stored.
 func TestReportsWhileChangesAreRefused(t *testing.T) {
 	c := newCluster(t)
 	b := c.join(api.Role_ROLE_MANAGER, "b")

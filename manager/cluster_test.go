@@ -25,7 +25,8 @@ func TestThreeManagers(t *testing.T) {
 
 	// A worker's certificate opens the node door and nothing else, at any manager.
 	for _, h := range []*host{c.first, b, d} {
-		await(t, "a worker is let in at the node door", func() bool { // once this manager has heard of it
+		// once this manager has heard of it
+		await(t, "a worker is let in at the node door", func() bool {
 			_, err := c.dial(h, worker.cert, warden.DoorNode)
 			return err == nil
 		})
@@ -100,7 +101,8 @@ func TestThreeManagers(t *testing.T) {
 	await(t, "the demotion is done", func() bool { return c.record(demoted).Role == api.Role_ROLE_WORKER })
 }
 
-// An evicted manager is cut off on commit, gets no key that is made afterwards, and what it issued itself opens nothing.
+// An evicted manager is cut off on commit, gets no key that is made afterwards, and what it issued
+// itself opens nothing.
 func TestEvictedManager(t *testing.T) {
 	c := newCluster(t)
 	evil := c.join(api.Role_ROLE_MANAGER, "evil")
@@ -108,7 +110,8 @@ func TestEvictedManager(t *testing.T) {
 	c.propose(store.Put(secret, 0), store.Put(sv, 0))
 	old := api.Clone(c.first.m.store.View().Cluster())
 
-	// It knows the issuing CA's key: a leaf of an ID that nobody has, and one of the first manager's.
+	// It knows the issuing CA's key: a leaf of an ID that nobody has, and one of the first
+	// manager's.
 	_, ghost, _ := issueLeaf(t, c.authority, warden.NewID(), ca.RoleManager)
 	_, double, _ := issueLeaf(t, c.authority, c.first.id, ca.RoleManager)
 	for what, cert := range map[string]*tls.Certificate{"an unknown ID": ghost, "another's ID": double} {
@@ -154,7 +157,8 @@ func TestEvictedManager(t *testing.T) {
 			t.Errorf("an evicted manager at %s: let in", name)
 		}
 	}
-	// The new generation is trusted, the first manager's own key still is by its record, and the secret opens, but not to the old keyset.
+	// The new generation is trusted, the first manager's own key still is by its record, and the
+	// secret opens, but not to the old keyset.
 	if string(now.IssuingCert) == string(old.IssuingCert) || now.IssuingGeneration != 2 || now.KeysetGeneration != 2 {
 		t.Error("nothing was rotated")
 	}
@@ -172,14 +176,16 @@ func TestEvictedManager(t *testing.T) {
 	}
 	c.join(api.Role_ROLE_WORKER, "after") // under the new CA
 
-	// The same again, as where the answer was lost: it says the same, and new leaves for all would lose the next answer, too.
+	// The same again, as where the answer was lost: it says the same, and new leaves for all would
+	// lose the next answer, too.
 	again, _, err := c.first.m.keys.RotateKeys(t.Context(), &api.Actor{Kind: "uid", Name: "0"}, since)
 	if n := c.first.m.store.View().Cluster(); err != nil || len(again) != len(done) || n.IssuingGeneration != 2 || n.KeysetGeneration != 2 {
 		t.Errorf("RotateKeys for an eviction after which keys were rotated = %q, %v: generations %d and %d, want 2", again, err, n.IssuingGeneration, n.KeysetGeneration)
 	}
 }
 
-// What this manager has open to another ends with the other's role, as what it has open here does: its logs would still be believed.
+// What this manager has open to another ends with the other's role, as what it has open here does:
+// its logs would still be believed.
 func TestI4NothingIsAskedOfAnEvictedManager(t *testing.T) {
 	for what, end := range map[string]func(*cluster, *host){
 		"evicted": (*cluster).evict,
@@ -237,7 +243,8 @@ func TestAdmit(t *testing.T) {
 	}
 }
 
-// A renewal is tied to the key that it replaces, and only a handshake with the new key makes it the current one.
+// A renewal is tied to the key that it replaces, and only a handshake with the new key makes it the
+// current one.
 func TestRenewalIsTiedToTheKeyItReplaces(t *testing.T) {
 	c := newCluster(t)
 	w := c.join(api.Role_ROLE_WORKER, "w")
@@ -273,13 +280,15 @@ func TestRenewalIsTiedToTheKeyItReplaces(t *testing.T) {
 	if _, err := m.admission.Renew(t.Context(), w.id, w.identity.KeyHash, csr, "test"); warden.CodeOf(err) != warden.CodeWrongKey {
 		t.Errorf("a renewal by the replaced key: %v", err)
 	}
-	if _, err := door.Dial(t.Context(), c.first.address, warden.DoorNode, cert, door.Expect{Trust: ca.Trust{Root: c.root}, NodeID: c.first.id, KeyHashes: [][32]byte{c.first.identity.KeyHash}}); err != nil {
-		t.Error(err)
+	conn, err := door.Dial(t.Context(), c.first.address, warden.DoorNode, cert, door.Expect{Trust: ca.Trust{Root: c.root}, NodeID: c.first.id, KeyHashes: [][32]byte{c.first.identity.KeyHash}})
+	if err != nil {
+		t.Fatal(err)
 	}
+	conn.Close()
 }
 
-// TestReportToALeaderOfNobody: what a report is answered with extends a lease, so a leader that has no majority any more, and does not
-// know it yet, answers none.
+// TestReportToALeaderOfNobody: what a report is answered with extends a lease, so a leader that has
+// no majority any more, and does not know it yet, answers none.
 func TestReportToALeaderOfNobody(t *testing.T) {
 	c := newCluster(t)
 	b := c.join(api.Role_ROLE_MANAGER, "b")
@@ -294,7 +303,8 @@ func TestReportToALeaderOfNobody(t *testing.T) {
 		c.leads(leader, other)
 		return report() == nil
 	})
-	if err := other.m.transport.Close(); err != nil { // it hears nothing from here on, and raft waits for 500 ms
+	// it hears nothing from here on, and raft waits for 500 ms
+	if err := other.m.transport.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := report(); err == nil {

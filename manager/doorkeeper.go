@@ -19,7 +19,8 @@ import (
 	"warden/store"
 )
 
-// doorkeeper says who may pass the doors of this manager, and sees to those who come through the node door and the join door.
+// doorkeeper decides who may connect to the doors of this manager, and serves the connections of
+// the node door and the join door.
 type doorkeeper struct {
 	store      *store.Store
 	known      func() *api.ManagerList // see Config.Known
@@ -33,10 +34,12 @@ type doorkeeper struct {
 	logger     *slog.Logger
 }
 
-// judge is Config.Judge of the doors: by the current state. A replica may be a moment behind the commit that made a node or
-// renewed its key: what looks unknown at a handshake is judged again after it has caught up.
+// judge implements door.Config.Judge with the current state. The replica may not have the commit
+// yet that created a node or renewed its key. So if a handshake shows an unknown node or key, judge
+// catches up with the leader and decides again.
 //
-// Who comes to the node door after the lease was lost is not let in, also where the handshake began before: those sessions were cut.
+// After the lease is lost, the node door refuses new connections, even if their handshake began
+// earlier. The existing sessions were closed at that moment.
 func (k *doorkeeper) judge(name string, id ca.Identity, live bool) error {
 	if !live {
 		if err := k.holds(name); err != nil {
@@ -55,9 +58,10 @@ func (k *doorkeeper) judge(name string, id ca.Identity, live bool) error {
 	return judge(k.store.View(), name, id, live, k.lease.MayPush())
 }
 
-// pinned reports whether the record of the subject holds the key of its leaf. A replica that was restarted is empty or as old as its snapshot until
-// there is a leader. Until then its log and the node's own list of managers count, too: or a cluster that was off for longer than a leaf lives never
-// met again.
+// pinned reports whether the key of the leaf id is recorded for that node. After a restart, the
+// replica is empty or as old as its snapshot until there is a leader. Until then, keys in the raft
+// log and in the node's stored list of managers count too. Otherwise the managers of a cluster that
+// was off for longer than a leaf's lifetime could never reconnect.
 func (k *doorkeeper) pinned(id ca.Identity) bool {
 	v := k.store.View()
 	if t := v.Tombstone(id.NodeID); t != nil {
@@ -76,10 +80,11 @@ func (k *doorkeeper) pinned(id ca.Identity) bool {
 }
 
 func (k *doorkeeper) serveJoin(ctx context.Context, s *join.Server, c *door.Conn) {
-	k.counts.refusal(warden.DoorJoin, s.Serve(ctx, c.Conn)) // it logs what fails
+	k.counts.refusal(warden.DoorJoin, s.Serve(ctx, c.Conn)) // Serve logs its own failures.
 }
 
-// allow runs before anything else of a connection.
+// allow is the first check of a new connection. It refuses the connection if this manager is not
+// ready, has lost its lease, or has had too many joins from the address.
 func (k *doorkeeper) allow(name string, remote netip.Addr) error {
 	if name != warden.DoorRaft && !k.lease.Ready() {
 		return warden.Errorf(warden.CodeUnavailable, "opening "+name, "this manager has not caught up with the leader yet")
@@ -90,7 +95,7 @@ func (k *doorkeeper) allow(name string, remote netip.Addr) error {
 	return k.holds(name)
 }
 
-// holds refuses sessions to a manager that has lost its lease for good.
+// holds refuses the node door if this manager has been without its lease for more than LeaseHold.
 func (k *doorkeeper) holds(name string) error {
 	if name == warden.DoorNode && k.lease.Age(time.Now()) > warden.LeaseHold {
 		return warden.Errorf(warden.CodeUnavailable, "opening "+name, "this manager has had no answer from a leader for %s", warden.LeaseHold)
@@ -98,14 +103,15 @@ func (k *doorkeeper) holds(name string) error {
 	return nil
 }
 
-// refused counts against an address what did not get through the join door, and raises the alarm where a live node's ID
-// comes with another key.
+// refused counts and logs a refused connection. A failure at the join door counts against the rate
+// limit of the remote address. A live node's ID with a key other than the recorded one raises an
+// alarm.
 func (k *doorkeeper) refused(name string, id ca.Identity, remote netip.Addr, err error) {
 	k.counts.refusal(name, err)
 	code := warden.CodeOf(err)
 	level := slog.LevelInfo
 	if id.NodeID == "" {
-		level = slog.LevelDebug // anybody can cause it, as often as they like
+		level = slog.LevelDebug // Anybody can cause this, so it could flood the log.
 	}
 	if code == warden.CodeWrongKey || code == warden.CodeEvicted {
 		level = slog.LevelWarn
@@ -117,15 +123,19 @@ func (k *doorkeeper) refused(name string, id ca.Identity, remote netip.Addr, err
 	k.logger.Log(context.Background(), level, "refused a connection", "door", name, "node_id", id.NodeID, "role", id.Role,
 		"remote", remote.String(), "code", string(code), "reason", err)
 	if name == warden.DoorJoin && code != warden.CodeLimited && code != warden.CodeUnavailable {
-		k.limiter.Failed(remote, time.Now()) // a handshake that broke; what a limit or this manager refused is nobody's failure
+		// The handshake failed. Refusals by the rate limit or by an unready manager are not the
+		// client's fault, and do not count.
+		k.limiter.Failed(remote, time.Now())
 	}
 }
 
-// keyGrace is how long a new key waits for its session to be up before it is committed as the node's.
+// keyGrace is how long commitKey waits for the session to come up before it commits the key anyway.
 const keyGrace = time.Second
 
-// commitKey commits the key of a node that dialled with its next one as its current one: when the session is up, since the commit cuts
-// what the node has under the old key. The handshake has proved the key: a session that is slow to come up does not hold it up for long.
+// commitKey makes a node's next key its current key, if the node has dialled with the next key. It
+// waits until the new session is up, because the commit closes the node's connections under the old
+// key. It waits at most keyGrace, because the handshake has already proved that the node has the
+// key.
 func (k *doorkeeper) commitKey(ctx context.Context, c *door.Conn, up <-chan struct{}) {
 	grace := time.NewTimer(keyGrace)
 	defer grace.Stop()
@@ -137,14 +147,15 @@ func (k *doorkeeper) commitKey(ctx context.Context, c *door.Conn, up <-chan stru
 	}
 	if err := k.admission.Prove(ctx, c.ID); err != nil {
 		k.logger.Warn("failed to commit the new key of a node", "node_id", c.ID.NodeID, "error", err)
-		c.Close() // it dials again
+		c.Close() // The node will dial again.
 	}
 }
 
-// breaches are what a session ends with that does not just close: its node broke the protocol, or fell silent.
+// breaches are the error codes of a session whose node broke the protocol or stopped answering.
 var breaches = map[warden.Code]bool{warden.CodeInvalid: true, warden.CodeTooLarge: true, warden.CodeLimited: true, warden.CodeTimeout: true}
 
-// serveNode runs the session of a node that dialled in. One that never came to be counts as refused, as does what a removed node gets.
+// serveNode runs the session of a node that dialled in. A session that never came up counts as a
+// refusal, and so does the connection of a removed node.
 func (k *doorkeeper) serveNode(ctx context.Context, c *door.Conn) {
 	p := dispatcher.Peer{
 		NodeID: c.ID.NodeID, Zone: c.ID.Zone, KeyHash: c.ID.KeyHash, NotBefore: c.ID.NotBefore, NotAfter: c.ID.NotAfter,
@@ -157,15 +168,16 @@ func (k *doorkeeper) serveNode(ctx context.Context, c *door.Conn) {
 		served = true
 		close(up)
 		if n := k.store.View().Node(p.NodeID); n.EffectiveRole() == api.Role_ROLE_MANAGER && !n.GetWasManager() {
-			k.reporter.Ask() // a joiner, which waits to be added to raft
+			k.reporter.Ask() // A newly joined manager is waiting to be added to raft.
 		}
 	}
 	if p.Tombstone == nil {
 		go k.commitKey(ctx, c, up) // ends with ctx at the latest
 	}
 	err := k.dispatcher.Serve(ctx, c, p)
-	if cause := context.Cause(ctx); cause == nil || warden.CodeOf(cause) == warden.CodeUnavailable { // just closed, and not cut by the door
-		if !served { // else the dispatcher has logged its end
+	// Handle only connections that simply closed, not those that the door cut.
+	if cause := context.Cause(ctx); cause == nil || warden.CodeOf(cause) == warden.CodeUnavailable {
+		if !served { // The dispatcher logs the end of a session that came up.
 			k.logger.Info("refused a session", "node_id", p.NodeID, "reason", err)
 		}
 		if !served || breaches[warden.CodeOf(err)] {

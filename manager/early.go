@@ -6,12 +6,14 @@ import (
 	"warden/store"
 )
 
-// mayBeEarly reports whether a leaf that is not valid yet passes a door, provided that a record holds
-// its key. Such leaves are left behind by clocks that were ahead. Pure over the view.
+// mayBeEarly reports whether a leaf that is not valid yet may pass a door, provided that a record
+// holds its key. Such leaves were issued while clocks were ahead. The result depends only on the
+// arguments.
 //
-// Managers need a leader before anybody can reset the time, so they always pass. A node passes in order
-// to renew, but only if the cluster's time is before the start of its leaf. Otherwise this manager's
-// own clock may be behind, and the manager would date the new leaf wrongly.
+// Managers always pass, because they must elect a leader before anybody can reset the time. A node
+// passes in order to renew its leaf, but only if the cluster's time is before the start of that
+// leaf. Otherwise this manager's own clock may be behind, and the manager would date the new leaf
+// wrongly.
 func mayBeEarly(v *store.View, door string, id ca.Identity) bool {
 	switch door {
 	case warden.DoorRaft, warden.DoorPeer:

@@ -23,7 +23,8 @@ func TestMayBeEarly(t *testing.T) {
 	}{
 		{warden.DoorRaft, -time.Hour, true},
 		{warden.DoorPeer, -time.Hour, true},
-		{warden.DoorNode, -time.Hour, false}, // this manager's clock is behind, or nobody has reset the time yet
+		// this manager's clock is behind, or nobody has reset the time yet
+		{warden.DoorNode, -time.Hour, false},
 		{warden.DoorNode, time.Hour, true},
 		{warden.DoorControl, time.Hour, false},
 	} {

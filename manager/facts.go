@@ -10,18 +10,19 @@ import (
 	"warden/orchestrator"
 )
 
-// counts is what a manager counts for its facts, beside what its parts count themselves.
+// counts holds the manager's own counters for Facts. Components such as the dispatcher have theirs.
 type counts struct {
-	refusals tally.Pairs // door and code
+	refusals tally.Pairs // keyed by door and error code
 	rounds   orchestrator.Counts
 }
 
-// doorWords are what doors are called in metrics.
+// doorWords maps each door to its label in metrics.
 var doorWords = map[string]string{
 	warden.DoorJoin: "join", warden.DoorNode: "node", warden.DoorPeer: "peer", warden.DoorRaft: "raft", warden.DoorControl: "control",
 }
 
-// refusal counts a connection or a request that did not get through a door; a connection that had chosen none counts as "none".
+// refusal counts a connection or request that a door refused. A connection that had not chosen a
+// door yet is counted under "none".
 func (c *counts) refusal(name string, err error) {
 	word, known := doorWords[name]
 	if !known {
@@ -32,8 +33,8 @@ func (c *counts) refusal(name string, err error) {
 	}
 }
 
-// Facts adds what this manager has, does and knows, and while it leads what only the leader knows. It costs a few milliseconds
-// with 10,000 tasks, most of them outside of any lock.
+// Facts adds this manager's counters and status to f, and the leader's facts if this manager leads.
+// With 10,000 tasks it takes a few milliseconds, mostly without holding a lock.
 func (m *Manager) Facts(f *api.Facts) {
 	now, v := time.Now(), m.store.View()
 	mf := &api.ManagerFacts{Ready: m.lease.Ready(), Lease: m.lease.MayPush(), Alarms: uint64(len(m.alarms.Recent(now))), Raft: m.store.Facts()}

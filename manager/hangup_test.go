@@ -6,7 +6,8 @@ import (
 	"warden/api"
 )
 
-// TestNobodyStaysConnectedToAnEvictedManager: what others had dialled to a manager ends with its eviction, also what raft keeps idle.
+// TestNobodyStaysConnectedToAnEvictedManager: what others had dialled to a manager ends with its
+// eviction, also what raft keeps idle.
 func TestNobodyStaysConnectedToAnEvictedManager(t *testing.T) {
 	c := newCluster(t)
 	evil := c.join(api.Role_ROLE_MANAGER, "evil")

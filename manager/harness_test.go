@@ -163,8 +163,8 @@ func (c *cluster) leader(hosts ...*host) *host {
 	return found
 }
 
-// leads sees to it that h leads. A loaded machine makes elections necessary, and another may win one at any moment: what h has to lead for
-// is tried again with it, see attempt.
+// leads sees to it that h leads. A loaded machine makes elections necessary, and another may win
+// one at any moment: what h has to lead for is tried again with it, see attempt.
 func (c *cluster) leads(h *host, others ...*host) {
 	c.t.Helper()
 	await(c.t, "it leads", func() bool {
@@ -217,7 +217,8 @@ func (c *cluster) propose(ops ...*api.Operation) *api.Result {
 	defer cancel()
 	cmd := &api.Command{Actor: &api.Actor{Kind: "uid", Name: "0"}, RequestId: warden.NewID(), Operations: ops}
 	res, err := c.first.m.peers.Propose(ctx, cmd)
-	for warden.CodeOf(err) == warden.CodeTimeout && ctx.Err() == nil { // an election came between: nobody knows, and the request ID makes it safe
+	// an election came between: nobody knows, and the request ID makes it safe
+	for warden.CodeOf(err) == warden.CodeTimeout && ctx.Err() == nil {
 		res, err = c.first.m.peers.Propose(ctx, cmd)
 	}
 	if err != nil {
@@ -263,7 +264,8 @@ func (c *cluster) admit(role api.Role, name string) *host {
 	h.cert = &tls.Certificate{Certificate: grant.Chain, PrivateKey: h.key}
 	h.identity = must[ca.Identity](c.t)(ca.Read(must[*x509.Certificate](c.t)(x509.ParseCertificate(grant.Chain[0]))))
 	if role == api.Role_ROLE_MANAGER {
-		c.propose(&api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{ // as its first session does
+		// as its first session does
+		c.propose(&api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{
 			NodeId: h.id, Description: &api.NodeDescription{Hostname: name, ApplyVersion: warden.ApplyVersion},
 		}}})
 		c.start(h, c.config(h, grant.Managers))
@@ -281,15 +283,16 @@ func (c *cluster) evict(h *host) {
 	c.propose(store.Put(&api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone}, 0), store.Delete(n))
 }
 
-// dial shakes hands with a manager as the holder of a certificate, who is to be let in; the error is what the first read says, nil where
-// the connection stays open.
+// dial shakes hands with a manager as the holder of a certificate, who is to be let in; the error
+// is what the first read says, nil where the connection stays open.
 func (c *cluster) dial(to *host, cert *tls.Certificate, name string) (*tls.Conn, error) {
 	c.t.Helper()
 	return c.knock(to, cert, name, 150*time.Millisecond)
 }
 
-// refused reports whether a manager refuses the holder of a certificate. A refusal takes its time: the client is done with the handshake
-// before it is judged, and that may ask the leader. Who is let in and says nothing would be closed after warden.HandshakeTimeout.
+// refused reports whether a manager refuses the holder of a certificate. A refusal takes its time:
+// the client is done with the handshake before it is judged, and that may ask the leader. Who is
+// let in and says nothing would be closed after warden.HandshakeTimeout.
 func (c *cluster) refused(to *host, cert *tls.Certificate, name string) bool {
 	c.t.Helper()
 	_, err := c.knock(to, cert, name, warden.HandshakeTimeout/2)

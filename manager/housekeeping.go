@@ -11,7 +11,8 @@ import (
 	"warden/store"
 )
 
-// housekeeping removes what time has made useless, and tries again what time may have made possible, while this manager leads.
+// housekeeping runs once a minute while this manager leads. It removes expired data, and retries
+// operations that may have become possible.
 func (m *Manager) housekeeping(ctx context.Context) error {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
@@ -36,7 +37,8 @@ func (m *Manager) housekeeping(ctx context.Context) error {
 	}
 }
 
-// noteCertificates notes in the records of nodes from before apply version 4 which certificate they have, so that it can be revoked.
+// noteCertificates adds the current certificate to Node.Issued in records that predate apply
+// version 4, so that the certificate can be revoked.
 func (m *Manager) noteCertificates(ctx context.Context) error {
 	v := m.store.View()
 	if v.ApplyVersion() < warden.ServingVersion {
@@ -56,17 +58,19 @@ func (m *Manager) noteCertificates(ctx context.Context) error {
 		ops = append(ops, store.Put(next, n.Meta.Version))
 	}
 	for some := range slices.Chunk(ops, notedAtOnce) {
-		if _, err := m.store.Propose(ctx, m.command("housekeeping", some...)); err != nil && warden.CodeOf(err) != warden.CodeConflict { // else the next time
+		// After a conflict, the next round tries again.
+		if _, err := m.store.Propose(ctx, m.command("housekeeping", some...)); err != nil && warden.CodeOf(err) != warden.CodeConflict {
 			return err
 		}
 	}
 	return nil
 }
 
-// notedAtOnce bounds the records of nodes in one command.
+// notedAtOnce is the maximum number of node records that noteCertificates puts into one command.
 const notedAtOnce = 50
 
-// forgetTokens deletes tokens that ended TokenKept ago. Until then a try with one is told why it is refused.
+// forgetTokens deletes tokens that expired or were revoked more than TokenKept ago. They are kept
+// until then so that a refused join can be told the reason.
 func (m *Manager) forgetTokens(ctx context.Context) error {
 	before := time.Now().Add(-warden.TokenKept).UnixNano()
 	for _, t := range m.store.View().Tokens() {
@@ -81,17 +85,19 @@ func (m *Manager) forgetTokens(ctx context.Context) error {
 	return nil
 }
 
-// waitingMax bounds the nodes that one command connects.
+// waitingMax is the maximum number of nodes that connectNodes puts into one command.
 const waitingMax = 500
 
-// connectNodes has the apply look again at nodes that cannot connect tasks because the address pools were used up, or because another node had their
-// tunnel key. Both can have changed since they reported: a node or a network was removed.
+// connectNodes makes the store retry the network setup of nodes that cannot connect tasks. The
+// setup fails if the address pools are used up, or if another node has the same tunnel key. The
+// removal of a node or a network may have fixed either cause.
 func (m *Manager) connectNodes(ctx context.Context) error {
 	v := m.store.View()
 	var ops []*api.Operation
 	for _, n := range v.Nodes() {
-		if v.ApplyVersion() >= 3 && len(n.GetDescription().GetNetwork().GetKeys()) > 0 && !n.Connects() && len(ops) < waitingMax {
-			ops = append(ops, &api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: n.Id}}}) // as it is described already
+		if v.ApplyVersion() >= warden.NetworksVersion && len(n.GetDescription().GetNetwork().GetKeys()) > 0 && !n.Connects() && len(ops) < waitingMax {
+			// Without a description, the operation uses the description in the record.
+			ops = append(ops, &api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: n.Id}}})
 		}
 	}
 	if len(ops) == 0 {
@@ -101,7 +107,7 @@ func (m *Manager) connectNodes(ctx context.Context) error {
 	return err
 }
 
-// command returns a command that a part of this manager makes by itself.
+// command returns a command whose author is the named component of this manager.
 func (m *Manager) command(part string, ops ...*api.Operation) *api.Command {
 	return store.Command(store.System(part, m.cfg.NodeID), ops...)
 }

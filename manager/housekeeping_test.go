@@ -11,7 +11,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestConnectNodes: a node that got no address gets one when the removal of another node has freed some.
+// TestConnectNodes: a node that got no address gets one when the removal of another node has freed
+// some.
 func TestConnectNodes(t *testing.T) {
 	c := newCluster(t, func(r *api.Cluster) { r.AddressPools, r.AddressMaskLength = []string{"192.168.7.0/29"}, 29 })
 	m := c.first.m
@@ -37,7 +38,8 @@ func TestConnectNodes(t *testing.T) {
 	connects(true)
 }
 
-// TestNoteCertificates: the certificate of a node whose record is from before they were noted can be revoked, too.
+// TestNoteCertificates: the certificate of a node whose record is from before they were noted can
+// be revoked, too.
 func TestNoteCertificates(t *testing.T) {
 	c := newCluster(t)
 	m, w := c.first.m, c.join(api.Role_ROLE_WORKER, "w")

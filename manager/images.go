@@ -11,13 +11,15 @@ import (
 	"warden/control"
 )
 
-// Images that nothing needs stay on their nodes for a while after their last task: somebody may want the service back.
+// imagesKept is how long an unused image stays on a node after its last task, in case somebody
+// wants the service back.
 const imagesKept = 7 * 24 * time.Hour
 
 // tidyAtOnce is how many nodes are asked for their images at the same time.
 const tidyAtOnce = 8
 
-// tidyImages has nodes remove images while this manager leads. Each node has a minute of the hour. One that no manager reaches keeps what it has.
+// tidyImages makes nodes remove unused images while this manager leads. Each node is visited once
+// an hour, in a minute that is derived from its ID. Nodes without a session are skipped.
 func (m *Manager) tidyImages(ctx context.Context) {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
@@ -46,8 +48,9 @@ func (m *Manager) tidyImages(ctx context.Context) {
 	}
 }
 
-// tidyNode has a node remove the images that were last used imagesKept before now, but those that `wardenctl image prune` keeps, too. A Docker Engine does not
-// know when its images were used, and keeps them.
+// tidyNode makes a node remove the images that have been unused for imagesKept, except for those
+// that `wardenctl image prune` would keep. The images of a Docker Engine stay, because the engine
+// does not record when they were used.
 func (m *Manager) tidyNode(ctx context.Context, n *api.Node, now time.Time) error {
 	has, err := m.images.NodeImages(ctx, n.Id, &api.ImagesRequest{})
 	if err != nil {
@@ -57,7 +60,8 @@ func (m *Manager) tidyNode(ctx context.Context, n *api.Node, now time.Time) erro
 	keep, old := control.NeededImages(m.store.View(), n), false
 	for _, i := range has.GetImages() {
 		if i.GetInUse() || i.GetUsedNs() == 0 || i.GetUsedNs() > before {
-			keep = append(append(keep, "image@"+i.GetId()), i.GetNames()...) // not each has a name
+			// Keep the image by its ID too, because some images have no name.
+			keep = append(append(keep, "image@"+i.GetId()), i.GetNames()...)
 		} else {
 			old = true
 		}

@@ -7,13 +7,15 @@ import (
 	"warden/store"
 )
 
-// judge decides whether a subject with a valid chain may pass a door, or stay. Pure over the view.
+// judge decides whether a subject with a valid chain may pass a door or, if live is set, keep its
+// connection. The result depends only on the arguments. Errors: CodeEvicted, CodeWrongRole,
+// CodeWrongKey, CodeDenied.
 //
-// The raft door can't always ask for a live record, since a restarted replica is empty or stale until a leader commits: while
-// the view is not fresh it refuses only what the state is sure of (a tombstone, a record that is no manager's). fresh: what
-// the leader had committed a moment ago is in the view. Then it judges as the peer door does, so that a leaf that an evicted
-// manager issued itself, with the CA key that it knew, opens nothing.
-// Errors: CodeEvicted, CodeWrongRole, CodeWrongKey, CodeDenied.
+// fresh means that the view has everything that the leader had committed a moment ago. A restarted
+// replica is empty or stale until a leader commits, so the raft door cannot always require a
+// record. Without a fresh view, it refuses only nodes that have a tombstone or are recorded as
+// workers. With a fresh view, it requires the recorded key, as the peer door does. An evicted
+// manager therefore cannot get in with a leaf that it issued itself with the CA key.
 func judge(v *store.View, name string, id ca.Identity, live, fresh bool) error {
 	op := "entering " + name
 	n, dead := v.Node(id.NodeID), v.Tombstone(id.NodeID)
@@ -34,7 +36,9 @@ func judge(v *store.View, name string, id ca.Identity, live, fresh bool) error {
 		if n != nil && n.EffectiveRole() != api.Role_ROLE_MANAGER {
 			return warden.Errorf(warden.CodeWrongRole, op, "node %s is recorded as a worker", id.NodeID)
 		}
-		if name == warden.DoorPeer && n != nil && !n.WasManager { // what it is sent here could not be told from its record, where its join is taken back
+		// Until its first session, a manager can withdraw its join. Its record would then not show
+		// that it had received anything through this door.
+		if name == warden.DoorPeer && n != nil && !n.WasManager {
 			return warden.Errorf(warden.CodeDenied, op, "node %s has joined, but has not had a session yet", id.NodeID)
 		}
 		if name == warden.DoorRaft && !fresh {
@@ -45,7 +49,7 @@ func judge(v *store.View, name string, id ca.Identity, live, fresh bool) error {
 		}
 	case warden.DoorNode:
 		if dead != nil {
-			return nil // let in for one message: the order to wipe
+			return nil // A removed node is let in for one message, the order to wipe itself.
 		}
 		if n == nil {
 			return warden.Errorf(warden.CodeDenied, op, "node %s has no record", id.NodeID)

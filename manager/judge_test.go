@@ -11,7 +11,8 @@ import (
 	"warden/store/storetest"
 )
 
-// Each door by each state of the record: "" is let in. The view is fresh, and stale where the name says so.
+// Each door by each state of the record: "" is let in. The view is fresh, and stale where the name
+// says so.
 func TestJudge(t *testing.T) {
 	const in = warden.Code("")
 	hash := func(b byte) (h [32]byte) { h[0] = b; return h }
@@ -54,7 +55,8 @@ func TestJudge(t *testing.T) {
 		{"no record", ca.Identity{NodeID: warden.NewID(), Role: ca.RoleManager, KeyHash: current}, false, verdict{warden.CodeDenied, warden.CodeDenied, warden.CodeDenied, in}},
 		{"no record, live", ca.Identity{NodeID: warden.NewID(), Role: ca.RoleManager, KeyHash: current}, true, verdict{warden.CodeDenied, warden.CodeDenied, warden.CodeDenied, in}},
 		{"no record, a worker's leaf", ca.Identity{NodeID: warden.NewID(), Role: ca.RoleWorker, KeyHash: current}, false, verdict{warden.CodeDenied, warden.CodeWrongRole, warden.CodeWrongRole, warden.CodeWrongRole}},
-		{"removed", ca.Identity{NodeID: gone.Id, Role: ca.RoleManager, KeyHash: current}, false, verdict{in, warden.CodeEvicted, warden.CodeEvicted, warden.CodeEvicted}}, // in for the order to wipe
+		// in for the order to wipe
+		{"removed", ca.Identity{NodeID: gone.Id, Role: ca.RoleManager, KeyHash: current}, false, verdict{in, warden.CodeEvicted, warden.CodeEvicted, warden.CodeEvicted}},
 		{"removed, live", ca.Identity{NodeID: gone.Id, Role: ca.RoleManager, KeyHash: current}, true, verdict{warden.CodeEvicted, warden.CodeEvicted, warden.CodeEvicted, warden.CodeEvicted}},
 	} {
 		for _, d := range []struct {
@@ -83,8 +85,8 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// TestLeaseIsLostInAHandshake: who came to the node door while this manager had its lease, and is done shaking hands when it has
-// cut its sessions, gets none.
+// TestLeaseIsLostInAHandshake: who came to the node door while this manager had its lease, and is
+// done shaking hands when it has cut its sessions, gets none.
 func TestLeaseIsLostInAHandshake(t *testing.T) {
 	c := newCluster(t)
 	w := c.join(api.Role_ROLE_WORKER, "w")

@@ -1,11 +1,14 @@
-// Package manager runs what a manager runs: the replicated state, the doors, the sessions of nodes, and, while this manager
-// leads, the orchestrator and the membership of raft.
+// Package manager runs the components of a manager: the replicated state, the doors, and the
+// sessions of nodes. While this manager leads, it also runs the orchestrator and maintains raft's
+// membership.
 //
-// It wires sibling packages together, each of which has one duty: admission, clusterkeys, liveness, membership, peers, and those that others use
-// as well. Its own are the rules of the doors (judge.go, doorkeeper.go), this manager's address, housekeeping, and the recovery of a cluster that
-// has lost its other managers.
+// The package mostly wires other packages together, among them admission, clusterkeys, liveness,
+// membership and peers. It implements the rules of the doors (judge.go, doorkeeper.go), the updates
+// of this manager's address, housekeeping, and the recovery of a cluster that has lost its other
+// managers.
 //
-// What must always hold: the store's record of a node counts, whatever certificate the node shows (I4).
+// Invariant: a node's record in the store decides what the node may do, whatever certificate the
+// node presents (I4).
 package manager
 
 import (
@@ -42,33 +45,36 @@ import (
 	"warden/store/sealedlog"
 )
 
-// Config is what a manager needs of its node.
+// Config holds what the daemon provides to a manager.
 type Config struct {
 	ClusterID, NodeID string
-	Dir               string                   // of the replicated state
+	Dir               string                   // directory of the replicated state
 	Listen            string                   // host:port
-	Root              func() *x509.Certificate // of the node's chain
+	Root              func() *x509.Certificate // returns the root of the node's chain
 	Sealer            sealedlog.Sealer
 	Certificate       func() *tls.Certificate
 	Handovers         func() [][]byte // see door.Config
-	// Known returns the managers that the node knows of from before, for as long as the replica is empty.
+	// Known returns the node's stored list of managers, which is used while the replica is empty.
 	Known func() *api.ManagerList
-	// Address returns where others reach this manager from now on, whom they are told to dial at inForce; nil: there always.
+	// Address returns the address at which other nodes can currently reach this manager. inForce is
+	// the address that they dial so far. If Address is nil, the address never changes.
 	Address func(inForce string) string
-	Lock    func() *api.ManagerLock // how this node's own keys are sealed
-	Facts   func() *api.Facts       // of the daemon, for Status; nil: none
+	Lock    func() *api.ManagerLock // reports how this node's keys are sealed
+	Facts   func() *api.Facts       // returns the daemon's facts for Status; may be nil
 	Logger  *slog.Logger
-	// Obstacle returns what keeps this manager from leading or following, if the node knows; nil: it never does.
+	// Obstacle returns the local problem that keeps this manager from leading or following, if the
+	// daemon knows of one. The field may be nil.
 	Obstacle func() error
 
-	clock func() liveness.Reading // nil: the host's. In tests another
+	clock func() liveness.Reading // set by tests; nil means the host's clock
 }
 
 func (cfg Config) self() peers.Self {
 	return peers.Self{ClusterID: cfg.ClusterID, NodeID: cfg.NodeID, Root: cfg.Root, Certificate: cfg.Certificate, Known: cfg.Known}
 }
 
-// AskLock asks the managers that the node knows of how its key file must be sealed, before its own manager starts. See peers.AskLock.
+// AskLock asks the known managers how this node's key file must be sealed. It is called before the
+// node's own manager starts. See peers.AskLock.
 func AskLock(ctx context.Context, cfg Config, stale bool) *api.LockState {
 	return peers.AskLock(ctx, cfg.self(), stale, cfg.Logger)
 }
@@ -92,9 +98,10 @@ type Manager struct {
 	admission  *admission.Registrar
 	origins    peers.Origins
 	counts     counts
-	serving    atomic.Pointer[door.Server] // doors, for Facts; nil before they are made
+	serving    atomic.Pointer[door.Server] // same as doors, for Facts; nil until run sets it
 	members    *membership.Members
 	images     *peers.Images
+	logs       *peers.Logs
 
 	cancel context.CancelCauseFunc
 	lost   chan struct{} // closed by Demoted
@@ -103,9 +110,9 @@ type Manager struct {
 	err    error
 }
 
-// controlled is control's Config.Cluster.
+// controlled implements control.Config.Cluster.
 type controlled struct {
-	*Manager
+	running
 	*membership.Members
 	*clusterkeys.Keys
 	*peers.Logs
@@ -114,7 +121,14 @@ type controlled struct {
 	*peers.Images
 }
 
-// Bootstrap makes the state of a new cluster, with first as its first command, and stops again.
+// running is the part of control.Cluster that the Manager implements itself.
+type running interface {
+	RoleLost() <-chan struct{}
+	Managers() *api.ManagerList
+}
+
+// Bootstrap creates the state of a new cluster, commits the command first, and closes the store
+// again.
 func Bootstrap(ctx context.Context, cfg Config, first *api.Command) error {
 	t := rafttransport.New(cfg.NodeID, func(context.Context, string) (net.Conn, error) {
 		return nil, warden.Errorf(warden.CodeUnavailable, "dialling peer", "a new cluster has one manager")
@@ -152,7 +166,8 @@ func Start(cfg Config) (*Manager, error) {
 	m.transport = rafttransport.New(cfg.NodeID, func(ctx context.Context, id string) (net.Conn, error) { return m.peers.DialRaft(ctx, id) }, cfg.Logger.With("part", "raft"))
 	m.transport.Refused = func(_ string, err error) { m.counts.refusal(warden.DoorRaft, err) }
 	scfg := storeConfig(cfg, m.transport)
-	scfg.CommandTime = func(ctx context.Context) (time.Time, error) { return m.clocks.CommandTime(ctx, m.store) } // asked of a leader only, which the store is not before it is open
+	// The store calls CommandTime only as the leader, and cannot lead before it is open.
+	scfg.CommandTime = func(ctx context.Context) (time.Time, error) { return m.clocks.CommandTime(ctx, m.store) }
 	m.transport.Now = m.clocks.Time
 	m.transport.DialClock = func(ctx context.Context, id string) (net.Conn, error) { return m.peers.DialClock(ctx, id) }
 	m.store, err = store.Open(scfg)
@@ -177,7 +192,8 @@ func Start(cfg Config) (*Manager, error) {
 	})
 	m.reporter = liveness.NewReporter(liveness.ReporterConfig{
 		Store: m.store, Sessions: m.dispatcher, Lease: &m.lease, Alarms: &m.alarms, Lock: cfg.Lock, Origins: m.origins.Now, Send: m.sendReport,
-		CaughtUp: func() { m.doors.Rejudge("") }, // the raft door let in what the view did not know of
+		// Before it caught up, the raft door accepted nodes that the view did not know.
+		CaughtUp: func() { m.doors.Rejudge("") },
 		Outlived: m.dispatcher.Outlived, Logger: cfg.Logger,
 	})
 	m.leader = liveness.NewLeader(liveness.LeaderConfig{
@@ -188,12 +204,12 @@ func Start(cfg Config) (*Manager, error) {
 		NodeID: cfg.NodeID, Store: m.store, Reports: m.leader, Near: m.clocks.Near, Removed: m.hangUp, Logger: cfg.Logger,
 	})
 	claim := func(nodeID string) string { c, _ := m.leader.Claim(nodeID); return c.Manager }
-	logs := &peers.Logs{Peers: m.peers, Own: m.dispatcher.Logs, Claim: claim}
+	m.logs = &peers.Logs{Peers: m.peers, Own: m.dispatcher.Logs, Claim: claim}
 	checks := &peers.Checks{Peers: m.peers, Own: m.dispatcher.CheckNetwork, Claim: claim}
 	volumes := &peers.Volumes{Peers: m.peers, Own: m.dispatcher.DeleteVolume, Claim: claim}
 	m.images = &peers.Images{Peers: m.peers, Own: m.dispatcher.Images, Claim: claim}
 	m.control = control.New(control.Config{
-		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
+		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: image.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
 		Obstacle: cfg.Obstacle,
 	})
@@ -203,7 +219,7 @@ func Start(cfg Config) (*Manager, error) {
 	return m, nil
 }
 
-// run is every goroutine of a manager; the first that fails ends all.
+// run runs all goroutines of a manager. If one of them fails, all are stopped.
 func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	defer close(m.done)
 	peerListener := door.NewListener()
@@ -233,10 +249,12 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 				defer m.origins.Begin(c.ID.NodeID, c.Remote)()
 				m.transport.Serve(c, c.ID.NodeID)
 			},
-			warden.DoorPeer:    peerListener.Handle,
-			warden.DoorNode:    keeper.serveNode,
-			warden.DoorJoin:    func(ctx context.Context, c *door.Conn) { keeper.serveJoin(ctx, joins, c) },
-			warden.DoorControl: func(context.Context, *door.Conn) {}, // Judge lets no subject in: operators over TCP have no leaf yet
+			warden.DoorPeer: peerListener.Handle,
+			warden.DoorNode: keeper.serveNode,
+			warden.DoorJoin: func(ctx context.Context, c *door.Conn) { keeper.serveJoin(ctx, joins, c) },
+			// Judge refuses everybody at this door, because operators have no certificates for TCP
+			// yet.
+			warden.DoorControl: func(context.Context, *door.Conn) {},
 		},
 		Logger: m.logger.With("part", "door"),
 	})
@@ -263,7 +281,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	}
 	m.transport.Close()
 	if parent.Err() != nil {
-		return // told to stop
+		return // Stop was called.
 	}
 	m.mu.Lock()
 	m.err = err
@@ -279,7 +297,7 @@ func serveUntil(ctx context.Context, s *grpc.Server, l net.Listener) error {
 	return nil
 }
 
-// Stop hands leadership over, closes everything and waits.
+// Stop hands leadership over, shuts the manager down, and waits until it has ended or ctx ends.
 func (m *Manager) Stop(ctx context.Context) error {
 	if m.store.IsLeader() {
 		tctx, cancel := context.WithTimeout(ctx, 2*time.Second)
@@ -297,16 +315,16 @@ func (m *Manager) Stop(ctx context.Context) error {
 	}
 }
 
-// Demoted says that the node has a worker's leaf now. Call it once, before Stop.
+// Demoted tells the manager that its node has received a worker's leaf. Call it once, before Stop.
 func (m *Manager) Demoted() { close(m.lost) }
 
-// RoleLost is closed by Demoted.
+// RoleLost returns a channel that Demoted closes.
 func (m *Manager) RoleLost() <-chan struct{} { return m.lost }
 
-// Done is closed when the manager has ended; Err says why, nil after Stop.
+// Done returns a channel that is closed when the manager has ended. Err then returns the reason.
 func (m *Manager) Done() <-chan struct{} { return m.done }
 
-// Err returns why the manager ended by itself.
+// Err returns the error that ended the manager, or nil if Stop ended it.
 func (m *Manager) Err() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -322,11 +340,11 @@ func (m *Manager) Keys() *clusterkeys.Keys { return m.keys }
 // Store returns the replicated state.
 func (m *Manager) Store() *store.Store { return m.store }
 
-// Ready reports whether the replica has applied the leader's commit index since its start: before, all doors but the raft
-// door are shut.
+// Ready reports whether the replica has caught up with a leader since it started. Until then, only
+// the raft door is open.
 func (m *Manager) Ready() bool { return m.lease.Ready() }
 
-// AwaitReady returns when the manager is ready or has ended, at the latest when ctx ends.
+// AwaitReady waits until the manager is ready, the manager has ended, or ctx ends.
 func (m *Manager) AwaitReady(ctx context.Context) {
 	select {
 	case <-m.lease.Begun():
@@ -335,10 +353,11 @@ func (m *Manager) AwaitReady(ctx context.Context) {
 	}
 }
 
-// LockChanged has the leader told at once how this node's keys are sealed.
+// LockChanged triggers an immediate report to the leader of how this node's keys are sealed.
 func (m *Manager) LockChanged() { m.reporter.Ask() }
 
-// CaughtUpSince reports whether, at some moment after t, the replica came to have all that the leader had committed at that moment.
+// CaughtUpSince reports whether the replica has applied everything that the leader had committed at
+// some moment after t.
 func (m *Manager) CaughtUpSince(t time.Time) bool { return m.lease.CaughtUpSince(t) }
 
 // sendReport sends a report to the leader, which may be this manager.
@@ -354,13 +373,14 @@ func (m *Manager) sendReport(ctx context.Context, req *api.ReportRequest) (*api.
 	return reply, err
 }
 
-// closeSessions closes the sessions of nodes, since the lease is lost: the nodes find another manager.
+// closeSessions closes the sessions of all nodes after the lease is lost, so that the nodes move to
+// another manager.
 func (m *Manager) closeSessions() {
 	m.logger.Warn("closed the sessions of all nodes: no answer from a leader", "for", warden.LeaseHold)
 	m.doors.CutDoor(warden.DoorNode, warden.Errorf(warden.CodeUnavailable, "keeping sessions open", "no answer from a leader for %s", warden.LeaseHold))
 }
 
-// lead runs what only the leader runs, for as long as this manager leads.
+// lead runs the leader's components whenever this manager leads, until ctx ends.
 func (m *Manager) lead(ctx context.Context) error {
 	changes := m.store.LeaderChanges()
 	for ctx.Err() == nil {
@@ -381,8 +401,10 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel()
-	asking.Go(func() { m.clocks.Ask(ctx, m.store, m.transport.Clock, m.members.Ask) }) // one that was heard may get its vote
-	term := m.store.Term()                                                             // one run leads for one term: what it remembers is of no other
+	// A non-voter may get its vote as soon as its clock is known, so wake the membership then.
+	asking.Go(func() { m.clocks.Ask(ctx, m.store, m.transport.Clock, m.members.Ask) })
+	// This call serves one term only, so that no state in memory carries over to another term.
+	term := m.store.Term()
 	start := time.Now()
 	bctx, bcancel := context.WithTimeout(ctx, 10*time.Second)
 	err := m.store.Barrier(bctx)
@@ -396,7 +418,7 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 		return
 	}
 	m.logger.Info("became leader", "term", term)
-	members, _ := m.store.Configuration() // raft answers from memory, without an error
+	members, _ := m.store.Configuration() // Raft answers from memory, without an error.
 	var managers []string
 	for _, member := range members {
 		managers = append(managers, member.ID)
@@ -431,7 +453,8 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 	m.logger.Info("stopped leading", "term", term)
 }
 
-// rejudge lets each committed change of a record count at once for the live connections.
+// rejudge checks the open connections again after each committed change of a record, so that the
+// change takes effect at once.
 func (m *Manager) rejudge(ctx context.Context, w *store.Watcher) error {
 	defer w.Close()
 	for {
@@ -440,14 +463,16 @@ func (m *Manager) rejudge(ctx context.Context, w *store.Watcher) error {
 			return nil
 		}
 		m.cut(ch)
-		if ch.Resync || m.concernsManagers(ch.Keys) { // after the cut: the report is this manager's word that it is done
+		// Report only after the cut, because the leader takes the report as confirmation that the
+		// connections are closed.
+		if ch.Resync || m.concernsManagers(ch.Keys) {
 			m.reporter.Ask()
 			m.members.Ask()
 		}
 	}
 }
 
-// cut ends the connections that the changes leave no right to.
+// cut closes the connections that are not allowed after the changes.
 func (m *Manager) cut(ch store.Changes) {
 	m.peers.Rejudge()
 	m.hangUp()
@@ -456,15 +481,17 @@ func (m *Manager) cut(ch store.Changes) {
 		return
 	}
 	for _, k := range ch.Keys {
-		if k.Kind == api.Kind_KIND_CLUSTER { // an issuing CA may be distrusted now
+		// An issuing CA may have been distrusted, so check all nodes.
+		if k.Kind == api.Kind_KIND_CLUSTER {
 			k.ID = ""
 		}
 		m.doors.Rejudge(k.ID)
 	}
 }
 
-// concernsManagers reports whether a change is one that raft's membership follows, or that the leader waits for on each
-// manager: not the coming, renewal or description of a worker.
+// concernsManagers reports whether any of the changes affects raft's membership, or is one that the
+// leader waits for every manager to apply. The join, renewal or description of a worker is not such
+// a change.
 func (m *Manager) concernsManagers(keys []store.Key) bool {
 	v := m.store.View()
 	return slices.ContainsFunc(keys, func(k store.Key) bool {
@@ -473,15 +500,16 @@ func (m *Manager) concernsManagers(keys []store.Key) bool {
 	})
 }
 
-// Managers returns the managers as nodes and joiners get them.
+// Managers returns the list of managers that is sent to nodes and to joining hosts.
 func (m *Manager) Managers() *api.ManagerList { return peers.List(m.store.View()) }
 
-// hangUp ends the raft connections that this manager dialled to nodes which are managers no more. Not while raft counts one as a member: its
-// vote may be needed for what removes it.
+// hangUp closes this manager's outgoing raft connections to nodes that have stopped being managers.
+// A connection stays open while the node is still a member of raft, because the node's vote may be
+// needed to commit its removal.
 func (m *Manager) hangUp() {
 	members, err := m.store.Configuration()
 	if err != nil {
-		return // the store is closing, and its connections with it
+		return // The store is closing, which closes its connections too.
 	}
 	m.transport.HangUp(func(id string) bool {
 		return m.peers.May(id) != nil && !slices.ContainsFunc(members, func(member store.Member) bool { return member.ID == id })

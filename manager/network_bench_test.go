@@ -46,7 +46,8 @@ func (w *word) await(nodes int) (time.Time, error) {
 	return last, err
 }
 
-// grows waits until count returns want. It fails where that has not changed for a minute: on a busy machine all takes its time.
+// grows waits until count returns want. It fails where that has not changed for a minute: on a busy
+// machine all takes its time.
 func grows(want int, count func() int) error {
 	for was, since := -1, time.Now(); ; time.Sleep(5 * time.Millisecond) {
 		n := count()
@@ -77,8 +78,8 @@ func newBenchNetwork(f *fleet) *benchNetwork {
 	return n
 }
 
-// learn notes whether the node still takes the task for one that takes connections. After a break the node gets the whole network anew, which does not
-// name a task that has ended meanwhile.
+// learn notes whether the node still takes the task for one that takes connections. After a break
+// the node gets the whole network anew, which does not name a task that has ended meanwhile.
 func (n *benchNetwork) learn(set *api.NetworkSet) {
 	w := n.f.word.Load()
 	if w == nil {
@@ -190,12 +191,15 @@ func (t *calmTask) Logs(context.Context, executor.LogOptions, func(executor.Line
 	return nil
 }
 
-// BenchmarkNetwork has 1,000 nodes with a task each in one network, and measures from the proposal that a task is to stop until the last of them
-// has been told: First after a quiet time, Following where two changes went out just before, so that this one waits for its batch.
+// BenchmarkNetwork has 1,000 nodes with a task each in one network, and measures from the proposal
+// that a task is to stop until the last of them has been told: First after a quiet time, Following
+// where two changes went out just before, so that this one waits for its batch.
 //
-// Each node has a service of its own, so that it keeps a task: a node without one is told nothing of the network.
+// Each node has a service of its own, so that it keeps a task: a node without one is told nothing
+// of the network.
 //
-// The simulated nodes share the cores with the manager, and take some 40 % of the processor time of a change (nodes-cpu-ms/change).
+// The simulated nodes share the cores with the manager, and take some 40 % of the processor time of
+// a change (nodes-cpu-ms/change).
 func BenchmarkNetwork(b *testing.B) {
 	const nodes = 1000
 	c, fleet := newCluster(b, func(c *api.Cluster) { c.ApplyVersion = warden.ApplyVersion }), newClients(b)

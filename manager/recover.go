@@ -16,21 +16,27 @@ import (
 	"warden/store/rafttransport"
 )
 
-// Recovered is what a recovery found and did.
+// Recovered describes what a recovery found and did.
 type Recovered struct {
 	store.Found
-	Self  *api.ManagerInfo // this manager, as nodes find it
+	Self  *api.ManagerInfo // this manager's entry in the list of managers
 	Gone  []*api.Node      // managers that were removed
-	Nodes []*api.Node      // all others, this manager aside
+	Nodes []*api.Node      // the remaining nodes, without this manager
 }
 
-// Recover makes the state in cfg.Dir that of a cluster of this manager alone, whose other managers are gone for good. Nothing may run on it.
-// commit is called when all is known, right before the change: its error leaves everything as it was. A manager that still answers is
-// a reason to refuse: with CodeInUse, since two clusters would fight over the nodes.
+// Recover rewrites the state in cfg.Dir so that this manager is the only one of its cluster. The
+// other managers must be gone for good, and no manager may be running on cfg.Dir. If another
+// manager still answers, Recover returns CodeInUse, because two clusters would fight over the
+// nodes.
 //
-// What keeps the others out: their records are gone and their tombstones are in the snapshot that this manager starts from, so that no
-// door is open to them from the first moment on, whatever term or index they have; nodes get a list of managers without them
-// with their first session; and awaitNodes brings a new issuing CA, after which their leaves count nowhere.
+// Recover calls commit just before it changes anything. If commit returns an error, the state stays
+// as it was.
+//
+// Three things keep the removed managers out:
+//   - This manager starts from a snapshot that has their tombstones instead of their records. All
+//     doors refuse them from the start, whatever term or index they have.
+//   - Each node gets a list of managers without them in its first session.
+//   - After awaitNodes, the issuing CA is replaced, which invalidates their leaves everywhere.
 func Recover(ctx context.Context, cfg Config, commit func(Recovered) error) (Recovered, error) {
 	t := rafttransport.New(cfg.NodeID, func(context.Context, string) (net.Conn, error) {
 		return nil, warden.Errorf(warden.CodeUnavailable, "dialling peer", "a recovery asks nobody")
@@ -57,7 +63,7 @@ func Recover(ctx context.Context, cfg Config, commit func(Recovered) error) (Rec
 	return r, err
 }
 
-// answering returns the names of the managers that prove to be up.
+// answering dials the managers, and returns the names of those that complete a handshake.
 func answering(ctx context.Context, cfg Config, v *store.View, managers []*api.Node) (up []string) {
 	answers := make([]bool, len(managers))
 	var asking sync.WaitGroup
@@ -80,10 +86,11 @@ func answering(ctx context.Context, cfg Config, v *store.View, managers []*api.N
 	return up
 }
 
-// rotateDue lets the keys be rotated that an earlier leader, or a recovery, left to be rotated.
+// rotateDue performs the key rotations that an earlier leader or a recovery left pending.
 func (m *Manager) rotateDue(ctx context.Context) {
 	for {
-		if now, err := m.clocks.CommandTime(ctx, m.store); err == nil && m.store.View().CheckTime(now) == nil { // else this leader can change nothing yet
+		// Wait until the clocks allow this leader to commit changes.
+		if now, err := m.clocks.CommandTime(ctx, m.store); err == nil && m.store.View().CheckTime(now) == nil {
 			break
 		}
 		if !warden.Sleep(ctx, warden.ReportPeriod) {
@@ -94,9 +101,9 @@ func (m *Manager) rotateDue(ctx context.Context) {
 	m.keys.Resume(ctx)
 }
 
-// awaitNodes returns when the keys that a recovery left to be rotated may be: once every node was heard again, or has been away for so long
-// that it takes this manager by another key than the one it knows. Sooner, a new key of this manager would shut nodes out that are about to
-// come back.
+// awaitNodes waits until the keys can be rotated safely after a recovery. That is when every node
+// has reconnected, or has been away for so long that it accepts a manager's key that it has not
+// pinned. An earlier change of this manager's key would lock out nodes that are about to return.
 func (m *Manager) awaitNodes(ctx context.Context) {
 	patience := time.NewTimer(warden.PinStale + warden.NodeDownAfter)
 	defer patience.Stop()

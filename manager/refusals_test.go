@@ -17,7 +17,8 @@ import (
 	"warden/door"
 )
 
-// TestWhatComesThroughADoorIsCounted: who passed a door and then does not speak as it should counts as refused there, too.
+// TestWhatComesThroughADoorIsCounted: who passed a door and then does not speak as it should counts
+// as refused there, too.
 func TestWhatComesThroughADoorIsCounted(t *testing.T) {
 	c := newCluster(t)
 	peer, worker, gone := c.join(api.Role_ROLE_MANAGER, "peer"), c.join(api.Role_ROLE_WORKER, "worker"), c.join(api.Role_ROLE_WORKER, "gone")
@@ -46,7 +47,8 @@ func TestWhatComesThroughADoorIsCounted(t *testing.T) {
 	}
 	say(worker, warden.DoorNode, strings.Repeat("220 smtp ready\r\n", 20))
 	await(t, "a session that never came to be is counted", counted("node", warden.CodeUnavailable))
-	say(gone, warden.DoorNode, "\x00\x00\x00\x04\x00\x00\x00\x00\x00") // speaks HTTP/2, as an agent that does not wipe
+	// speaks HTTP/2, as an agent that does not wipe
+	say(gone, warden.DoorNode, "\x00\x00\x00\x04\x00\x00\x00\x00\x00")
 	await(t, "a removed node is counted", counted("node", warden.CodeEvicted))
 	say(peer, warden.DoorRaft, "GET / HTTP/1.1\r\n\r\n")
 	await(t, "what is no raft call is counted", counted("raft", warden.CodeInvalid))

@@ -11,12 +11,14 @@ import (
 )
 
 const (
-	rotationLook = 200 * time.Millisecond // between two looks at a root rotation that is under way
-	// rotationGrace is how long after the deadline a rotation waits for nodes that are not down. It counts anew for a new leader, as the cluster may have been off.
+	rotationLook = 200 * time.Millisecond // polling interval during a root rotation
+	// rotationGrace is how long after its deadline a rotation waits for nodes that are not down.
+	// The period starts again with each new leader, because the cluster may have been off.
 	rotationGrace = time.Minute
 )
 
-// endRotations ends each root rotation when it has reached all nodes, or at its deadline, while this manager leads. Sessions renew the leaves.
+// endRotations runs while this manager leads. It ends each root rotation when all nodes have a leaf
+// under the new root, or at the rotation's deadline. The dispatcher's sessions renew the leaves.
 func (m *Manager) endRotations(ctx context.Context) {
 	leads := time.Now()
 	w := m.store.Watch(api.Kind_KIND_CLUSTER)
@@ -35,7 +37,8 @@ func (m *Manager) endRotations(ctx context.Context) {
 	}
 }
 
-// endRotation ends the root rotation if it is time. This manager has led since leads.
+// endRotation ends the root rotation if it need not wait any longer. leads is when this manager
+// became the leader.
 func (m *Manager) endRotation(ctx context.Context, leads time.Time) error {
 	v, now := m.store.View(), time.Now()
 	r := v.Cluster().GetRootRotation()
@@ -59,21 +62,25 @@ func (m *Manager) endRotation(ctx context.Context, leads time.Time) error {
 	return err
 }
 
-// waits reports whether a rotation goes on that has not reached all nodes. mayCome: one of those is not down. Pure.
+// waits reports whether a rotation should keep waiting for the nodes that it has not reached.
+// mayCome is set if one of these nodes is not down. Pure.
 func waits(r *api.RootRotation, mayCome bool, leads, now time.Time) bool {
 	deadline := time.Unix(0, r.GetDeadlineNs())
 	return r.GetOnDeadline() == api.OnDeadline_ON_DEADLINE_WAIT || now.Before(deadline) || mayCome && min(now.Sub(deadline), now.Sub(leads)) < rotationGrace
 }
 
-// expel removes the nodes in the name of the operator who asked for the rotation. A node stays if it was given a leaf under the new root, and a manager if the majority needs it.
+// expel removes the late nodes in the name of the operator who requested the rotation. It spares a
+// node that has been issued a leaf under the new root, and a manager that the majority needs.
 func (m *Manager) expel(ctx context.Context, r *api.RootRotation, late []*api.Node) error {
 	operator := m.control.As(&api.Actor{Kind: r.ActorKind, Name: r.ActorName, Via: m.cfg.NodeID})
 	for _, n := range late {
-		v := m.store.View() // a removal can take long
+		v := m.store.View() // Get a new view, because the last removal may have taken long.
 		if v.Cluster().GetRootRotation().GetGeneration() != r.Generation {
 			return nil
 		}
-		if n = v.Node(n.Id); n == nil || n.LeafGeneration >= r.Generation { // it may be in the middle of its second renewal under this root
+		// A node may count as late only because it is in the middle of its second renewal under the
+		// new root.
+		if n = v.Node(n.Id); n == nil || n.LeafGeneration >= r.Generation {
 			continue
 		}
 		_, err := operator.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: n.Id, Force: true})

@@ -14,7 +14,8 @@ import (
 	"warden/join"
 )
 
-// TestRulesRise: a cluster of the first release gets the newer rules, and from then on no manager that does not know them.
+// TestRulesRise: a cluster of the first release gets the newer rules, and from then on no manager
+// that does not know them.
 func TestRulesRise(t *testing.T) {
 	c := newCluster(t, func(r *api.Cluster) { r.ApplyVersion = 1 })
 	m := c.first.m

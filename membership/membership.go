@@ -1,11 +1,15 @@
-// Package membership lets raft's configuration follow the records of nodes, and knows what the loss of a manager costs.
+// Package membership keeps raft's configuration in line with the records of nodes, and checks
+// whether the removal of a manager would lose the quorum.
 //
-// A manager is added as a non-voter after its first session, and gets its vote when it has caught up. A manager that was demoted or removed is
-// removed from raft, and its record becomes a worker's. The package also raises the apply version to the newest one that every manager supports.
+// A manager is added as a non-voter after its first session, and becomes a voter when it has caught
+// up. A demoted or removed manager is taken out of raft, and a demoted one is then recorded as a
+// worker. The package also raises the apply version to the newest one that every manager supports.
 //
-// It leaves to others who becomes or stops being a manager (control), and what is known of managers at the moment (liveness).
+// Package control decides who becomes or stops being a manager. Package liveness tracks the current
+// state of the managers.
 //
-// What must always hold: a new leader continues from the records alone. No manager gets a vote if that would cost the quorum.
+// Invariants: a new leader can continue from the records alone. No manager becomes a voter if that
+// would lose the quorum.
 package membership
 
 import (
@@ -21,33 +25,34 @@ import (
 	"warden/store"
 )
 
-// Reports is what the leader knows of managers in memory.
+// Reports gives access to the managers' reports, which the leader keeps in memory.
 type Reports interface {
-	Reported(id string) (liveness.Report, bool) // the last one
-	Forget(id string)                           // drops it
-	Describe(*api.NodeState)                    // adds what is known of a node
+	Reported(id string) (liveness.Report, bool) // returns a manager's last report
+	Forget(id string)                           // drops a manager's last report
+	Describe(*api.NodeState)                    // adds the leader's knowledge of a node
 }
 
-// Config is what Members need of their manager. All fields are required.
+// Config holds the dependencies of Members. All fields are required.
 type Config struct {
 	NodeID  string
 	Store   *store.Store
 	Reports Reports
-	Near    func(id string) bool // whether a manager's clock is known to agree with this one's
-	Removed func()               // called when a node was taken out of raft: ends what is open to it
+	Near    func(id string) bool // reports whether a manager's clock agrees with this manager's
+	// Removed is called after a node is removed from raft, to close the connections to that node.
+	Removed func()
 	Logger  *slog.Logger
 }
 
-// Members are the managers as members of raft. Safe for concurrent use.
+// Members manages the membership of the managers in raft. Safe for concurrent use.
 type Members struct {
 	cfg Config
-	due chan struct{} // asks for a look now
+	due chan struct{} // signals Run to check at once
 }
 
-// New returns the members of a store's raft.
+// New returns the Members for the raft cluster of cfg.Store.
 func New(cfg Config) *Members { return &Members{cfg: cfg, due: make(chan struct{}, 1)} }
 
-// Ask has Run look soon. It does not wait.
+// Ask makes Run check the membership soon. It does not block.
 func (m *Members) Ask() {
 	select {
 	case m.due <- struct{}{}:
@@ -55,8 +60,9 @@ func (m *Members) Ask() {
 	}
 }
 
-// Run follows the records until ctx ends: non-voter, then voter once it has applied the commit index; out, then the role, for a demoted one. On
-// the leader only.
+// Run keeps raft's configuration in line with the records until ctx ends. A new manager becomes a
+// non-voter, and then a voter once it has caught up. A demoted manager is removed from raft, and
+// then its role is changed. Call Run only on the leader.
 func (m *Members) Run(ctx context.Context) {
 	tick := time.NewTicker(2 * warden.ReportPeriod)
 	defer tick.Stop()
@@ -73,7 +79,7 @@ func (m *Members) Run(ctx context.Context) {
 	}
 }
 
-// follow takes every step that is due now.
+// follow makes all changes of membership that are currently possible.
 func (m *Members) follow(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -90,7 +96,7 @@ func (m *Members) follow(ctx context.Context) error {
 			continue
 		}
 		if n == nil && v.Tombstone(member.ID) == nil {
-			continue // no record yet: a bootstrap in progress
+			continue // The node has no record yet, because the bootstrap is in progress.
 		}
 		if member.ID == m.cfg.NodeID {
 			m.cfg.Logger.Info("handing leadership over: this node was demoted or removed")
@@ -105,15 +111,18 @@ func (m *Members) follow(ctx context.Context) error {
 	for _, n := range v.Managers() {
 		member, is := in[n.Id]
 		switch {
-		case !is && !n.WasManager: // it has joined, but has not had a session yet: until then its join can be taken back
+		// The manager has joined, but has not had a session yet. Until then it can withdraw its
+		// join.
+		case !is && !n.WasManager:
 		case n.EffectiveRole() == api.Role_ROLE_MANAGER && !is:
-			m.cfg.Reports.Forget(n.Id) // a report from an earlier time as a manager proves nothing
+			m.cfg.Reports.Forget(n.Id) // A report from before an earlier demotion proves nothing.
 			if err := m.cfg.Store.AddNonvoter(ctx, n.Id); err != nil {
 				return warden.Wrap("adding "+n.Id+" to raft", err)
 			}
 			m.cfg.Logger.Info("added a manager to raft", "node_id", n.Id, "voter", false)
 		case n.EffectiveRole() == api.Role_ROLE_MANAGER && !member.Voter:
-			// A voter that can't answer, or has another time, would count against the quorum: it must have caught up, and just now.
+			// A voter that cannot answer or has a wrong clock would count against the quorum. So
+			// the manager's clock must agree, and a recent report must show that it has caught up.
 			if !m.cfg.Near(n.Id) {
 				continue
 			}
@@ -135,7 +144,8 @@ func (m *Members) follow(ctx context.Context) error {
 	return m.raiseRules(ctx)
 }
 
-// Expel takes every evicted node out of raft's configuration: from then on the leader sends it no entry.
+// Expel removes every evicted node from raft's configuration, so that the leader sends these nodes
+// no further entries.
 func (m *Members) Expel(ctx context.Context) error {
 	members, err := m.cfg.Store.Configuration()
 	if err != nil {
@@ -162,13 +172,16 @@ func (m *Members) remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// promotionLag is how many entries a non-voter may be behind the commit index when it becomes a voter: what a busy cluster
-// commits between two reports.
+// promotionLag is how many entries a non-voter may be behind the commit index when it becomes a
+// voter. A busy cluster commits about this many entries between two reports.
 const promotionLag = 1000
 
-// CanRemoveManager refuses a step that would lose quorum, with the arithmetic. Only managers that report after the call
-// began count as reachable: one that died a second ago looks alive until its next report is missed. So it takes up to a
-// second, or LeasePush before it refuses. Errors: CodeNoQuorum.
+// CanRemoveManager returns CodeNoQuorum if the remaining managers would have no quorum without the
+// manager id. The error states the numbers.
+//
+// Only managers that report after the call began count as reachable, because a manager that has
+// just died looks alive until it misses a report. The call therefore takes up to a second if it
+// succeeds, and LeasePush if it refuses.
 func (m *Members) CanRemoveManager(id string) error {
 	members, err := m.cfg.Store.Configuration()
 	if err != nil {
@@ -181,7 +194,8 @@ func (m *Members) CanRemoveManager(id string) error {
 		switch {
 		case member.ID == id:
 			isVoter = member.Voter
-		case view.Node(member.ID).EffectiveRole() != api.Role_ROLE_MANAGER: // on its way out
+		// This member is about to be removed, so it does not count.
+		case view.Node(member.ID).EffectiveRole() != api.Role_ROLE_MANAGER:
 		case member.Voter:
 			voters = append(voters, member.ID)
 		}
@@ -207,7 +221,8 @@ func (m *Members) CanRemoveManager(id string) error {
 	}
 }
 
-// quorumWithout refuses where the voters that would remain without a manager, less the silent among them, are no majority.
+// quorumWithout returns CodeNoQuorum unless a majority of voters is reachable. voters are the
+// voters that would remain without the manager id, and silent are the unreachable ones among them.
 // Pure.
 func quorumWithout(id string, voters, silent []string) error {
 	op := "removing manager " + id
@@ -223,11 +238,13 @@ func quorumWithout(id string, voters, silent []string) error {
 	return nil
 }
 
-// StepDown hands leadership over, so that a call about this manager itself can run on another leader.
+// StepDown hands leadership over, so that a call about this manager itself can run on another
+// leader.
 func (m *Members) StepDown(ctx context.Context) error { return m.cfg.Store.TransferLeadership(ctx) }
 
-// AwaitManagers waits until every manager has acknowledged the index, or its lease is over, and returns the hostnames of
-// those that were silent. On the leader only.
+// AwaitManagers waits until every manager has reported that it has applied index, but at most for
+// LeaseHold, after which a silent manager has lost its lease. It returns the host names of the
+// silent managers. Call it only on the leader.
 func (m *Members) AwaitManagers(ctx context.Context, index uint64) (silent []string) {
 	ctx, cancel := context.WithTimeout(ctx, warden.LeaseHold)
 	defer cancel()
@@ -260,7 +277,8 @@ func (m *Members) AwaitManagers(ctx context.Context, index uint64) (silent []str
 	return silent
 }
 
-// NodeStates returns what this manager knows in memory of nodes: all of it only on the leader.
+// NodeStates returns this manager's in-memory knowledge of the given nodes. The result is complete
+// only on the leader.
 func (m *Members) NodeStates(ids []string) []*api.NodeState {
 	members, _ := m.cfg.Store.Configuration()
 	v, leader, leads := m.cfg.Store.View(), m.cfg.Store.Leader(), m.cfg.Store.IsLeader()

@@ -10,8 +10,9 @@ import (
 	"warden/store"
 )
 
-// commonRules returns the newest apply version that every manager knows, and says so in a report of the last seconds: one that is down may come
-// back as it was. 0: not all have reported. Pure.
+// commonRules returns the newest apply version that every manager supports. It returns 0 unless all
+// managers have reported within LeasePush, because a manager that is down may come back with an old
+// version. Pure.
 func commonRules(managers []*api.Node, reported func(id string) (liveness.Report, bool), now time.Time) uint32 {
 	known := uint32(warden.ApplyVersion)
 	for _, n := range managers {
@@ -24,12 +25,14 @@ func commonRules(managers []*api.Node, reported func(id string) (liveness.Report
 	return known
 }
 
-// CommonVersion returns the newest apply version that every manager knows. On the leader.
+// CommonVersion returns the newest apply version that every manager supports, or 0 if that is
+// unknown. Call it only on the leader.
 func (m *Members) CommonVersion() uint32 {
 	return commonRules(m.cfg.Store.View().Managers(), m.cfg.Reports.Reported, time.Now())
 }
 
-// raiseRules puts newer rules of the replicated state in force once every manager knows them. On the leader.
+// raiseRules raises the cluster's apply version once every manager supports a newer one. It runs
+// only on the leader.
 func (m *Members) raiseRules(ctx context.Context) error {
 	v := m.cfg.Store.View()
 	known := commonRules(v.Managers(), m.cfg.Reports.Reported, time.Now())
@@ -39,7 +42,8 @@ func (m *Members) raiseRules(ctx context.Context) error {
 	next := api.Clone(v.Cluster())
 	next.ApplyVersion = known
 	_, err := m.cfg.Store.Propose(ctx, m.command(store.Put(next, v.Cluster().Meta.Version)))
-	if warden.CodeOf(err) == warden.CodeConflict { // somebody else changed the record: the next round tries again
+	// The cluster's record was changed concurrently. The next round tries again.
+	if warden.CodeOf(err) == warden.CodeConflict {
 		return nil
 	}
 	if err != nil {

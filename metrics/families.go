@@ -11,12 +11,12 @@ const (
 	counter = prometheus.CounterValue
 )
 
-// families are all metrics of our own. docs/metrics.md has a row for each.
+// families lists all of Warden's own metrics. docs/metrics.md has a row for each.
 var families = []family{
 	{name: "warden_build_info", help: "Version of the daemon, always 1.", kind: gauge, labels: []string{"version"},
 		read: func(f *api.Facts, set func(float64, ...string)) { set(1, f.GetVersion()) }},
 
-	// The daemon, in every state.
+	// Metrics of the daemon, available in every state.
 	{name: "warden_node_state", help: "State of the daemon: 1 for the current state, 0 for the others.", kind: gauge, labels: []string{"state"},
 		read: func(f *api.Facts, set func(float64, ...string)) { oneOf(nodeStates, f.GetNode().GetState(), set) }},
 	{name: "warden_node_manager", help: "Whether this node has the key and leaf of a manager.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.Role == "manager") })},
@@ -57,7 +57,7 @@ var families = []family{
 	{name: "warden_network_connects", help: "Whether this node can connect tasks to networks.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.Connects) })},
 	{name: "warden_network_trouble", help: "Whether something is wrong with this node's network; `wardenctl network check` says what.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.NetworkTrouble) })},
 
-	// What a manager does.
+	// Metrics of a manager.
 	{name: "warden_manager_ready", help: "Whether this manager has caught up with a leader since it started. Until then it accepts only raft connections.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return truth(m.Ready) })},
 	{name: "warden_manager_lease", help: "Whether this manager has heard from the leader recently enough to send orders to nodes.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return truth(m.Lease) })},
 	{name: "warden_manager_sessions", help: "Sessions of nodes with this manager.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.Sessions) })},
@@ -102,7 +102,7 @@ var families = []family{
 	{name: "warden_raft_append_seconds", help: "Duration of a write of entries to this manager's log, including the sync to disk.", histogram: func(f *api.Facts) *api.Histogram { return f.GetManager().GetRaft().GetAppend() }},
 	{name: "warden_raft_commit_seconds", help: "Time from a proposal on this manager to its result.", histogram: func(f *api.Facts) *api.Histogram { return f.GetManager().GetRaft().GetCommit() }},
 
-	// The cluster, by this manager's replica.
+	// Metrics of the cluster, according to this manager's replica.
 	{name: "warden_cluster_root_not_after_timestamp_seconds", help: "End of the validity of the root certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetRootNotAfterNs() })},
 	{name: "warden_cluster_issuing_not_after_timestamp_seconds", help: "End of the validity of the issuing CA's certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetIssuingNotAfterNs() })},
 	{name: "warden_cluster_generation", help: "Generation of each thing that is rotated: issuing CA, keyset, lock (autolock and unlock key) and DEKs.", kind: gauge, labels: []string{"of"},
@@ -156,7 +156,7 @@ var families = []family{
 			}
 		}},
 
-	// What only the leader knows.
+	// Metrics that only the leader has.
 	{name: "warden_leader_sessions", help: "Nodes that have a session with a manager and answered recently.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.Sessions) })},
 	{name: "warden_leader_nodes", help: "Nodes, by liveness.", kind: gauge, labels: []string{"liveness"},
 		read: func(f *api.Facts, set func(float64, ...string)) {
@@ -216,7 +216,8 @@ func leader(value func(*api.LeaderFacts) float64) reader {
 	return part((*api.Facts).GetLeader, value)
 }
 
-// part reads one value of a part of the facts, where it is there.
+// part returns a reader for one value in a part of the facts. If that part is nil, the metric has
+// no series.
 func part[T any](of func(*api.Facts) *T, value func(*T) float64) reader {
 	return func(f *api.Facts, set func(float64, ...string)) {
 		if p := of(f); p != nil {
@@ -225,7 +226,8 @@ func part[T any](of func(*api.Facts) *T, value func(*T) float64) reader {
 	}
 }
 
-// at reads a time, where there is one.
+// at returns a reader for a timestamp, in seconds. If the timestamp is zero, the metric has no
+// series.
 func at(ns func(*api.Facts) int64) reader {
 	return func(f *api.Facts, set func(float64, ...string)) {
 		if t := ns(f); t != 0 {
@@ -234,7 +236,8 @@ func at(ns func(*api.Facts) int64) reader {
 	}
 }
 
-// oneOf sets each word to 0 but the present one, which is 1 also where it is not among them.
+// oneOf emits one series for each word, with 1 for present and 0 for the others. If present is not
+// among the words, it gets an additional series.
 func oneOf(words []string, present string, set func(float64, ...string)) {
 	known := false
 	for _, w := range words {

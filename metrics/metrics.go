@@ -1,11 +1,14 @@
-// Package metrics shows the facts of a daemon to Prometheus: one page over HTTP, made anew for each scrape.
+// Package metrics serves the facts of a daemon to Prometheus, as one HTTP page that is generated
+// for each scrape.
 //
-// It counts nothing itself: what it shows is api.Facts, which is also what `wardenctl status --json` prints, so that the two
-// cannot differ. It has a registry of its own, so that no library adds to the page, and serves nothing but GET /metrics: no
-// profiles, no variables. There is neither TLS nor authentication: the address is loopback unless another host is named.
+// The package counts nothing itself. It shows api.Facts, which `wardenctl status --json` prints
+// too, so the two cannot differ. It uses its own registry, so that no library can add to the page.
+// It serves only GET /metrics, and neither pprof nor expvar. There is no TLS or authentication, so
+// the default address is loopback.
 //
-// Invariants: no label has a value that grows with use: no IDs of tasks, no names of secrets or services, no addresses of peers.
-// Nothing in the facts is secret, and nothing else is shown. What it reads of the network is bounded in size, time and number.
+// Invariants: the set of label values does not grow with use, so no label holds a task ID, the name
+// of a secret or service, or the address of a peer. Only the facts are shown, and they contain
+// nothing secret. Requests are bounded in size, time and number.
 package metrics
 
 import (
@@ -16,16 +19,18 @@ import (
 	"warden/api"
 )
 
-// family is one metric: its name, what it says, its labels, and where its values are in the facts.
+// family describes one metric: its name, help text and labels, and how to read its values from the
+// facts.
 type family struct {
 	name, help string
-	kind       prometheus.ValueType // 0: a histogram
+	kind       prometheus.ValueType // 0 for a histogram
 	labels     []string
 	read       func(f *api.Facts, set func(value float64, labels ...string))
 	histogram  func(f *api.Facts) *api.Histogram
 }
 
-// words that a state metric has one series for each of, so that an alert sees 0 and not nothing.
+// These are the values of the state metrics. Each value always has a series, so that an alert rule
+// sees 0 instead of a missing series.
 var (
 	nodeStates = []string{"uninitialized", "locked", "running", "evicted"}
 	lockStates = []string{"locked", "old-key", "resealing", "unlocked"}
@@ -34,7 +39,7 @@ var (
 // labelMax bounds the value of a label, in bytes.
 const labelMax = 128
 
-// Collector is a prometheus.Collector of the facts that a function gives.
+// Collector is a prometheus.Collector for the facts that a function returns.
 type Collector struct {
 	facts func() *api.Facts
 	descs []*prometheus.Desc // in the order of families
@@ -42,7 +47,8 @@ type Collector struct {
 
 var _ prometheus.Collector = (*Collector)(nil)
 
-// NewCollector returns a collector that asks facts once per scrape. facts must be safe for concurrent use.
+// NewCollector returns a collector that calls facts once per scrape. facts must be safe for
+// concurrent use.
 func NewCollector(facts func() *api.Facts) *Collector {
 	c := &Collector{facts: facts}
 	for _, f := range families {
@@ -58,7 +64,8 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector. A part of the facts that is absent, as the leader's on a follower, has no series.
+// Collect implements prometheus.Collector. An absent part of the facts, such as the leader's part
+// on a follower, produces no series.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	facts := c.facts()
 	for i, f := range families {
@@ -82,7 +89,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// label makes s fit for a label's value.
+// label truncates s to labelMax bytes and removes invalid UTF-8.
 func label(s string) string { return strings.ToValidUTF8(s[:min(len(s), labelMax)], "") }
 
 func histogram(desc *prometheus.Desc, h *api.Histogram) prometheus.Metric {

@@ -86,7 +86,8 @@ func gather(t testing.TB, f *api.Facts) string {
 	return b.String()
 }
 
-// Names, help, types and labels are relied on: a change of the golden file is a change that users see.
+// Names, help, types and labels are relied on: a change of the golden file is a change that users
+// see.
 func TestGolden(t *testing.T) {
 	got := gather(t, full())
 	const path = "testdata/metrics.txt"

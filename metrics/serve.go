@@ -12,12 +12,13 @@ import (
 	"warden/internal/plainhttp"
 )
 
-// Purpose is what the endpoint is for.
+// Purpose describes the metrics endpoint to package plainhttp.
 var Purpose = plainhttp.Purpose{Name: "metrics", Flag: "--metrics", Shows: "versions, IDs of managers, and the state of nodes, tasks and certificates"}
 
-const scrapesMax = 4 // under way at once; the next is refused
+const scrapesMax = 4 // concurrent scrapes; further ones are refused
 
-// Handler answers GET /metrics with the facts and those of Go's runtime and of the process, and refuses all else.
+// Handler answers GET /metrics with the facts and the metrics of the Go runtime and the process. It
+// refuses all other requests.
 func Handler(facts func() *api.Facts, logger *slog.Logger) http.Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(NewCollector(facts), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -28,7 +29,7 @@ func Handler(facts func() *api.Facts, logger *slog.Logger) http.Handler {
 	return mux
 }
 
-// failures logs what could not be collected.
+// failures logs errors that occur while metrics are collected.
 type failures struct{ logger *slog.Logger }
 
 // Println implements promhttp.Logger.

@@ -7,19 +7,22 @@ import (
 	"warden/api"
 )
 
-// Batch gathers the sets of one stream until they are complete, so that nobody acts on half of a scope. The zero value is empty.
+// Batch collects the sets of one stream until the final set of an update arrives, so that the
+// receiver never acts on half of a scope. The zero value is empty.
 type Batch struct {
 	sets []*api.NetworkSet
 	size int
 }
 
-// Bounds of a batch: it may remove all entries and put as many, in sets of about 1 MiB and one more for each scope.
+// These are the upper bounds of a batch. The largest valid batch removes all entries and adds as
+// many new ones. It needs one set for each MiB, plus one set for each scope.
 const (
 	batchBytesMax = 2 * sizeMax
 	batchSetsMax  = scopesMax + 1<<10
 )
 
-// Add returns nothing while more sets follow, and then all of them. Errors: CodeTooLarge.
+// Add adds a set to the batch. For the final set, which has an index, Add returns all collected
+// sets and empties the batch. For any other set it returns nil. Errors: CodeTooLarge.
 func (b *Batch) Add(set *api.NetworkSet) ([]*api.NetworkSet, error) {
 	sets := append(b.sets, set)
 	if set.GetIndex() != 0 {
@@ -28,7 +31,7 @@ func (b *Batch) Add(set *api.NetworkSet) ([]*api.NetworkSet, error) {
 	}
 	size := b.size + proto.Size(set)
 	if size > batchBytesMax || len(sets) > batchSetsMax {
-		return nil, warden.Errorf(warden.CodeTooLarge, "taking a network set", "%d sets with %d bytes belong together; the limit is %d with %d", len(sets), size, batchSetsMax, batchBytesMax)
+		return nil, warden.Errorf(warden.CodeTooLarge, "applying a network update", "the update has %d sets with %d bytes; the limit is %d sets with %d bytes", len(sets), size, batchSetsMax, batchBytesMax)
 	}
 	b.sets, b.size = sets, size
 	return nil, nil

@@ -1,10 +1,14 @@
-// Package network holds what a node knows about the network: State, which is built from the sets that managers send. The package does no I/O.
+// Package network holds a node's copy of the cluster's network state. A State is built from the
+// updates (api.NetworkSet, "sets") that managers send. It is divided into scopes: one table for
+// each network, one for the node's peers, and one for published ports. The package does no I/O.
 //
-// On managers, network/feed makes these sets from the replicated state. On nodes, the network process (network/plane) makes the host's network
-// match State. It uses network/rules for addresses, routes and the packet filter, network/tunnel for encryption between nodes, network/names for DNS, and
-// network/ready to find out when a task is ready.
+// On managers, network/feed computes the sets from the replicated state. On nodes, the network
+// process (network/plane) makes the host's network match the State. It uses network/rules for
+// addresses, routes and the packet filter, network/tunnel for encryption between nodes,
+// network/names for DNS, and network/ready to find out when a task is ready.
 //
-// What must always hold: tasks reach each other only as the newest State allows. Without managers, the last State stays in force.
+// Invariant: tasks reach each other only as the newest State allows. While no manager is reachable,
+// the last State stays in force.
 package network
 
 import (
@@ -16,62 +20,72 @@ import (
 	"warden/api"
 )
 
-// Scopes beside networks, whose scope is their ID.
+// These are the ID prefixes of the scopes that are not networks. The scope of a network has the
+// network's ID.
 const (
 	peersScope = "peers/"
 	portsScope = "ports/"
 )
 
-// PeersScope returns the scope with the nodes that nodes of the zone may exchange packets with.
+// PeersScope returns the ID of the scope that lists the peers of a zone. Peers are the nodes with
+// which the zone's nodes may exchange packets.
 func PeersScope(zone string) string { return peersScope + zone }
 
-// PortsScope returns the scope with the published ports for the nodes of the zone: the ports that these nodes answer, and the ports of services whose
-// tasks they may run.
+// PortsScope returns the ID of the scope that lists the published ports for a zone. The scope holds
+// the ports on which the zone's nodes answer, and the ports of services whose tasks may run in the
+// zone.
 func PortsScope(zone string) string { return portsScope + zone }
 
-// Scope is a node's copy of one scope. Its messages must not be changed.
+// Scope is a node's copy of one table of the network state. Callers must not modify its messages.
 type Scope struct {
-	Index    uint64                          // it has all changes up to this raft index; 0: it has not come whole yet
-	Network  *api.Network                    // of a network, else nil
+	// Index is the raft index up to which the scope has all changes. It is 0 until the scope has
+	// arrived completely.
+	Index    uint64
+	Network  *api.Network                    // nil unless the scope is a network
 	Peers    map[string]*api.NetworkPeer     // by node ID
 	Services map[string]*api.ServiceEndpoint // by ID
 	Tasks    map[string]*api.TaskEndpoint    // by ID
 
-	size int // bytes of the messages as encoded
+	size int // encoded size of the messages, in bytes
 }
 
-// State is what a node knows about the network. The zero value is empty. Not safe for concurrent use.
+// State is what a node knows about the network. The zero value is empty. Not safe for concurrent
+// use.
 type State struct {
-	Index    uint64 // all up to this raft index is in it
+	Index    uint64 // the state includes all changes up to this raft index
 	Settings *api.NetworkSettings
 	Scopes   map[string]*Scope
 
-	size int // of all scopes
+	size int // encoded size of all scopes, in bytes
 }
 
-// Entry names an entry of a scope that was added, changed or removed.
+// Entry identifies a peer, service or task of a scope that was added, changed or removed.
 type Entry struct{ Scope, ID string }
 
-// Delta names what a set changed. It may name entries that are the same as before.
+// Delta lists the parts of a State that a set changed. It may also list unchanged entries.
 type Delta struct {
 	Settings bool
-	Networks []string // scopes that came or went, or whose network record changed
+	Networks []string // IDs of scopes that were added or removed, or whose network record changed
 	Peers    []Entry
 	Services []Entry
 	Tasks    []Entry
 }
 
-// Bounds of a copy, whatever a manager sends.
+// These limits bound the size of a State, whatever a manager sends.
 const (
-	scopesMax = warden.NetworksMax + 4 // all networks, peers and ports of the node's zone, and of the one that it was in before
-	sizeMax   = 64 << 20               // bytes of all messages as encoded: some 800,000 tasks
+	// scopesMax allows for all networks, plus the peers and ports of the node's current zone and of
+	// its previous zone.
+	scopesMax = warden.NetworksMax + 4
+	// sizeMax is the encoded size of all messages, in bytes. It is enough for about 800,000 tasks.
+	sizeMax = 64 << 20
 )
 
-// Take merges a set into s. On an error nothing is changed. Errors: CodeInvalid, CodeTooLarge.
+// Take merges a set into s. If it returns an error, s is unchanged. Errors: CodeInvalid,
+// CodeTooLarge.
 func (s *State) Take(set *api.NetworkSet) (Delta, error) {
 	var d Delta
 	if err := s.check(set); err != nil {
-		return d, warden.Wrap("taking a network set", err)
+		return d, warden.Wrap("applying a network update", err)
 	}
 	if s.Scopes == nil {
 		s.Scopes = map[string]*Scope{}
@@ -82,7 +96,9 @@ func (s *State) Take(set *api.NetworkSet) (Delta, error) {
 	for _, in := range set.GetScopes() {
 		s.take(in, &d)
 	}
-	if set.GetIndex() != 0 { // the last of what the node lacked. Another manager may have less than the one before
+	// Only the final set of an update has an index. The index can decrease after a change of
+	// manager.
+	if set.GetIndex() != 0 {
 		s.Index = set.GetIndex()
 		for _, scope := range s.Scopes {
 			if scope.Index != 0 {
@@ -154,7 +170,8 @@ func (s *State) take(in *api.NetworkScope, d *Delta) {
 	d.Tasks = append(d.Tasks, merge(id, &scope.size, scope.Tasks, in.GetRemoveTasks(), in.GetPutTasks(), (*api.TaskEndpoint).GetTaskId)...)
 }
 
-// merge removes and puts entries, and names them.
+// merge deletes the IDs in remove from the map, stores the entries in put, and adjusts *size. It
+// returns the affected entries.
 func merge[T proto.Message](scope string, size *int, into map[string]T, remove []string, put []T, id func(T) string) (changed []Entry) {
 	for _, k := range remove {
 		*size -= proto.Size(into[k])
@@ -169,7 +186,8 @@ func merge[T proto.Message](scope string, size *int, into map[string]T, remove [
 	return changed
 }
 
-// Have returns the index up to which each scope is complete, for managers; 0 if a scope is not complete yet.
+// Have returns the raft index up to which each scope is complete, or 0 for an incomplete scope. The
+// node reports these indexes to its manager.
 func (s *State) Have() map[string]uint64 {
 	have := make(map[string]uint64, len(s.Scopes))
 	for id, scope := range s.Scopes {
@@ -178,7 +196,7 @@ func (s *State) Have() map[string]uint64 {
 	return have
 }
 
-// Everything returns a delta that names all there is.
+// Everything returns a Delta that lists the settings and every entry of s.
 func (s *State) Everything() Delta {
 	d := Delta{Settings: true}
 	for id, scope := range s.Scopes {
@@ -196,10 +214,10 @@ func (s *State) Everything() Delta {
 	return d
 }
 
-// Peers returns the scope of peers; an empty one where there is none.
+// Peers returns the scope of the node's peers, or an empty scope if s has none.
 func (s *State) Peers() *Scope { return s.scope(PeersScope(s.Settings.GetZone())) }
 
-// Ports returns the scope of published ports; an empty one where there is none.
+// Ports returns the scope of published ports, or an empty scope if s has none.
 func (s *State) Ports() *Scope { return s.scope(PortsScope(s.Settings.GetZone())) }
 
 func (s *State) scope(id string) *Scope {
@@ -209,7 +227,7 @@ func (s *State) scope(id string) *Scope {
 	return &Scope{}
 }
 
-// check refuses what no manager sends, and what would make the copy grow without end.
+// check rejects a set that has an invalid scope ID, or that would make s exceed its size limits.
 func (s *State) check(set *api.NetworkSet) error {
 	size, scopes := s.size+proto.Size(set), len(s.Scopes)
 	for _, in := range set.GetScopes() {
@@ -224,7 +242,7 @@ func (s *State) check(set *api.NetworkSet) error {
 		}
 	}
 	if scopes > scopesMax || size > sizeMax {
-		return warden.Errorf(warden.CodeTooLarge, "", "%d scopes with %d bytes; the limit is %d with %d", scopes, size, scopesMax, sizeMax)
+		return warden.Errorf(warden.CodeTooLarge, "", "the state would have %d scopes with %d bytes; the limit is %d scopes with %d bytes", scopes, size, scopesMax, sizeMax)
 	}
 	for _, in := range set.GetScopes() {
 		if id := in.GetId(); !warden.ValidID(id) && !strings.HasPrefix(id, peersScope) && !strings.HasPrefix(id, portsScope) {

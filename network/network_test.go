@@ -28,7 +28,8 @@ func tasks(ids ...string) (all []*api.TaskEndpoint) {
 	return all
 }
 
-// TestState goes through what sets do to a copy: it is complete when the last part has come, and never claims more.
+// TestState applies a series of sets to a State. A scope must count as complete only after its last
+// part has arrived, and must never report a newer index than it has.
 func TestState(t *testing.T) {
 	var s network.State
 	id := warden.NewID()
@@ -44,11 +45,11 @@ func TestState(t *testing.T) {
 	take(t, &s, &api.NetworkSet{Index: 7, Scopes: []*api.NetworkScope{{Id: id, Index: 7, PutTasks: tasks("b")}}})
 	has(7, true, "a", "b")
 	take(t, &s, &api.NetworkSet{Index: 9})
-	has(9, true, "a", "b") // nothing had changed
+	has(9, true, "a", "b") // the index advances although nothing changed
 	take(t, &s, &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: id, RemoveTasks: []string{"a", "none"}}}})
-	has(9, true, "b") // more follows
+	has(9, true, "b") // the index stays, because more sets follow
 	d := take(t, &s, &api.NetworkSet{Index: 6, Scopes: []*api.NetworkScope{{Id: id, Index: 6, Whole: true, PutTasks: tasks("c")}}})
-	has(6, false, "c") // of a manager that is behind
+	has(6, false, "c") // the set came from a manager that lags behind
 	if len(d.Tasks) != 2 || s.Scopes[id].Network == nil {
 		t.Errorf("a whole scope changed %v, and its network is %v; want what went and what came", d.Tasks, s.Scopes[id].Network)
 	}
@@ -58,7 +59,8 @@ func TestState(t *testing.T) {
 	}
 }
 
-// TestHostileSets: a copy does not grow without end, whatever a manager sends, and a refused set changes nothing.
+// TestHostileSets checks that a State stays within its limits whatever a manager sends, and that a
+// rejected set changes nothing.
 func TestHostileSets(t *testing.T) {
 	var s network.State
 	if _, err := s.Take(&api.NetworkSet{Scopes: []*api.NetworkScope{{Id: "other"}}}); warden.CodeOf(err) != warden.CodeInvalid {
@@ -90,7 +92,8 @@ func TestHostileSets(t *testing.T) {
 	if got := len(s.Scopes[id].Services); n > 64 || got != n {
 		t.Errorf("the copy took %d MiB, and has %d services", n, got)
 	}
-	take(t, &s, &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: id, Whole: true, PutTasks: tasks("a")}}}) // in the place of all that
+	// A full state still accepts a whole scope that replaces the large one.
+	take(t, &s, &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: id, Whole: true, PutTasks: tasks("a")}}})
 	if len(s.Scopes[id].Services) != 0 {
 		t.Error("a whole scope left what was there")
 	}

@@ -9,19 +9,24 @@ import (
 	"warden/api"
 )
 
-// Sum is a checksum of the entries of a scope, in any order. It tells a manager which copy a node has. A raft index alone does not: managers take changes
-// in different batches, and a restored backup uses indexes again. Versions that encode an entry differently only cost a node a whole scope.
-// It is linear, so it does not resist somebody who chooses many entries.
+// Sum is an order-independent checksum of the entries of a scope. It tells a manager which version
+// of the scope a node has. A raft index is not enough for that, because managers apply changes in
+// different batches, and a restored backup reuses indexes.
+//
+// If two releases encode an entry differently, the node merely receives the whole scope again. The
+// checksum is linear, so an attacker who controls many entries can forge a collision.
 type Sum [16]byte
 
-// Toggle adds an entry to the sum, or takes it out again.
+// Toggle adds an entry to the sum. Toggling the same entry again removes it.
 func (s *Sum) Toggle(entry proto.Message) {
-	b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(entry) // fails for text that is not UTF-8, which neither the store nor a set has
+	// Marshal fails only for invalid UTF-8, which neither the store nor a set can contain.
+	b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(entry)
 	hash := sha256.Sum256(b)
 	subtle.XORBytes(s[:], s[:], hash[:])
 }
 
-// Greeting returns the first acknowledgement of a stream, which tells a manager what the node has. Cost: it hashes every entry.
+// Greeting returns the first acknowledgement of a stream, which gives the manager the index and
+// checksum of each scope in s. It hashes every entry.
 func (s *State) Greeting() *api.NetworkAck {
 	ack := &api.NetworkAck{Have: s.Have(), Sums: map[string][]byte{}}
 	for id, scope := range s.Scopes {

@@ -12,8 +12,9 @@ import (
 	"warden/store/storetest"
 )
 
-// One pass over 10,000 tasks of 100 services on 1,000 nodes: every task to make, every task to place, nothing to do, and every task to
-// be replaced for a new version of its secret.
+// BenchmarkPass measures one pass over 10,000 tasks of 100 services on 1,000 nodes. Its cases
+// create all tasks, place all tasks, find nothing to do, and replace all tasks for a new version of
+// their secret.
 func BenchmarkPass(b *testing.B) {
 	token := storetest.Token(api.Role_ROLE_WORKER)
 	in := orchestrator.Input{Liveness: func(string) api.Liveness { return api.Liveness_LIVENESS_READY }, Now: 1}
@@ -68,15 +69,16 @@ func BenchmarkPass(b *testing.B) {
 	b.Run("replace", reconcile(10_000))
 }
 
-// crowd stands in for agents: what is placed runs, and what is to stop has stopped, as soon as it is committed. It counts the tasks of
-// one service that run.
+// crowd stands in for the agents of all nodes. It reports a task as running as soon as its
+// placement is committed, and as stopped as soon as it is told to stop.
 type crowd struct {
 	b testing.TB
 	s *store.Store
 	w *store.Watcher
 }
 
-// until reports for the nodes until the tasks of the service are as wanted: so many run that ok accepts, and no others hold a node.
+// until sends the nodes' reports until exactly want running tasks of the service satisfy ok, and no
+// other task of the service holds a node.
 func (c *crowd) until(service string, want int, ok func(*api.Task) bool) {
 	good, told := map[string]bool{}, map[string]api.TaskState{}
 	holds := map[string]bool{}
@@ -136,17 +138,22 @@ func (c *crowd) until(service string, want int, ok func(*api.Task) bool) {
 	}
 }
 
-// 10,000 tasks on 1,000 nodes by a running orchestrator and a store of one manager that keeps its log in memory: what the two cost without
-// disks, sessions and nodes. create: from the service's commit until all tasks run, which are two commits each; rotate: a new
-// version of a secret until all tasks were replaced by such that have it, five commits each; down and remove: to a tenth, and to
-// none. Everything is reported for the nodes in commands of 500.
+// BenchmarkCreateToPlaced measures a running orchestrator and a single in-memory store, without
+// disks, sessions or real nodes, for up to 10,000 tasks on 1,000 nodes. The nodes' reports are
+// committed in commands of 500. The phases are:
+//   - create: from the commit of the service until all tasks run, which takes two commits a task.
+//   - rotate: from a new version of a secret until all tasks are replaced, which takes five commits
+//     a task.
+//   - down: scaling the service to a tenth.
+//   - remove: removing the service.
 func BenchmarkCreateToPlaced(b *testing.B) {
 	for _, size := range []struct{ tasks, nodes int }{{1_000, 1_000}, {10_000, 100}, {10_000, 1_000}} {
 		b.Run(fmt.Sprintf("%dx%d", size.tasks, size.nodes), func(b *testing.B) { createToPlaced(b, size.tasks, size.nodes) })
 	}
 }
 
-// orchestrated returns a store in memory that has so many workers, and that an orchestrator works on until the benchmark ends.
+// orchestrated returns an in-memory store with the given number of workers. An orchestrator runs on
+// the store until the benchmark ends.
 func orchestrated(b *testing.B, nodes int, counts *orchestrator.Counts) *store.Store {
 	s := storetest.New(b)
 	populate(b, s, nodes)
@@ -159,7 +166,7 @@ func orchestrated(b *testing.B, nodes int, counts *orchestrator.Counts) *store.S
 	return s
 }
 
-// populate gives an empty store a cluster with so many workers.
+// populate creates a cluster with the given number of workers in an empty store.
 func populate(b testing.TB, s *store.Store, nodes int) {
 	token := storetest.Token(api.Role_ROLE_WORKER)
 	storetest.Propose(b, s, storetest.Genesis(warden.NewID(), warden.NewID())...)
@@ -221,8 +228,10 @@ func createToPlaced(b *testing.B, tasks, nodes int) {
 	}
 }
 
-// 10,000 tasks on 1,000 nodes are replaced 100 at a time, by a running orchestrator and a store in memory, as in BenchmarkCreateToPlaced. The first new tasks are watched
-// for no time, so that nothing waits for a clock. passes/op and entries/op are what the speed depends on: the passes of the loop, and the commands.
+// BenchmarkRoll replaces 10,000 tasks on 1,000 nodes, 100 at a time, with the same setup as
+// BenchmarkCreateToPlaced. The monitor period is one nanosecond, so the update never waits for the
+// clock. The speed depends on the number of passes of the loop and on the number of commands, which
+// are reported as passes/op and entries/op.
 func BenchmarkRoll(b *testing.B) {
 	const tasks, nodes = 10_000, 1_000
 	counts := new(orchestrator.Counts)

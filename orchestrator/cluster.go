@@ -11,47 +11,65 @@ import (
 	"warden/scheduler"
 )
 
-// cluster is what is known of nodes and secrets, for both halves of the orchestrator. Hosts are made when they are asked for.
+// cluster gives Reconcile and Schedule access to nodes, secrets and the other records. It builds
+// hosts and groups on first use and caches them.
 type cluster struct {
-	record func(nodeID string) *api.Node // nil: there is none, or it was evicted
-	ids    func() []string               // of all nodes, sorted
+	// record returns the node, or nil if the node does not exist or was evicted.
+	record func(nodeID string) *api.Node
+	ids    func() []string // returns all node IDs, sorted
 	live   func(nodeID string) api.Liveness
 	secret func(id string) *api.Secret
-	exists func(secretID string, version uint64) bool // nil: all do
+	// exists reports whether the secret has the version. If exists is nil, every version exists.
+	exists func(secretID string, version uint64) bool
 	zone   func(name string) *api.Zone
-	// service returns the service with the ID, or nil; opens reports whether tasks of the zone may be in the network.
+	// service returns the service with the ID, or nil.
 	service  func(id string) *api.Service
 	services func() []*api.Service
-	strategy api.PlacementStrategy             // of services that choose none
-	named    func(service string) bool         // whether there is a service with the name
-	opens    func(networkID, zone string) bool // nil: all do
-	// tasks returns those on the node; nil: none share one. addresses returns how many tasks of the node can have an address; nil: all can.
-	tasks     func(nodeID string) []*api.Task
-	slot      func(serviceID string, slot uint64) []*api.Task // nil: whoever asks has all tasks
-	volumes   func(name string) []*api.Volume                 // of all nodes; nil: there are none
+	// strategy is the default for services that set no placement strategy.
+	strategy api.PlacementStrategy
+	// named reports whether a service with the name exists.
+	named func(service string) bool
+	// opens reports whether tasks of the zone may join the network. If opens is nil, every network
+	// is open to every zone.
+	opens func(networkID, zone string) bool
+	// tasks returns the tasks on the node.
+	tasks func(nodeID string) []*api.Task
+	// slot returns all tasks of the slot, including past ones. It is nil if the callers already
+	// pass in all tasks.
+	slot func(serviceID string, slot uint64) []*api.Task
+	// volumes returns the volumes with the name on all nodes. It may be nil if there are no
+	// volumes.
+	volumes func(name string) []*api.Volume
+	// addresses returns how many tasks on the node can have an address. If addresses is nil, there
+	// is no limit.
 	addresses func(nodeID string) int
-	present   func() []*api.Task // of all services; it may leave out the past ones
-	version   uint32             // of the rules in force
-	hosts     map[string]*host
-	zones     map[string]*api.Zone // see zoneOf
-	groups    map[groupKey]*group
-	ports     map[string][]scheduler.Port // by service ID: see portsOf
-	company   *company                    // nil: not asked for yet
-	failures  failures                    // nil: none are known
-	slots     []slot                      // memory of slotsOf, without content between its calls
+	// present returns the tasks of all services. It may leave out past tasks.
+	present  func() []*api.Task
+	version  uint32 // the cluster's apply version
+	hosts    map[string]*host
+	zones    map[string]*api.Zone // cache of zoneOf
+	groups   map[groupKey]*group
+	ports    map[string][]scheduler.Port // cache of portsOf, by service ID
+	company  *company                    // cache of affinities; nil until first use
+	failures failures                    // recent task failures; may be nil
+	// slots is the buffer that slotsOf reuses. It is cleared after each use.
+	slots []slot
 }
 
 type host struct {
 	scheduler.Node
-	of            *api.Node // and what else it was made from
+	// of, zone and alive are the inputs that the host was built from. take compares them with the
+	// current values.
+	of            *api.Node
 	zone          *api.Zone
 	alive         api.Liveness
 	down, drained bool
-	leaves        bool // it is to move to another zone
-	unplaced      bool // it could connect tasks, and has no address itself
+	leaves        bool // the node is about to move to another zone
+	unplaced      bool // the node could connect tasks, but has no address of its own
 }
 
-// refreshes reports whether the node replaces secrets and configs in place. An older one gets new tasks instead.
+// refreshes reports whether the node can replace secrets and configs in a running task. On a node
+// with an older release, the task is replaced instead.
 func (h *host) refreshes() bool { return h.Can&scheduler.Contain != 0 }
 
 type groupKey struct {
@@ -59,11 +77,13 @@ type groupKey struct {
 	version uint64
 }
 
-// group is what the tasks of one specification ask of a node.
+// group holds the requirements that the tasks of one spec version place on a node.
 type group struct {
 	scheduler.Group
-	broken  string        // why no node fits, whatever happens to nodes
-	refused warden.Reason // why no new ones are placed; those that run stay
+	// broken, if set, says why no node can run these tasks, regardless of the state of the nodes.
+	broken string
+	// refused, if set, says why no new task is placed. Running tasks stay.
+	refused warden.Reason
 }
 
 func newCluster(in Input) *cluster {
@@ -100,7 +120,7 @@ func newCluster(in Input) *cluster {
 		exists: in.Versions, present: func() []*api.Task { return in.Tasks }, version: in.ApplyVersion}
 }
 
-// host returns the node; nil where there is none.
+// host returns the host for the node ID, or nil if there is no such node.
 func (c *cluster) host(id string) *host {
 	if h := c.hosts[id]; h != nil || id == "" {
 		return h
@@ -139,7 +159,7 @@ func (c *cluster) host(id string) *host {
 	return h
 }
 
-// zoneOf returns the zone of a node. It asks once for each.
+// zoneOf returns the zone of a node. It looks up each zone only once.
 func (c *cluster) zoneOf(h *host) *api.Zone {
 	zone, known := c.zones[h.Zone]
 	if !known {
@@ -152,7 +172,7 @@ func (c *cluster) zoneOf(h *host) *api.Zone {
 	return zone
 }
 
-// take takes over the hosts of an earlier pass that are as they were then.
+// take reuses the hosts of an earlier pass whose record, liveness and zone have not changed.
 func (c *cluster) take(hosts map[string]*host) {
 	for id, h := range hosts {
 		if c.record(id) != h.of || c.live(id) != h.alive || c.zoneOf(h) != h.zone {
@@ -162,7 +182,8 @@ func (c *cluster) take(hosts map[string]*host) {
 	c.hosts = hosts
 }
 
-// sameNode reports whether all that host and Reconcile see of a node is the same in both; nil is a node that is not there.
+// sameNode reports whether a and b agree in every field that host and Reconcile read. A nil node
+// stands for a node that does not exist.
 func sameNode(a, b *api.Node) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -176,7 +197,7 @@ func sameNode(a, b *api.Node) bool {
 		d.GetApplyVersion() == e.GetApplyVersion()
 }
 
-// connects returns the ability to connect tasks where the node has it.
+// connects returns scheduler.Connect if the node can connect tasks to networks, and 0 otherwise.
 func connects(n *api.Node) scheduler.Needs {
 	if n.Connects() {
 		return scheduler.Connect
@@ -184,7 +205,7 @@ func connects(n *api.Node) scheduler.Needs {
 	return 0
 }
 
-// trouble returns why a node cannot run images at present.
+// trouble returns why a node cannot run images at present, or "" if it reports no trouble.
 func trouble(d *api.NodeDescription) string {
 	for _, a := range d.GetAbilities() {
 		if a.GetKind() == warden.KindImage {
@@ -194,8 +215,9 @@ func trouble(d *api.NodeDescription) string {
 	return ""
 }
 
-// abilities returns what a node can do for its tasks. One that reports no list runs what its executor does, as far as that is known; one
-// that has not described itself yet runs nothing.
+// abilities returns what a node can do for its tasks. If the node reports no list of abilities,
+// they are derived from the name of its executor, and an unknown executor counts as able to do
+// everything. A node that has not described itself yet can run nothing.
 func abilities(d *api.NodeDescription) (can scheduler.Needs) {
 	const host, image = scheduler.RunHost | scheduler.LimitHostCPU | scheduler.LimitHostMemory, scheduler.RunImage | scheduler.LimitImageCPU | scheduler.LimitImageMemory | scheduler.Grant
 	switch {
@@ -220,14 +242,15 @@ func abilities(d *api.NodeDescription) (can scheduler.Needs) {
 	return can
 }
 
-// needs returns what a node must be able to do to run an image of the kind, with a limit of CPU and of memory.
+// needs returns the abilities that a node needs to run an image of the given kind. The flags cpu
+// and memory add the abilities to enforce those limits.
 func needs(kind string, cpu, memory bool) scheduler.Needs {
 	run, limitCPU, limitMemory := scheduler.RunImage, scheduler.LimitImageCPU, scheduler.LimitImageMemory
 	switch kind {
 	case warden.KindHost:
 		run, limitCPU, limitMemory = scheduler.RunHost, scheduler.LimitHostCPU, scheduler.LimitHostMemory
 	case warden.KindImage:
-	default: // of a later version
+	default: // a kind that a later release added
 		return 0
 	}
 	if cpu {
@@ -239,7 +262,9 @@ func needs(kind string, cpu, memory bool) scheduler.Needs {
 	return run
 }
 
-// group returns what the task asks of a node. What does not parse, or names a secret that is gone, fits nowhere.
+// group returns the requirements that the task places on a node. The group is broken, and fits no
+// node, if a constraint does not parse or if the spec names a missing secret or an unavailable
+// network.
 func (c *cluster) group(t *api.Task) *group {
 	key := groupKey{t.GetServiceId(), t.GetSpecVersion()}
 	if g := c.groups[key]; g != nil {
@@ -294,12 +319,12 @@ func (c *cluster) group(t *api.Task) *group {
 	return g
 }
 
-// wanted returns what new tasks of the service ask of a node.
+// wanted returns the requirements that new tasks of the service place on a node.
 func (c *cluster) wanted(w *want) *group {
 	return c.group(&api.Task{ServiceId: w.service.GetId(), ServiceName: w.service.GetSpec().GetName(), Spec: w.spec, SpecVersion: w.version})
 }
 
-// closed returns a network of the spec that its tasks cannot be in; nil where there is none such.
+// closed returns the first network of the spec that its tasks may not join, or nil.
 func (c *cluster) closed(spec *api.TaskSpec) *api.NetworkAttachment {
 	for _, n := range spec.GetNetwork().GetNetworks() {
 		if c.opens != nil && !c.opens(n.GetNetworkId(), spec.GetZone()) {
@@ -309,7 +334,7 @@ func (c *cluster) closed(spec *api.TaskSpec) *api.NetworkAttachment {
 	return nil
 }
 
-// portsOf returns the ports that each task of the service takes of its node.
+// portsOf returns the host ports that each task of the service occupies on its node.
 func (c *cluster) portsOf(serviceID string) []scheduler.Port {
 	ports, known := c.ports[serviceID]
 	if !known {
@@ -326,7 +351,8 @@ func (c *cluster) portsOf(serviceID string) []scheduler.Port {
 	return ports
 }
 
-// remedy says what to type where a task is bound to nodes that cannot connect it as its service asks for; "" where it is not bound.
+// remedy returns the command to suggest if the task's constraints select only nodes that cannot
+// connect it to its networks. It returns "" if the task has no constraints.
 func (c *cluster) remedy(t *api.Task) string {
 	spec, name := t.GetSpec(), t.GetServiceName()
 	switch {
@@ -338,8 +364,9 @@ func (c *cluster) remedy(t *api.Task) string {
 	return fmt.Sprintf("so choose other nodes with `wardenctl service update --constraint-rm '%s' %s`", spec.GetConstraints()[0], name)
 }
 
-// crowded says why a task has to leave its node for another one there: both take the same port of it. Of two tasks, the one stays whose service
-// was changed earlier, and within a service the one in the lower slot.
+// crowded returns a reason if t must leave its node because another task there uses the same host
+// port, and "" otherwise. The task whose service was changed earlier keeps the port. Within one
+// service, the task in the lower slot keeps it.
 func (c *cluster) crowded(t *api.Task) string {
 	ports := c.portsOf(t.GetServiceId())
 	if len(ports) == 0 || !t.Holds() {
@@ -358,13 +385,14 @@ func (c *cluster) crowded(t *api.Task) string {
 	return ""
 }
 
-// keepsPorts reports whether of two tasks on a node t comes before o.
+// keepsPorts reports whether t has priority over o if both need the same host port.
 func (c *cluster) keepsPorts(t, o *api.Task) bool {
 	return cmp.Or(cmp.Compare(c.service(t.GetServiceId()).GetMeta().GetIndex(), c.service(o.GetServiceId()).GetMeta().GetIndex()),
 		cmp.Compare(t.GetServiceId(), o.GetServiceId()), cmp.Compare(t.GetSlot(), o.GetSlot()), cmp.Compare(t.GetId(), o.GetId())) < 0
 }
 
-// lost says why nobody is left to stop the task; empty where its node may be.
+// lost returns a reason if the task's node is down or removed, and so cannot stop the task.
+// Otherwise it returns "".
 func (c *cluster) lost(t *api.Task) string {
 	if t.GetNodeId() == "" {
 		return ""
@@ -372,7 +400,8 @@ func (c *cluster) lost(t *api.Task) string {
 	return c.host(t.GetNodeId()).gone()
 }
 
-// gone says why nobody is left to stop what runs on the node; empty where it may be. nil is a node that is not there.
+// gone returns a reason if the node is down or removed, and so cannot stop its tasks. Otherwise it
+// returns "". A nil host stands for a removed node.
 func (h *host) gone() string {
 	switch {
 	case h == nil:
@@ -383,8 +412,9 @@ func (h *host) gone() string {
 	return ""
 }
 
-// moves says why a placed task that has not ended can't stay on its node n; empty where it can. A node that does not meet the task's own
-// constraints will do where it meets those that the service has now.
+// moves returns why t must leave its node n. It returns "" if t can stay, has no node or has ended.
+// A task can stay on a node that violates the task's own constraints, as long as the node meets the
+// service's current constraints.
 func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 	if !t.Holds() {
 		return ""

@@ -15,27 +15,31 @@ import (
 	"warden/store"
 )
 
-// commandOverhead is kept free in a command for all but its operations, in bytes.
+// commandOverhead is the number of bytes that a command reserves for everything except its
+// operations.
 const commandOverhead = 4 << 10
 
-// inFlight is how many commands may wait for their commit at once: while one is on its way to the disks, the next is made.
+// inFlight is the maximum number of commands that wait for their commit at once. Several are
+// allowed so that the next command can be built while one is being written to disk.
 const inFlight = 4
 
-// commit proposes the steps, and reports whether each was applied, and whether a proposal failed, so that nobody knows. One that is refused
-// does not hold up the others.
+// commit proposes the steps. done reports whether all steps were applied. lost reports whether a
+// proposal failed, so that its outcome is unknown. A refused step does not hold up the others.
 func (o *Orchestrator) commit(ctx context.Context, steps []Step) (done, lost bool) {
 	var failed, missed atomic.Bool
 	var wg sync.WaitGroup
 	room := make(chan struct{}, inFlight)
 	for _, batch := range batches(steps) {
-		if o.follows(batch[len(batch)-1]) { // such steps come last, and must not overtake others: see companyFirst
+		// Steps for services with affinities come last and must not overtake earlier steps. See
+		// companyFirst.
+		if o.follows(batch[len(batch)-1]) {
 			wg.Wait()
 		}
 		room <- struct{}{}
-		if failed.Load() { // no use to go on now
+		if failed.Load() { // further proposals would fail as well
 			break
 		}
-		wg.Go(func() { // ends with the proposal
+		wg.Go(func() { // ends when the proposal returns
 			defer func() { <-room }()
 			applied, err := o.propose(ctx, batch)
 			if err != nil && !failed.Swap(true) && ctx.Err() == nil {
@@ -50,7 +54,8 @@ func (o *Orchestrator) commit(ctx context.Context, steps []Step) (done, lost boo
 	return !failed.Load() && !missed.Load(), failed.Load()
 }
 
-// task returns the task that the step's last operation writes, or nil. A step that places a task does so there.
+// task returns the task that the step's last operation writes, or nil. If a step places a task, it
+// does so in its last operation.
 func (s Step) task() *api.Task { return s[len(s)-1].GetPut().GetObject().GetTask() }
 
 // follows reports whether the step writes a task of a service with affinities.
@@ -58,8 +63,9 @@ func (o *Orchestrator) follows(s Step) bool {
 	return len(o.cfg.Store.View().Service(s.task().GetServiceId()).GetSpec().GetPlacement().GetAffinities()) > 0
 }
 
-// propose commits the steps as one command, and where that is refused, as two halves. It returns whether each was applied, and
-// an error where the proposal itself failed.
+// propose commits the steps as one command. If the store refuses the command, propose retries each
+// half separately. It reports whether all steps were applied as one command, and returns an error
+// only if the proposal itself failed.
 func (o *Orchestrator) propose(ctx context.Context, steps []Step) (bool, error) {
 	all := len(steps)
 	steps = o.current(steps)
@@ -92,7 +98,8 @@ func (o *Orchestrator) command(steps ...Step) *api.Command {
 	return store.Command(store.System("orchestrator", o.cfg.NodeID), slices.Concat(steps...)...)
 }
 
-// current leaves out the steps that a newer version of a task has overtaken: the next pass decides them again.
+// current returns the steps whose tasks still have the expected version. The next pass decides
+// again about the steps that are left out.
 func (o *Orchestrator) current(steps []Step) []Step {
 	view := o.cfg.Store.View()
 	var out []Step
@@ -112,8 +119,10 @@ func (o *Orchestrator) current(steps []Step) []Step {
 	return out
 }
 
-// refused logs a step that the apply refuses. Where it refuses the placement of a new task, the task is made without; where it goes on
-// refusing, the task says so.
+// refused handles a step that the store refused to apply. A refused rollback pauses the update. Any
+// other refusal is counted and logged. If the step creates a task on a node, the task is created
+// without a node instead. If the placement of a waiting task is refused repeatedly, the reason is
+// written to the task's status.
 func (o *Orchestrator) refused(ctx context.Context, step Step, err error) {
 	if b := step[len(step)-1].GetRollBack(); b != nil {
 		o.pauseInstead(ctx, b, err)
@@ -148,14 +157,15 @@ func (o *Orchestrator) refused(ctx context.Context, step Step, err error) {
 	}
 }
 
-// batches cuts steps into commands of at most half of CommandOpsMax operations, and within CommandBytes.
+// batches splits steps into commands that have at most half of CommandOpsMax operations and at most
+// CommandBytes bytes.
 func batches(steps []Step) [][]Step {
 	var out [][]Step
 	start, ops, size := 0, 0, commandOverhead
 	for i, s := range steps {
 		bytes := 0
 		for _, op := range s {
-			bytes += proto.Size(op) + 8 // tag and length
+			bytes += proto.Size(op) + 8 // 8 bytes for the protobuf tag and length
 		}
 		if i > start && (ops+len(s) > warden.CommandOpsMax/2 || size+bytes > warden.CommandBytes) {
 			out = append(out, steps[start:i])
@@ -169,7 +179,8 @@ func batches(steps []Step) [][]Step {
 	return out
 }
 
-// level is how bad it is that nothing can be committed: a change of leader is not.
+// level returns the log level for a failed proposal. Errors that a change of leader causes are
+// expected, so they get the debug level.
 func level(err error) slog.Level {
 	switch warden.CodeOf(err) {
 	case warden.CodeNotLeader, warden.CodeNoLeader, warden.CodeTimeout:
@@ -178,7 +189,8 @@ func level(err error) slog.Level {
 	return slog.LevelWarn
 }
 
-// refusalLevel: one refusal is a race; again and again, a rule and a decision disagree.
+// refusalLevel returns the log level for a refused step. A single refusal is a harmless race.
+// Repeated refusals mean that the orchestrator and a rule of the store disagree.
 func refusalLevel(refusals int) slog.Level {
 	if refusals < 2 {
 		return slog.LevelDebug
@@ -186,9 +198,10 @@ func refusalLevel(refusals int) slog.Level {
 	return slog.LevelWarn
 }
 
-// pauseInstead pauses the update of a service that cannot be rolled back, for example because another service has its port by now.
+// pauseInstead pauses the update of a service whose rollback was refused, for example because
+// another service has taken its old port.
 func (o *Orchestrator) pauseInstead(ctx context.Context, b *api.RollBack, err error) {
-	if warden.CodeOf(err) == warden.CodeConflict { // somebody has changed the service since
+	if warden.CodeOf(err) == warden.CodeConflict { // the service was changed in the meantime
 		return
 	}
 	pause := &api.AdvanceUpdate{ServiceId: b.GetServiceId(), Index: o.cfg.Store.View().Service(b.GetServiceId()).GetUpdateStatus().GetIndex(), State: api.UpdateState_UPDATE_PAUSED,

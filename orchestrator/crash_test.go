@@ -11,19 +11,21 @@ import (
 	"warden/store/storetest"
 )
 
-// step is what a node reports of a task, that long after the step before.
+// step is a state that a node reports for a task, and the delay since the previous step.
 type step struct {
 	after time.Duration
 	to    api.TaskState
 }
 
-// life returns the steps of a task that a node gets, starts, and then sees end.
+// life returns the steps of a task that is accepted, prepared and started, followed by the steps in
+// end.
 func life(end ...step) []step {
 	return append([]step{{0, api.TaskState_TASK_ACCEPTED}, {time.Millisecond, api.TaskState_TASK_PREPARING}, {time.Millisecond, api.TaskState_TASK_STARTING}}, end...)
 }
 
-// play has nodes report the tasks of the service. The first task of a slot has the first of the lives, and so on in turns. What the nodes
-// report at one time goes into one command, as with package dispatcher; each commit takes no time, so that no more than that shares a command.
+// play simulates the nodes' reports for the tasks of the service. The successive tasks of a slot
+// cycle through the given lives. Simultaneous reports go into one command, as in package
+// dispatcher. Commits take no time, so reports from different times never share a command.
 func (r *rig) play(service string, lives ...[]step) {
 	ctx, reports := r.t.Context(), make(chan *api.Operation, 1000)
 	w := r.store.Watch(api.Kind_KIND_TASK)
@@ -68,15 +70,16 @@ func (r *rig) play(service string, lives ...[]step) {
 	}()
 }
 
-// A service whose tasks end again and again costs the log few entries in an hour: at most seven for each start, and the starts become rare.
-// Three tasks that end together cost no more than one. docs/services.md has these bounds.
+// A crash-looping service adds few entries to the log in an hour, because each start costs at most
+// seven entries and the starts become rare. Three tasks that end together cost no more entries than
+// one task. The manual states these bounds.
 func TestCrashLoopsCostTheLogLittle(t *testing.T) {
 	const ms, complete = time.Millisecond, api.TaskState_TASK_COMPLETE
 	crashes, works := life(step{ms, running}, step{ms, failed}), life(step{ms, running}, step{warden.UpdateMonitor, complete})
 	noImage := []step{{0, api.TaskState_TASK_ACCEPTED}, {ms, api.TaskState_TASK_PREPARING}, {ms, failed}}
 	for _, c := range []struct {
 		name  string
-		delay time.Duration // 0: the default; 1: the smallest
+		delay time.Duration // 0 is the default delay, and 1 the smallest possible
 		lives [][]step
 		most  uint64
 	}{
@@ -100,7 +103,9 @@ func TestCrashLoopsCostTheLogLittle(t *testing.T) {
 				r.play(web, c.lives...)
 				time.Sleep(time.Hour)
 				synctest.Wait()
-				if got := r.store.View().Index() - before; got > c.most || got < 100 { // fewer: it was given up
+				// Fewer than 100 entries would mean that the orchestrator stopped restarting the
+				// tasks.
+				if got := r.store.View().Index() - before; got > c.most || got < 100 {
 					t.Errorf("an hour took %d entries, want 100 to %d", got, c.most)
 				}
 			})

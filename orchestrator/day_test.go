@@ -17,7 +17,7 @@ import (
 	"warden/store/storetest"
 )
 
-// day is a cluster whose clock skips the time in which nothing happens.
+// day is a cluster whose clock can skip idle time.
 type day struct {
 	testing.TB
 	skipped atomic.Int64 // nanoseconds
@@ -29,7 +29,8 @@ type day struct {
 
 func (d *day) now() time.Time { return time.Now().Add(time.Duration(d.skipped.Load())) }
 
-// newDay has so many nodes and a service of so many tasks, all of which run.
+// newDay returns a cluster with the given number of nodes, and one service with the given number of
+// running tasks.
 func newDay(t testing.TB, nodes, tasks int) *day {
 	d := &day{TB: t}
 	d.s = storetest.Configured(t, store.Config{ClusterID: warden.NewID(), NodeID: warden.NewID(), Now: d.now, TrailingLogs: 1})
@@ -47,7 +48,7 @@ func newDay(t testing.TB, nodes, tasks int) *day {
 	return d
 }
 
-// create makes a service and waits until its tasks run.
+// create creates a service and waits until its tasks run.
 func (d *day) create(name string, tasks int) {
 	s := storetest.Service(name, "default")
 	s.Spec.Replicas, s.Spec.Update = uint64(tasks), &api.UpdatePolicy{Parallelism: uint32(tasks+9) / 10, MonitorNs: 1}
@@ -56,8 +57,9 @@ func (d *day) create(name string, tasks int) {
 	d.crowd.until(s.Id, tasks, func(*api.Task) bool { return true })
 }
 
-// pass lets 24 hours pass with so many updates of the service, every eighth of which is rolled back. With each comes a service that is removed again, and a node that
-// is drained for a while.
+// pass simulates 24 hours with the given number of updates of the service, and rolls back every
+// eighth update. With each update it also creates and removes another service, and temporarily
+// drains a node.
 func (d *day) pass(updates int) {
 	for i := range updates {
 		web := d.s.View().ServiceByName("web")
@@ -92,7 +94,7 @@ func (d *day) update(op *api.Operation) {
 	}
 }
 
-// availability changes that of a node, and waits until the service runs.
+// availability sets the availability of a node, and waits until all tasks of the service run again.
 func (d *day) availability(node int, to api.Availability) {
 	var workers []*api.Node
 	for _, n := range d.s.View().Nodes() {
@@ -107,8 +109,9 @@ func (d *day) availability(node int, to api.Availability) {
 	d.crowd.until(web.Id, int(web.Spec.Replicas), func(t *api.Task) bool { return to != api.Availability_AVAILABILITY_DRAIN || t.NodeId != n.Id })
 }
 
-// look returns the bytes that the process has in use, and how many records of each kind there are. What is bounded by a number is filled first: the store keeps the last
-// commands and their results.
+// look returns the heap bytes in use and the number of records of each kind. It first fills the
+// store's bounded cache of recent commands and their results, so that the cache has the same size
+// in every measurement.
 func (d *day) look() (heap float64, records map[string]int) {
 	var clients sync.WaitGroup
 	for range 100 {
@@ -130,11 +133,12 @@ func (d *day) look() (heap float64, records map[string]int) {
 	return float64(m.HeapAlloc), map[string]int{"services": len(v.Services()), "tasks": len(v.Tasks()), "nodes": len(v.Nodes()), "exposures": len(v.Exposures()), "volumes": len(v.Volumes())}
 }
 
-// After a day of updates, the store and the orchestrator hold what they held before it.
+// After a day of updates, the store and the orchestrator hold no more records and memory than
+// before.
 func TestDayOfUpdatesLeavesNothing(t *testing.T) {
 	const tasks = 100
 	d := newDay(t, 10, tasks)
-	d.pass(4) // each slot has its history
+	d.pass(4) // fill the task history of each slot
 	before, records := d.look()
 	d.pass(24)
 	after, left := d.look()
@@ -152,7 +156,8 @@ func TestDayOfUpdatesLeavesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkDay has the memory that store and orchestrator use for 1,000 tasks on 100 nodes before and after a day with an update every 15 minutes.
+// BenchmarkDay reports the memory that the store and the orchestrator use for 1,000 tasks on 100
+// nodes, before and after a day with an update every 15 minutes.
 func BenchmarkDay(b *testing.B) {
 	d := newDay(b, 100, 1000)
 	d.pass(4)

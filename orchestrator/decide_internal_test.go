@@ -10,7 +10,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A view may be ahead of the changes that were noted: a node that the loop has not heard of yet is not one that was removed.
+// The view may be ahead of the changes that the loop has noted. A node that the loop has not seen
+// yet must not count as removed.
 func TestDecideOnNodesNotNotedYet(t *testing.T) {
 	s := storetest.New(t)
 	token := storetest.Token(api.Role_ROLE_WORKER)

@@ -10,11 +10,13 @@ import (
 	"warden/api"
 )
 
-// A field that edit forgets would be lost by the next change of a task.
+// edit must copy every field, because the next change of a task would lose a field that edit leaves
+// out.
 func TestEditCopiesEveryField(t *testing.T) {
 	full := &api.Task{}
 	fill(full.ProtoReflect(), 2)
-	newer := protowire.AppendVarint(protowire.AppendTag(nil, 1000, protowire.VarintType), 7) // a field of a newer version
+	// an unknown field from a newer release
+	newer := protowire.AppendVarint(protowire.AppendTag(nil, 1000, protowire.VarintType), 7)
 	full.ProtoReflect().SetUnknown(newer)
 	full.Status.ProtoReflect().SetUnknown(newer)
 	got := edit(full)
@@ -27,7 +29,7 @@ func TestEditCopiesEveryField(t *testing.T) {
 	}
 }
 
-// fill sets every field of the message, and of those in it, depth levels down.
+// fill sets the fields of the message, and those of its nested messages down to the given depth.
 func fill(m protoreflect.Message, depth int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {

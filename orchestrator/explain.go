@@ -9,8 +9,10 @@ import (
 	"warden/store"
 )
 
-// Explain says of each node whether it would take the first task of the service that waits, or else one more, in the order of scheduler.Explain. The view need not
-// have the service. Failures that make a node less attractive, the leader alone knows.
+// Explain reports for each node whether it would accept the service's first waiting task. If no
+// task waits, it answers for one additional task. The verdicts have the order of scheduler.Explain.
+// The service need not exist in the view. Explain ignores recent task failures on the nodes,
+// because only the leader knows them.
 func Explain(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict {
 	in := Read(v, liveness, time.Now())
 	if v.Service(s.GetId()) == nil {

@@ -9,14 +9,14 @@ import (
 	"warden/internal/tally"
 )
 
-// Counts is what orchestrators count for the facts of a manager, which makes one each time it begins to lead: it outlives
-// them. The zero value is ready.
+// Counts holds the orchestrator's metrics. A manager creates a new Orchestrator each time it
+// becomes the leader, and passes the same Counts to each. The zero value is ready to use.
 type Counts struct {
 	rounds          tally.Histogram
 	placed, refused atomic.Uint64
 }
 
-// Facts adds what was counted.
+// Facts copies the counters into f.
 func (c *Counts) Facts(f *api.ManagerFacts) {
 	f.Rounds, f.TasksPlaced, f.PlacementsRefused = c.rounds.Read(), c.placed.Load(), c.refused.Load()
 }
@@ -40,7 +40,7 @@ func (c *Counts) committed(ops []*api.Operation) {
 	}
 }
 
-// rejected counts a step that was refused, where it is a placement.
+// rejected counts a refused step if the step places a task.
 func (c *Counts) rejected(s Step) {
 	if c != nil && slices.ContainsFunc(s, placement) {
 		c.refused.Add(1)

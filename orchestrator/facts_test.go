@@ -23,7 +23,7 @@ func TestFacts(t *testing.T) {
 	})
 }
 
-// A placement that the apply refuses is counted, and the one that is made instead.
+// Both a placement that the store refuses and the placement that replaces it are counted.
 func TestFactsOfRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

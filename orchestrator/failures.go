@@ -12,7 +12,8 @@ import (
 // FailureWindow is how long a failed task counts against its node.
 const FailureWindow = 5 * time.Minute
 
-// failures holds the tasks that failed lately, by ID: their records may be deleted before the window ends.
+// failures holds the recently failed tasks, by task ID. The store is not enough, because it may
+// delete a task's record before FailureWindow ends.
 type failures map[string]failure
 
 type failure struct {
@@ -21,7 +22,7 @@ type failure struct {
 	at            int64
 }
 
-// note remembers t if it failed lately.
+// note records t if it failed within FailureWindow.
 func (f failures) note(t *api.Task, now int64) {
 	switch t.GetStatus().GetState() {
 	case api.TaskState_TASK_FAILED, api.TaskState_TASK_REJECTED:
@@ -33,19 +34,27 @@ func (f failures) note(t *api.Task, now int64) {
 	}
 }
 
-// standing is what speaks against a node, by service ID.
+// standing summarises the recent task failures on one node. Both maps are keyed by service ID.
 type standing struct {
-	failures map[string]int  // how many tasks failed
-	unfit    map[string]bool // scheduler.FailuresMax of them did while others ran
+	failures map[string]int // number of failed tasks
+	// unfit is true if scheduler.FailuresMax tasks failed here while another task of the service
+	// was up.
+	unfit map[string]bool
 }
 
-// count returns what speaks against nodes for the tasks that wait, and forgets failures outside the window. What another version of the
-// service did does not count. A failure makes a node unfit only where another like it ran at that time, and had for long enough to
-// count as up: else the service was at fault, or what it needs. waits holds what the waiting tasks of each service are to run.
+// count returns the standing of each node, by node ID, and forgets failures outside FailureWindow.
+// waits maps the ID of each service with waiting tasks to the spec of those tasks. Only failures of
+// the same spec count.
+//
+// A failure counts toward making a node unfit only if another task with that spec was running at
+// the time, and had run long enough to count as up. Otherwise the fault may lie with the service or
+// with something that it depends on.
 func (f failures) count(now int64, waits map[string]*api.TaskSpec, tasks []*api.Task) map[string]standing {
 	concerned := false
 	for id, x := range f {
-		if time.Duration(now-x.at).Abs() >= FailureWindow { // a reset of the time leaves failures in the future
+		// The absolute value also expires failures that lie in the future because the time was
+		// reset.
+		if time.Duration(now-x.at).Abs() >= FailureWindow {
 			delete(f, id)
 		}
 		concerned = concerned || waits[x.service] != nil
@@ -57,7 +66,7 @@ func (f failures) count(now int64, waits map[string]*api.TaskSpec, tasks []*api.
 	for id, spec := range waits {
 		changed[id] = api.Changes(spec)
 	}
-	works := make(map[string]int64) // by service ID: since when one has been up
+	works := make(map[string]int64) // by service ID: the earliest time since which a task is up
 	for _, t := range tasks {
 		if t.GetStatus().GetState() != api.TaskState_TASK_RUNNING || waits[t.GetServiceId()] == nil || changed[t.GetServiceId()](t.GetSpec()) {
 			continue

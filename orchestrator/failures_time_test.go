@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// After a reset of the time, a failure from the future does not count against its node until then.
+// After a reset of the time, a failure that lies in the future is forgotten and does not count
+// against its node.
 func TestFailuresFromTheFutureAreForgotten(t *testing.T) {
 	now := time.Now()
 	f := failures{"recent": {at: now.UnixNano()}, "future": {at: now.AddDate(1, 0, 0).UnixNano()}}

@@ -8,8 +8,8 @@ import (
 	"warden/api"
 )
 
-// A bad update within seconds of the creation of a service goes back to the first version, unless
-// that version has failed itself.
+// If a bad update follows within seconds of the creation of a service, the service returns to its
+// first version, unless that version has also failed.
 func TestBadUpdateOfNewService(t *testing.T) {
 	const pause, rollback = api.FailureAction_FAILURE_ACTION_PAUSE, api.FailureAction_FAILURE_ACTION_ROLLBACK
 	runs := func(b *bed, web string) { b.runAll(web) }
@@ -27,7 +27,7 @@ func TestBadUpdateOfNewService(t *testing.T) {
 		name    string
 		version uint32
 		action  api.FailureAction
-		first   func(b *bed, service string) // what the first version does before the update
+		first   func(b *bed, service string) // plays the first version before the update
 		want    api.UpdateState
 		back    bool // all tasks run the first version in the end
 	}{

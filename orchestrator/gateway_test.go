@@ -9,7 +9,7 @@ import (
 	"warden/taskspec"
 )
 
-// A task that names its node waits for a node that knows how.
+// A task that uses host-gateway waits until a node's release supports it.
 func TestHostGatewayNeedsUpgradedNode(t *testing.T) {
 	b := newBed(t)
 	n := b.node("a", b.token, func(n *api.Node) { n.Description.ApplyVersion = warden.GatewayVersion - 1 })

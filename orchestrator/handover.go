@@ -30,13 +30,15 @@ func (r *reconciler) mayLinger(w *want, t *api.Task, n *host) bool {
 	}
 	g := c.group(t)
 	if slices.ContainsFunc(g.With, func(a scheduler.Affinity) bool { return slices.Contains(g.Is, a) }) {
-		return false // all its tasks share one node, so no successor finds a node while t runs
+		// An affinity keeps all tasks of the service on one node, so no successor can find a node
+		// while t runs.
+		return false
 	}
 	return g.broken == "" && g.admits(n)
 }
 
-// handOver gives the slot a new task, which it returns. The slot's present task stays as the older
-// one, unless earlier successors have used up the time of the handover.
+// handOver gives the slot a new task and returns it. The slot's current task keeps running as
+// x.older, unless earlier successors have used up the time of the handover.
 func (r *reconciler) handOver(w *want, x *slot) *api.Task {
 	since := cmp.Or(x.movingSince, r.in.Now)
 	if !r.awaitSuccessor(w, since) {
@@ -49,10 +51,10 @@ func (r *reconciler) handOver(w *want, x *slot) *api.Task {
 	return fresh
 }
 
-// linger decides about t, which has to leave its node for the given reason and is not the slot's
-// current task. It keeps t as the older task of the slot, or ends it.
+// linger handles a task t that has to leave its node for the given reason and is not the slot's
+// current task. It either keeps t as x.older or ends t.
 func (r *reconciler) linger(w *want, x *slot, t *api.Task, why string) {
-	lost := r.cluster.lost(x.current) != "" // the last report of a lost task says nothing
+	lost := r.cluster.lost(x.current) != "" // the last report of a lost task is stale
 	if x.older == nil && r.mayLinger(w, t, r.cluster.host(t.GetNodeId())) && (lost || !r.takesOver(w, x.current)) {
 		if r.awaitSuccessor(w, movingSince(x.current)) {
 			x.older = t
@@ -63,7 +65,7 @@ func (r *reconciler) linger(w *want, x *slot, t *api.Task, why string) {
 	r.drop(w, t, why)
 }
 
-// overdue adds to the reason for a move that its handover has run out of time.
+// overdue extends the reason for a move with a note that the handover has timed out.
 func overdue(why string) string {
 	return fmt.Sprintf("%s, and no other task took over within %v", why, warden.UpdateDeadline)
 }
@@ -80,8 +82,8 @@ func (r *reconciler) awaitSuccessor(w *want, since int64) bool {
 	return true
 }
 
-// movingSince returns when the handover to t began. An update may have made t before the older task
-// had to leave its node: then the time counts from the creation of t.
+// movingSince returns when the handover to t began. If an update created t before the older task
+// had to leave its node, the handover counts from the creation of t.
 func movingSince(t *api.Task) int64 {
 	return cmp.Or(t.GetMovingSinceNs(), t.GetMeta().GetCreatedNs())
 }

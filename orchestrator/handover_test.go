@@ -16,8 +16,8 @@ func startFirst(s *api.Service) {
 	s.Spec.Update = &api.UpdatePolicy{Parallelism: 1, Order: api.UpdateOrder_UPDATE_ORDER_START_FIRST}
 }
 
-// single returns a service that starts new tasks first, and node a, on which its only task serves.
-// Node b is free.
+// single creates a start-first service whose only task serves on node a, and an empty node b. It
+// returns the IDs of the service and of node a.
 func single(b *bed, change ...func(*api.Service)) (service, node string) {
 	b.t.Helper()
 	connected := func(name string) string {
@@ -37,7 +37,7 @@ func single(b *bed, change ...func(*api.Service)) (service, node string) {
 	return service, node
 }
 
-// successor returns the task of the service that is to run on another node than the given one.
+// successor returns the wanted task of the service that is not on the given node.
 func (b *bed) successor(service, node string) *api.Task {
 	b.t.Helper()
 	for _, x := range b.wanted(service) {
@@ -76,7 +76,8 @@ func TestHandover(t *testing.T) {
 	}
 }
 
-// What protects the cluster does not wait for a successor, not even during a handover.
+// A handover ends at once if its conditions stop holding, for example if the node is removed or the
+// task must give up a secret.
 func TestHandoverIsCutShort(t *testing.T) {
 	secret := storetest.Secret("card")
 	for _, test := range []struct {
@@ -112,7 +113,8 @@ func TestHandoverIsCutShort(t *testing.T) {
 	}
 }
 
-// The old task serves until the deadline, and no longer, whatever keeps its successors from serving.
+// The old task serves until the deadline and no longer, regardless of why its successors fail to
+// serve.
 func TestHandoverDeadline(t *testing.T) {
 	for name, minute := range map[string]func(b *bed, service string, next *api.Task){
 		"never ready": func(b *bed, web string, _ *api.Task) { b.runAll(web) },
@@ -161,7 +163,7 @@ func TestHandoverDeadline(t *testing.T) {
 	}
 }
 
-// A drain in the middle of an update leaves the old task of a pair until the new one is ready.
+// If a node is drained during an update, the slot's old task stays until the new one is ready.
 func TestHandoverDuringUpdate(t *testing.T) {
 	b := newBed(t)
 	web, a := single(b)
@@ -176,7 +178,7 @@ func TestHandoverDuringUpdate(t *testing.T) {
 	b.want(web, "1:running@b 1:running!@a")
 }
 
-// A paused rebalance sends its new tasks away, but not the successor in a handover.
+// A paused rebalance stops its own new tasks, but not the successor in a handover.
 func TestHandoverDuringPausedRebalance(t *testing.T) {
 	b := newBed(t)
 	web, a := single(b)
@@ -209,7 +211,8 @@ func TestNoHandover(t *testing.T) {
 	}
 }
 
-// The loop ends a handover by itself: when the successor runs, and at the deadline if it has no node.
+// The loop ends a handover without an outside trigger, either when the successor runs or, if the
+// successor has no node, at the deadline.
 func TestRunHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

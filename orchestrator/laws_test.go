@@ -16,10 +16,12 @@ import (
 	"warden/store/storetest"
 )
 
-// Whatever happens to a cluster, in whatever order, the commands that come of it pass the rules, there is soon nothing more to
-// do, and every service has what it wants: replicas tasks, fewer only by those that ended for good, each in its own slot and
-// on a node that it may be on. While an update starts new tasks first, a slot may have an old one as well.
-// So it may during a handover, when the old one is on a node that it has to leave.
+// For any sequence of events in a cluster, the store accepts the resulting commands, and Reconcile
+// soon has nothing more to do. Every service then has one task per replica, counting tasks that
+// have ended for good. Each task has its own slot and is on a node where it is allowed.
+//
+// A slot may also have an old task during a start-first update or a handover. In a handover, the
+// old task is on a node that it has to leave.
 func TestReconcileLaws(t *testing.T) {
 	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -71,7 +73,9 @@ func TestReconcileLaws(t *testing.T) {
 				if n := pick(t, workers(view)); n != nil {
 					b.changeNode(n.Id, func(n *api.Node) {
 						n.Availability = rapid.SampledFrom([]api.Availability{1, 1, 2, 3}).Draw(t, "availability")
-						if tasks := view.TasksByNode(n.Id); n.Leaves() && !slices.ContainsFunc(tasks, (*api.Task).Holds) { // it is wiped, and may have its certificate
+						// A node without tasks can be wiped and change its zone. Its certificate
+						// may name either zone.
+						if tasks := view.TasksByNode(n.Id); n.Leaves() && !slices.ContainsFunc(tasks, (*api.Task).Holds) {
 							n.Zone, n.LeafZone = n.NextZone, rapid.SampledFrom([]string{n.LeafZone, n.NextZone}).Draw(t, "certificate")
 						} else {
 							n.NextZone = rapid.SampledFrom([]string{"default", "pci"}).Draw(t, "zone")
@@ -106,7 +110,8 @@ func pick[T any](t *rapid.T, from []T) T {
 	return from[rapid.IntRange(0, len(from)-1).Draw(t, "which")]
 }
 
-// drawnIDs returns what makes all new IDs follow from a case's seed. IDs order the records, so that a case does not repeat otherwise.
+// drawnIDs returns a function that derives all new IDs from the seed of a test case. Records are
+// ordered by ID, so a case would not be reproducible with random IDs.
 func drawnIDs(test *testing.T) func(*rapid.T) {
 	return func(t *rapid.T) { cryptotest.SetGlobalRandom(test, rapid.Uint64().Draw(t, "IDs")) }
 }
@@ -119,7 +124,8 @@ func startsFirst(p *api.UpdatePolicy) bool {
 	return p.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST
 }
 
-// handsOver reports whether the task serves while its slot has a successor whose time is not over.
+// handsOver reports whether the task serves while its slot has a successor whose handover deadline
+// has not passed.
 func (b *bed) handsOver(s *api.Service, x *api.Task) bool {
 	return startsFirst(s.Spec.Update) && x.Serves() && slices.ContainsFunc(b.s.View().TasksBySlot(s.Id, x.Slot), func(next *api.Task) bool {
 		since := cmp.Or(next.MovingSinceNs, next.Meta.CreatedNs)

@@ -7,7 +7,8 @@ import (
 	"warden/scheduler"
 )
 
-// perNode returns the slots of a global service whose nodes fit, and the nodes that fit and have no slot, by ID. It empties the others.
+// perNode matches the slots of a global service with nodes. It returns the slots to keep, and the
+// IDs of the suitable nodes that have no slot yet. It empties all other slots.
 func (r *reconciler) perNode(w *want, used []*slot) (keep []*slot, missing []string) {
 	r.global[w.service.GetId()] = true
 	has := make(map[string]bool, len(used))
@@ -39,7 +40,8 @@ func (r *reconciler) perNode(w *want, used []*slot) (keep []*slot, missing []str
 	return keep, missing
 }
 
-// suits reports whether a global service wants a task on the node. Whether there is room for it is the scheduler's matter: until then it waits.
+// suits reports whether a global service should have a task on the node. It does not check for free
+// resources. The scheduler does that, and the task waits until the node has room.
 func (c *cluster) suits(w *want, n *host) bool {
 	g := c.wanted(w)
 	fits, _ := scheduler.Belongs(n.Node, g.Group)
@@ -47,20 +49,22 @@ func (c *cluster) suits(w *want, n *host) bool {
 	return fits && n.Active && !n.Moving && !n.down && g.broken == "" && g.refused.Text == "" && n.Can&g.Needs == g.Needs
 }
 
-// didJob reports whether the slot records that the node has run this version of a job. It stays while the node is paused, drained or down, or the
-// node would run the job again when it is back.
+// didJob reports whether the slot records that the node has already run this version of a job. Such
+// a slot is kept while the node is paused, drained or down, because the node would otherwise run
+// the job again when it returns.
 func (c *cluster) didJob(w *want, x *slot, n *host) bool {
 	belongs, _ := scheduler.Belongs(n.Node, c.wanted(w).Group)
 	return belongs && w.service.GetSpec().GetMode().Job() && !x.changed && w.over(x.current)
 }
 
-// over reports whether the task has ended and gets no successor: it has done its work, or was given up.
+// over reports whether the task has ended and will not be replaced, because it has finished its
+// work or because the restart policy has given up.
 func (w *want) over(t *api.Task) bool {
 	_, again := restart(w.spec, t)
 	return t.GetStatus().GetState().Ended() && !again
 }
 
-// limit sets how many tasks of a job may begin, beside those that are on their way.
+// limit sets w.free to the number of tasks that a job may start in addition to its unfinished ones.
 func (w *want) limit(used []*slot) {
 	spec := w.service.GetSpec()
 	if w.free = -1; spec.GetMaxConcurrent() == 0 {
@@ -74,7 +78,8 @@ func (w *want) limit(used []*slot) {
 	}
 }
 
-// begins reports whether another task of the service may begin, and counts it.
+// begins reports whether the service may start another task. If so, it counts that task against
+// w.free.
 func (w *want) begins() bool {
 	if w.free == 0 {
 		return false
@@ -85,7 +90,7 @@ func (w *want) begins() bool {
 	return true
 }
 
-// bound returns the group for a task that is for one node alone.
+// bound returns a copy of the group that is constrained to the given node.
 func (g *group) bound(node string) *group {
 	alone := *g
 	only, _ := scheduler.ParseConstraint("node.id==" + node)

@@ -22,7 +22,8 @@ func mode(m api.ServiceMode, change ...func(*api.ServiceSpec)) func(*api.Service
 	}
 }
 
-// A global service has one task on each node that fits, also on nodes that join or change later, and none elsewhere.
+// A global service has one task on each suitable node, including nodes that join or change later,
+// and no task elsewhere.
 func TestGlobal(t *testing.T) {
 	b := newBed(t)
 	na := b.node("a", b.token)
@@ -39,7 +40,7 @@ func TestGlobal(t *testing.T) {
 	if n := b.s.View().Service(web).Wanted(); n != 2 {
 		t.Errorf("it wants %d tasks", n)
 	}
-	b.update(web) // task after task, each where it was
+	b.update(web) // replaces the tasks one by one, each on its own node
 	b.settle()
 	b.wantRolled(web, "stopping>pending* running")
 	b.stopAll(web)
@@ -51,7 +52,8 @@ func TestGlobal(t *testing.T) {
 	b.runAll(web)
 	b.wantRolled(web, "running* running*")
 	b.live[nb.Id] = api.Liveness_LIVENESS_DOWN
-	b.changeNode(na.Id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_PAUSE }) // keeps what it has
+	// A paused node keeps its task.
+	b.changeNode(na.Id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_PAUSE })
 	b.settle()
 	if got := b.wanted(web); len(got) != 1 || got[0].NodeId != na.Id {
 		t.Errorf("while a is paused and b down: %s", b.picture(web))
@@ -69,7 +71,7 @@ func TestGlobal(t *testing.T) {
 	}
 }
 
-// Tasks of a global service wait for their own node where that has no room.
+// A task of a global service waits for its own node if that node has no room.
 func TestGlobalWaitsForItsNode(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -81,7 +83,8 @@ func TestGlobalWaitsForItsNode(t *testing.T) {
 	}
 }
 
-// Each task of a job ends with success once, so many at a time. Another version of the job does it all again.
+// Each slot of a job completes once, with at most MaxConcurrent tasks running at a time. An update
+// of the job runs all slots again.
 func TestJobs(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -148,7 +151,7 @@ func TestGlobalJobStaysDone(t *testing.T) {
 	b.live[n.Id] = api.Liveness_LIVENESS_DOWN
 	b.settle()
 	b.want(job, "1:complete@a")
-	b.update(job) // the next run does not wait for the node
+	b.update(job) // the next run does not wait for the node that is down
 	b.settle()
 	b.want(job, "")
 }
@@ -166,7 +169,8 @@ func TestJobGoesOnAfterFailure(t *testing.T) {
 	b.want(job, "1:failed@a 2:assigned@a")
 }
 
-// A global service has no task for a node that its image is not made for: it would wait for ever, and hold each update up.
+// A global service gets no task for a node whose platform the image does not support. Such a task
+// would wait forever and block every update.
 func TestGlobalSkipsOtherPlatforms(t *testing.T) {
 	b := newBed(t)
 	for _, arch := range []string{"amd64", "arm64"} {

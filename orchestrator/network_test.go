@@ -13,7 +13,7 @@ import (
 	"warden/store/storetest"
 )
 
-// ready has the running tasks of the service take connections, or not.
+// ready marks the running tasks of the service as taking connections or not.
 func (b *bed) ready(service string, ready bool) {
 	b.t.Helper()
 	for _, t := range b.s.View().TasksByService(service) {
@@ -27,7 +27,8 @@ func (b *bed) ready(service string, ready bool) {
 
 func own(s *api.Service) { storetest.Attach(s) }
 
-// A task with a network of its own goes to nodes that can connect it, and says what it waits for.
+// A task with its own network is placed only on a node that can connect it. Until then, its status
+// gives the network as the reason for waiting.
 func TestPlaceOnConnectedNodes(t *testing.T) {
 	b := newBed(t)
 	n := b.node("w1", b.token)
@@ -45,7 +46,7 @@ func TestPlaceOnConnectedNodes(t *testing.T) {
 	}
 }
 
-// A zone that forbids the host's network gets no more tasks that share it.
+// A zone that forbids the host network gets no new tasks that use the host network.
 func TestForbiddenHostNetwork(t *testing.T) {
 	b := newBed(t)
 	b.node("w1", b.token)
@@ -60,7 +61,8 @@ func TestForbiddenHostNetwork(t *testing.T) {
 	}
 }
 
-// A service that its zone forbids keeps its running task, and its next one says which command lets it run.
+// If a zone's policy forbids a service, the running task stays. The status of a new task names the
+// command that would allow it.
 func TestForbiddenTasks(t *testing.T) {
 	b := newBed(t)
 	b.node("w1", b.token)
@@ -86,8 +88,9 @@ func TestForbiddenTasks(t *testing.T) {
 	}
 }
 
-// A new version of a secret replaces no task of a service that its zone forbids by now: the next one could not start. The update pauses, and goes on
-// once the zone allows it.
+// If the zone has since forbidden a service, a new version of a secret replaces no task, because
+// the successor could not start. The update pauses, and can resume once the zone allows the service
+// again.
 func TestForbiddenUpdatePauses(t *testing.T) {
 	for what, narrow := range map[string]func(*api.Zone){
 		"--image-add host": func(z *api.Zone) { z.TaskPolicy = &api.TaskPolicy{Images: []string{"docker.io/library/nginx"}} },
@@ -123,7 +126,7 @@ func TestForbiddenUpdatePauses(t *testing.T) {
 	}
 }
 
-// Tasks that take the same port of their node are kept apart, of one service and of two.
+// Tasks with the same host port get different nodes, whether they belong to one service or to two.
 func TestHostPortsApart(t *testing.T) {
 	b := newBed(t)
 	for _, name := range []string{"w1", "w2", "w3"} {
@@ -154,7 +157,8 @@ func TestHostPortsApart(t *testing.T) {
 	}
 }
 
-// Tasks that shared a node before their service got a port of it are moved apart, and so are those of two services: the one that had the port keeps it.
+// If a service gains a host port, its tasks that share a node are moved apart. Between two
+// services, the one that had the port first keeps it.
 func TestHostPortComesLater(t *testing.T) {
 	b := newBed(t)
 	publish := func(s *api.Service) {
@@ -162,7 +166,7 @@ func TestHostPortComesLater(t *testing.T) {
 		p.Mode = api.PublishMode_PUBLISH_HOST
 		s.Spec.Ports = []*api.PortConfig{p}
 	}
-	// where returns the nodes of the tasks that are to run, and why others wait, by service and slot.
+	// where lists each wanted task with its node, or with the class of its reason for waiting.
 	where := func(services ...string) (all []string) {
 		for _, id := range services {
 			for _, task := range b.s.View().TasksByService(id) {
@@ -214,7 +218,8 @@ func TestHostPortComesLater(t *testing.T) {
 	}
 }
 
-// A task that is bound to a node which cannot connect it says what to type.
+// If constraints bind a task to a node that cannot connect it, the task's status suggests a command
+// that fixes this.
 func TestBoundToUnconnectedNode(t *testing.T) {
 	b := newBed(t)
 	b.node("w1", b.token)
@@ -234,7 +239,7 @@ func TestBoundToUnconnectedNode(t *testing.T) {
 	}
 }
 
-// A roll-out goes on only while all other tasks take connections, the old ones too.
+// A rollout continues only while all other tasks take connections, including the old ones.
 func TestRollWaitsForReady(t *testing.T) {
 	b := newBed(t)
 	for _, name := range []string{"w1", "w2"} {
@@ -281,7 +286,7 @@ func TestRollWaitsForReady(t *testing.T) {
 	}
 }
 
-// A change of how a service is reached replaces no task.
+// Changing the ports or the endpoint mode of a service replaces no task.
 func TestEndpointReplacesNothing(t *testing.T) {
 	b := newBed(t)
 	b.apply(storetest.Connect(b.node("w1", b.token), storetest.Hash()))
@@ -297,7 +302,8 @@ func TestEndpointReplacesNothing(t *testing.T) {
 	}
 }
 
-// Tasks that find no address say how the cluster gets more, and start once it has them.
+// Tasks that find no free address say how to add addresses to the cluster, and are placed as soon
+// as addresses are added.
 func TestRunSaysHowToGetAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -309,7 +315,8 @@ func TestRunSaysHowToGetAddresses(t *testing.T) {
 		pool("192.168.7.0/29")
 		a := r.node("a")
 		r.propose(storetest.Connect(r.store.View().Node(a), storetest.Hash()))
-		web := r.service("web", 8, own) // six find an address: one is the node's own, and none ends in 0
+		// Only six tasks get an address, because the node takes one and no address may end in 0.
+		web := r.service("web", 8, own)
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		r.want(web, "assigned@a:6 pending:2")
@@ -323,7 +330,7 @@ func TestRunSaysHowToGetAddresses(t *testing.T) {
 			t.Errorf("no task says how the cluster gets addresses: %v", r.store.View().TasksByService(web))
 		}
 		pool("192.168.7.0/29", "192.168.9.0/24")
-		synctest.Wait() // no time passes
+		synctest.Wait() // the tasks are placed without any time passing
 		r.want(web, "assigned@a:8")
 	})
 }

@@ -1,16 +1,27 @@
-// Package orchestrator creates the tasks of services and places them on nodes. It runs on the leader only.
+// Package orchestrator creates the tasks of services and places them on nodes. It runs on the
+// leader only.
 //
-// Two pure functions decide and one loop commits: Reconcile (services to tasks: scale, restarts with back-off, moves off nodes
-// that are down, drained, removed or no longer suit, roll-outs, history) and Schedule (waiting tasks to nodes, by package
-// scheduler). It does not talk to nodes (dispatcher does) and does not judge whether a service is allowed (control and the apply do).
+// Two pure functions make the decisions, and one loop commits them. Reconcile turns services into
+// tasks. It scales services, restarts tasks with backoff, rolls out updates, trims the task
+// history, and moves tasks off nodes that are down, drained, removed or unsuitable. Schedule
+// assigns waiting tasks to nodes with the help of package scheduler.
 //
-// Invariants: a task is never started again, only replaced; a service never has more tasks that are to run than replicas,
-// each in a slot of its own; whatever is decided on an old view is refused by the apply (versions, zone, availability,
-// room) and decided again. All that must survive a change of leader is in the records: back-off and the pauses of a roll-out are
-// counted from command times. Only the failures that make a node less attractive are in memory.
+// The orchestrator does not talk to nodes; package dispatcher does. It also does not decide whether
+// a service is allowed; package control and the rules of the store do.
 //
-// It trusts the store's view, and of liveness what the leader was told. Reference: SwarmKit's replicated orchestrator, restart
-// supervisor, task reaper and constraint enforcer, which are one pass here.
+// Invariants:
+//   - A task is never restarted. It is replaced by a new task.
+//   - Each task that should run has a slot, and a service never uses more slots than it has
+//     replicas.
+//   - The store refuses a decision that rests on a stale view of versions, zones, availability or
+//     free resources. The orchestrator then decides again.
+//   - Everything that must survive a change of leader is in the replicated records. Backoff and the
+//     pauses of a rollout are measured from command times. Only the recent task failures that count
+//     against a node are kept in memory.
+//
+// The orchestrator trusts the store's view and the liveness that was reported to the leader. One
+// pass does the work of SwarmKit's replicated orchestrator, restart supervisor, task reaper and
+// constraint enforcer.
 package orchestrator
 
 import (
@@ -27,44 +38,48 @@ import (
 	"warden/store"
 )
 
-// Config is what the orchestrator works with.
+// Config holds the dependencies of an Orchestrator.
 type Config struct {
 	Store interface {
 		View() *store.View
 		Watch(kinds ...api.Kind) *store.Watcher
 		Propose(ctx context.Context, cmd *api.Command) (*api.Result, error)
 	}
-	// Liveness is what the leader knows of a node's session. UNKNOWN (a new leader has not heard of it yet): what runs there
-	// stays, nothing new is placed. DOWN: its tasks are orphaned and replaced.
+	// Liveness returns what the leader knows about a node's session. UNKNOWN means that a new
+	// leader has not heard from the node yet: the node keeps its tasks but gets no new ones. The
+	// tasks of a DOWN node are orphaned and replaced.
 	Liveness func(nodeID string) api.Liveness
-	// LivenessChanged returns a channel that gets a signal after any answer of Liveness may have changed; called once by Run.
+	// LivenessChanged returns a channel that receives a signal whenever a result of Liveness may
+	// have changed. Run calls it once.
 	LivenessChanged func() <-chan struct{}
-	NodeID          string // of this manager, for the author of commands
+	NodeID          string // this manager's ID, recorded as the author of commands
 	Logger          *slog.Logger
-	Now             func() time.Time // nil: time.Now
-	Counts          *Counts          // nil: not counted
+	Now             func() time.Time // defaults to time.Now
+	Counts          *Counts          // optional
 }
 
-// Orchestrator is the loop. Make it with New. All but cfg is used by Run alone.
+// Orchestrator is the loop that commits the decisions of Reconcile and Schedule. Create one with
+// New. Only Run uses the fields other than cfg.
 type Orchestrator struct {
 	cfg      Config
 	failures failures
-	nodes    map[string]*api.Node    // without evicted ones
-	live     map[string]api.Liveness // of the nodes, as of looked
-	looked   time.Time               // when all of live was asked for last
-	waiting  map[string]uint64       // IDs of the tasks that wait for a node, and the versions that were seen
-	rolling  map[string]bool         // IDs of services whose older tasks are being replaced
-	global   map[string]bool         // IDs of services that have a task on each node
+	nodes    map[string]*api.Node    // all nodes except evicted ones, by ID
+	live     map[string]api.Liveness // cached liveness, by node ID
+	looked   time.Time               // when live was last refreshed in full
+	waiting  map[string]uint64       // tasks that wait for a node: the last version seen, by ID
+	rolling  map[string]bool         // IDs of services whose old tasks are being replaced
+	global   map[string]bool         // IDs of services that run a task on each node
 	short    map[string]bool         // IDs of services whose update has tasks without a node
-	wakes    map[string]int64        // by service ID: when to look at it again, in command time
-	starts   int64                   // when the next back-off is over, in command time; 0: none waits for that
-	refusals int                     // passes in a row of which something was refused
-	unsure   bool                    // a command of this loop may yet be applied: raft lost its answer
-	hosts    map[string]*host        // of the last pass
-	slots    []slot                  // memory for the next pass, without content
+	wakes    map[string]int64        // by service ID: the command time at which to reconcile again
+	starts   int64                   // the command time at which the next backoff ends, or 0
+	refusals int                     // number of consecutive passes in which a step was refused
+	// unsure is true while a proposal whose outcome is unknown may still be applied.
+	unsure bool
+	hosts  map[string]*host // hosts of the last pass, for reuse
+	slots  []slot           // cleared buffer for the next pass
 }
 
-// New returns an orchestrator that does nothing until Run.
+// New returns an orchestrator that does nothing until Run is called.
 func New(cfg Config) *Orchestrator {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -76,16 +91,20 @@ func New(cfg Config) *Orchestrator {
 		waiting: make(map[string]uint64), rolling: make(map[string]bool), global: make(map[string]bool), short: make(map[string]bool), wakes: make(map[string]int64)}
 }
 
-// Run works until ctx ends, which is how the caller says that this manager leads no more; then it returns nil. Each change of a
-// service, task, node, secret or liveness is acted on at once, and looks only at the services that it concerns; while proposals are in
-// flight changes gather. Not for concurrent use. Errors: CodeUnavailable when the store closes.
+// Run orchestrates until ctx ends, and then returns nil. The caller cancels ctx when this manager
+// stops being the leader.
+//
+// Run reacts at once to each change of a service, task, node, secret or liveness, and reconciles
+// only the affected services. Changes that arrive while proposals are in flight are handled
+// together in the next pass. Run must not be called concurrently. It returns CodeUnavailable when
+// the store closes.
 func (o *Orchestrator) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	w := o.cfg.Store.Watch(api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_CLUSTER, api.Kind_KIND_ZONE, api.Kind_KIND_NETWORK, api.Kind_KIND_VOLUME)
 	defer w.Close()
 	changed, ended := make(chan struct{}), make(chan error, 1)
-	go func() { // ends with ctx or the watcher
+	go func() { // ends when ctx ends or the watcher closes
 		for {
 			if err := w.Wait(ctx); err != nil {
 				ended <- err
@@ -110,7 +129,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		for todo = (work{all: !done}); !todo.now; {
 			select {
 			case <-changed:
-				c, _ := w.Take() // only now, so that all that changed during a pass costs one more pass
+				// The changes are taken here and not in the goroutine, so that all changes during a
+				// pass cause only one further pass.
+				c, _ := w.Take()
 				o.note(c, &todo)
 			case <-liveness:
 				o.look(&todo)
@@ -126,14 +147,16 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	}
 }
 
-// work is what a pass has to look at.
+// work describes what the next pass has to reconcile.
 type work struct {
-	now      bool // there is something to do; else it can wait for more
-	all      bool
-	services map[string]map[uint64]bool // by ID: the slots whose past tasks matter; nil: those of all slots do
+	now bool // a pass is needed; if false, the loop keeps waiting
+	all bool
+	// services holds the IDs of the services to reconcile. Each value is the set of slots whose
+	// past tasks are needed. A nil set stands for all slots.
+	services map[string]map[uint64]bool
 }
 
-// service has the service looked at.
+// service marks the service and all its slots for reconciliation.
 func (w *work) service(id string) {
 	if w.services == nil {
 		w.services = make(map[string]map[uint64]bool)
@@ -141,7 +164,7 @@ func (w *work) service(id string) {
 	w.now, w.services[id] = true, nil
 }
 
-// slot has the service looked at because of a task in the slot.
+// slot marks the service for reconciliation because a task in the slot has changed.
 func (w *work) slot(id string, slot uint64) {
 	slots, known := w.services[id]
 	if !known {
@@ -154,8 +177,9 @@ func (w *work) slot(id string, slot uint64) {
 	}
 }
 
-// tasks returns the tasks of a service that a look at it needs, by slot. During a roll-out most of them are past, and few of those matter.
-// present returns the others.
+// tasks returns the tasks that are needed to reconcile a service, ordered by slot. During a rollout
+// most tasks are past tasks, so it includes those only for the marked slots where possible. The
+// function present returns the tasks of a service that are not past.
 func (w *work) tasks(v *store.View, id string, present func(serviceID string) []*api.Task) []*api.Task {
 	slots, s := w.services[id], v.Service(id)
 	if slots == nil || s == nil || looksBack(s.Policy()) {
@@ -175,7 +199,7 @@ func (w *work) tasks(v *store.View, id string, present func(serviceID string) []
 	return append(out, tasks...)
 }
 
-// note takes the changes in, and adds what they may have left to do.
+// note updates the loop's state from the changes, and adds the resulting work to todo.
 func (o *Orchestrator) note(c store.Changes, todo *work) {
 	if c.Resync {
 		todo.now, todo.all = true, true
@@ -190,13 +214,16 @@ func (o *Orchestrator) note(c store.Changes, todo *work) {
 			todo.service(k.ID)
 		case api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE:
 			o.noteNode(v, k.ID, todo)
-		case api.Kind_KIND_ZONE: // what its nodes may do for tasks has changed, where it is not new
+		// An edit of a zone may change what its nodes may run. A new zone affects no task.
+		case api.Kind_KIND_ZONE:
 			if v.Object(k.Kind, k.ID).GetZone().GetMeta().GetVersion() != 1 {
 				todo.now, todo.all = true, true
 			}
-		case api.Kind_KIND_CLUSTER, api.Kind_KIND_NETWORK, api.Kind_KIND_VOLUME: // there may be more addresses, or a volume that a task waited for has gone
+		// More addresses may be available, or a volume that blocked a task may have been removed.
+		case api.Kind_KIND_CLUSTER, api.Kind_KIND_NETWORK, api.Kind_KIND_VOLUME:
 			todo.now = todo.now || len(o.waiting) > 0
-		default: // a new secret or config, or one that is gone, has no users
+		// Only an edit of a secret or config matters, because a new or removed one has no users.
+		default:
 			if v.File(k.ID).GetMeta().GetVersion() > 1 {
 				todo.now, todo.all = true, true
 			}
@@ -204,14 +231,15 @@ func (o *Orchestrator) note(c store.Changes, todo *work) {
 	}
 }
 
-// noteTask: a task that came nearer to running leaves something to do only where a roll-out waits for it, and where it may be one of which
-// this loop does not know: then its slot may have another by now.
+// noteTask adds the work that a changed task causes. A task that merely progresses toward running
+// causes work in two cases. A rollout may be waiting for the task. Or, while o.unsure is set, a
+// proposal with an unknown outcome may have created the task, so that its slot may have two tasks.
 func (o *Orchestrator) noteTask(id string, t *api.Task, todo *work) {
 	if !waiting(t) {
 		delete(o.waiting, id)
 	}
 	switch state := t.GetStatus().GetState(); {
-	case t == nil: // only this loop removes tasks
+	case t == nil: // only this loop deletes tasks, so there is nothing to do
 	case waiting(t):
 		if o.waiting[id] != t.GetMeta().GetVersion() {
 			o.waiting[id] = t.GetMeta().GetVersion()
@@ -232,7 +260,8 @@ func waiting(t *api.Task) bool {
 	return t != nil && t.GetNodeId() == "" && t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN && !t.GetStatus().GetState().Ended()
 }
 
-// noteNode: where what placement sees of a node is as before, nothing is to do.
+// noteNode updates the cached record of a node. It adds work only if a field that matters for
+// placement has changed.
 func (o *Orchestrator) noteNode(v *store.View, id string, todo *work) {
 	old, next := o.nodes[id], v.Node(id)
 	if next == nil || v.Tombstone(id) != nil {
@@ -251,7 +280,9 @@ func (o *Orchestrator) noteNode(v *store.View, id string, todo *work) {
 	o.concern(v, id, todo)
 }
 
-// concern has the services looked at that have tasks on the node or are to have one, and the tasks that may find room there.
+// concern adds the work that a change of the node causes. It marks the global services and the
+// services with tasks on the node. It also requests a pass if tasks are waiting, because they may
+// now fit on the node.
 func (o *Orchestrator) concern(v *store.View, nodeID string, todo *work) {
 	todo.now = todo.now || len(o.waiting) > 0
 	for id := range o.global {
@@ -262,7 +293,7 @@ func (o *Orchestrator) concern(v *store.View, nodeID string, todo *work) {
 	}
 }
 
-// look asks which nodes have a session.
+// look refreshes the liveness of all nodes, and adds work for each node whose liveness has changed.
 func (o *Orchestrator) look(todo *work) {
 	o.looked = o.cfg.Now()
 	v := o.cfg.Store.View()
@@ -276,14 +307,17 @@ func (o *Orchestrator) look(todo *work) {
 
 // Bounds of the waits between passes.
 const (
-	waitMin    = 10 * time.Millisecond // also where the clock is behind the command times
-	retryMin   = 10 * time.Millisecond // after something was refused; doubles
-	retryMax   = 10 * time.Second
-	lookPeriod = time.Second // at most so old are the answers of Liveness that a pass goes by
+	// waitMin is the shortest wait. It also applies if the clock is behind the command times.
+	waitMin = 10 * time.Millisecond
+	// retryMin is the first delay after a refused step. The delay doubles up to retryMax.
+	retryMin = 10 * time.Millisecond
+	retryMax = 10 * time.Second
+	// lookPeriod is the maximum age of the cached liveness that a pass uses.
+	lookPeriod = time.Second
 )
 
-// pass does what there is to do now; it returns after what time to look again if nothing changes before (0: never), and whether all
-// was committed.
+// pass decides and commits the work in todo. It returns the delay until the next pass is needed
+// even without a change, or 0 if none is needed. It also reports whether all steps were committed.
 func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool) {
 	defer o.cfg.Counts.round(time.Now())
 	v, now := o.cfg.Store.View(), o.cfg.Now()
@@ -305,7 +339,9 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 	switch {
 	case lost:
 		o.unsure = true
-	case o.unsure && done && len(steps) > 0: // what was lost came before this in the log, or never comes: look at what it did
+	// A later command was committed, so the proposal with the unknown outcome has either been
+	// applied or never will be. A full pass picks up its effects.
+	case o.unsure && done && len(steps) > 0:
 		o.unsure, o.refusals = false, 0
 		return retryMin, false
 	}
@@ -331,7 +367,7 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 	return wait, false
 }
 
-// reread forgets what the loop knows and takes it from the view.
+// reread discards the loop's cached state and rebuilds it from the view.
 func (o *Orchestrator) reread(v *store.View) {
 	clear(o.nodes)
 	for _, n := range v.Nodes() {
@@ -357,7 +393,8 @@ func (o *Orchestrator) reread(v *store.View) {
 	}
 }
 
-// record returns the node; nil where there is none. The view may have one that note has not told of yet: its tasks are not lost.
+// record returns the node, or nil if it does not exist or was evicted. It falls back to the view
+// for a node that note has not seen yet, so that the tasks of that node do not count as lost.
 func (o *Orchestrator) record(v *store.View, id string) *api.Node {
 	if n := o.nodes[id]; n != nil || v.Tombstone(id) != nil {
 		return n
@@ -365,8 +402,8 @@ func (o *Orchestrator) record(v *store.View, id string) *api.Node {
 	return v.Node(id)
 }
 
-// decide returns the steps for the services in todo and for the tasks that wait, new ones among them: a task is made with its
-// placement.
+// decide returns the steps for the services in todo and for all waiting tasks. New tasks are
+// scheduled in the same pass, so that one operation both creates and places a task.
 func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 	c := &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) }, record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) api.Liveness { return o.live[id] },
 		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
@@ -375,7 +412,7 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 	c.take(o.hosts)
 	defer func() { o.hosts, o.slots = c.hosts, c.slots }()
 	in := Input{Now: now, NewID: warden.NewID}
-	var tasks []*api.Task // all that are not past, once they are needed
+	var tasks []*api.Task // all tasks except past ones; loaded on demand
 	if todo.all {
 		in.Services, in.Tasks = v.Services(), v.Tasks()
 	} else {
@@ -388,7 +425,7 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 			todo.service(id)
 		}
 		present := v.PresentByService
-		if len(o.waiting) > 0 { // then all are needed anyway
+		if len(o.waiting) > 0 { // scheduling will need all tasks anyway
 			tasks = c.present()
 			present = func(id string) []*api.Task { return ofService(tasks, id) }
 		}
@@ -435,7 +472,7 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 	return steps
 }
 
-// ofService returns those of the tasks that are of the service. They are in the order of their services.
+// ofService returns the tasks that belong to the service. The tasks must be sorted by service ID.
 func ofService(tasks []*api.Task, id string) []*api.Task {
 	compare := func(t *api.Task, id string) int { return strings.Compare(t.GetServiceId(), id) }
 	from, _ := slices.BinarySearchFunc(tasks, id, compare)
@@ -443,7 +480,8 @@ func ofService(tasks []*api.Task, id string) []*api.Task {
 	return tasks[from:to]
 }
 
-// after returns the tasks as they are once the steps are applied, and the operations that make new ones.
+// after returns the tasks as they will be once the steps are applied. It also returns the
+// operations that create new tasks, by task ID.
 func after(tasks []*api.Task, steps []Step) ([]*api.Task, map[string]*api.Operation) {
 	if len(steps) == 0 {
 		return tasks, nil
@@ -475,7 +513,8 @@ func after(tasks []*api.Task, steps []Step) ([]*api.Task, map[string]*api.Operat
 	return out, made
 }
 
-// remember takes in what the loop itself has committed, so that it has nothing to do when that comes back as a change.
+// remember updates o.waiting from the steps that the loop has committed, so that the loop's own
+// changes cause no further pass when the watcher reports them.
 func (o *Orchestrator) remember(steps []Step) {
 	for _, step := range steps {
 		for _, op := range step {

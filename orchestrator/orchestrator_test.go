@@ -17,7 +17,7 @@ import (
 	"warden/store/storetest"
 )
 
-// rig is an orchestrator that runs on a real store, in a bubble with a fake clock.
+// rig is an orchestrator that runs on a real store, inside a synctest bubble with a fake clock.
 type rig struct {
 	t     *testing.T
 	store *hooked
@@ -30,13 +30,13 @@ type rig struct {
 	changed chan struct{}
 }
 
-// hooked is a store that lets a test act before a proposal, and counts the refused ones.
+// hooked is a store that lets a test act before each proposal. It also counts refused proposals.
 type hooked struct {
 	*store.Store
-	one      sync.Mutex // one call of before at a time
-	mu       sync.Mutex // guards those below; not held across calls
+	one      sync.Mutex // serialises the calls of before
+	mu       sync.Mutex // guards the fields below; not held across calls
 	before   func(*api.Command)
-	lose     func(*api.Command) error // where it answers an error, that is the proposal's
+	lose     func(*api.Command) error // if it returns an error, the proposal fails with it
 	proposed []time.Time
 	refused  map[warden.Code]int
 }
@@ -156,13 +156,14 @@ func (r *rig) scale(id string, replicas uint64) {
 	r.propose(store.Put(s, s.Meta.Version))
 }
 
-// quiet waits for what is to happen at once.
+// quiet waits until the orchestrator has done all work that needs no longer timer.
 func (r *rig) quiet() {
 	time.Sleep(200 * time.Millisecond)
 	synctest.Wait()
 }
 
-// count waits a moment and counts the service's tasks as "state@host", with "!" where they are told to stop.
+// count calls quiet, and then counts the service's tasks by "state@host". A "!" marks tasks that
+// were told to stop.
 func (r *rig) count(service string) map[string]int {
 	r.quiet()
 	out := map[string]int{}
@@ -224,7 +225,7 @@ func TestRunFollowsServicesAndNodes(t *testing.T) {
 		}
 		r.want(web, "running@a:1 running@b:1")
 
-		r.alive(a, api.Liveness_LIVENESS_UNKNOWN) // a new leader
+		r.alive(a, api.Liveness_LIVENESS_UNKNOWN) // as after a change of leader
 		r.want(web, "running@a:1 running@b:1")
 		r.alive(a, api.Liveness_LIVENESS_DOWN)
 		r.want(web, "assigned@b:1 orphaned@a:1 running@b:1")
@@ -235,7 +236,7 @@ func TestRunFollowsServicesAndNodes(t *testing.T) {
 		r.report(web, running, stopped)
 		r.report(web, assigned, running)
 		r.changeNode(b, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_ACTIVE })
-		r.want(web, "orphaned@a:1 running@a:2 shutdown@b:2") // nothing moves back by itself
+		r.want(web, "orphaned@a:1 running@a:2 shutdown@b:2") // tasks do not move back automatically
 		r.changeNode(a, func(n *api.Node) { n.NextZone = "pci" })
 		r.want(web, "assigned@b:2 orphaned@a:1 running!@a:2 shutdown@b:2")
 
@@ -265,7 +266,7 @@ func TestRunMovesTasksOfEvictedNode(t *testing.T) {
 	})
 }
 
-// A crash-looping service is restarted after 1, 2, 4 … seconds, to the instant, by timers alone.
+// A crash-looping service is restarted after exactly 1, 2, 4 … seconds, triggered only by timers.
 func TestRunBacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -285,7 +286,8 @@ func TestRunBacksOff(t *testing.T) {
 				}
 			}
 			quiet := r.store.proposals()
-			time.Sleep(2 * time.Millisecond) // the store's clock does not stand still between failure and command
+			// Allow for the store's clock advancing between the failure and its command.
+			time.Sleep(2 * time.Millisecond)
 			synctest.Wait()
 			placed := 0
 			for _, x := range r.store.View().TasksByService(web) {
@@ -300,8 +302,8 @@ func TestRunBacksOff(t *testing.T) {
 	})
 }
 
-// A node where a service fails again and again, while the same runs elsewhere, gets no more of its tasks. Those of another version may
-// come again.
+// A node on which a service keeps failing, while the same spec runs elsewhere, gets no more tasks
+// of that service. After an update, the node gets tasks again.
 func TestRunAvoidsNodesWhereAServiceFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -337,7 +339,7 @@ func TestRunAvoidsNodesWhereAServiceFails(t *testing.T) {
 	})
 }
 
-// Where a service failed everywhere, the one node that has not seen it does not get all of its tasks.
+// If a service has failed on all nodes, a new node without failures does not get all of its tasks.
 func TestRunSpreadsWhatFailedEverywhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -360,8 +362,9 @@ func TestRunSpreadsWhatFailedEverywhere(t *testing.T) {
 	})
 }
 
-// A task goes to nodes that can run its image and hold it to its limits; a node that can again is noticed, and one that reports no list is
-// judged by its executor.
+// A task is placed only on nodes that can run its image and enforce its limits. The orchestrator
+// notices when a node regains an ability. A node that reports no abilities is judged by its
+// executor.
 func TestRunLooksAtWhatNodesCanRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -398,8 +401,8 @@ func TestRunLooksAtWhatNodesCanRun(t *testing.T) {
 	})
 }
 
-// A node is drained between the decision and its commit: the placement is refused, the others are not held up, and the task
-// finds another node at once.
+// A node is paused between the decision and its commit. The store refuses the placements on that
+// node, the other placements proceed, and the refused tasks find other nodes at once.
 func TestRunRetriesStalePlacements(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -426,7 +429,7 @@ func TestRunRetriesStalePlacements(t *testing.T) {
 	})
 }
 
-// A task changes between the decision and its commit.
+// If a task changes between the decision and its commit, the orchestrator decides again.
 func TestRunRetriesConflicts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -447,7 +450,8 @@ func TestRunRetriesConflicts(t *testing.T) {
 	})
 }
 
-// Where the apply goes on refusing what the scheduler goes on deciding, the task says so, and the tries become rare.
+// If the store keeps refusing a placement that the scheduler keeps proposing, the task's status
+// says so and the retries back off.
 func TestRunSaysThatPlacementsAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -471,7 +475,7 @@ func TestRunSaysThatPlacementsAreRefused(t *testing.T) {
 		r.store.hook(nil)
 		time.Sleep(10 * time.Second)
 		r.want(web, "assigned@a:1")
-		calm := r.store.proposals() // the next trouble is tried again as fast as the first
+		calm := r.store.proposals() // the backoff must start afresh for the next refusals
 		var tries int
 		r.store.hook(func(cmd *api.Command) {
 			if x := cmd.Operations[0].GetPut().GetObject().GetTask(); x.GetNodeId() != "" && tries < 3 {
@@ -487,8 +491,8 @@ func TestRunSaysThatPlacementsAreRefused(t *testing.T) {
 	})
 }
 
-// Steps that reports have overtaken while an earlier command was in flight are left out of the next, or refused and left out then; and
-// decided again.
+// Reports can make steps stale while an earlier command is in flight. The orchestrator leaves such
+// steps out of the next command, at the latest after one refusal, and decides them again.
 func TestRunLeavesOutOvertakenSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

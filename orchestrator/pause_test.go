@@ -11,7 +11,8 @@ import (
 	"warden/store/storetest"
 )
 
-// bad updates the service and has its first new task end in the state after it ran for so long (0: it never did).
+// bad updates the service, lets its first new task run for the duration lasts, and then reports the
+// state end. If lasts is 0, the task never runs.
 func (b *bed) bad(service string, lasts time.Duration, end api.TaskState) {
 	b.t.Helper()
 	b.update(service)
@@ -28,7 +29,8 @@ func (b *bed) bad(service string, lasts time.Duration, end api.TaskState) {
 	b.settle()
 }
 
-// A new task that ends too soon, whatever its exit code, pauses the update: the others run on, and its own slot goes back to what worked.
+// A new task that ends too soon pauses the update, regardless of its exit code. The other tasks
+// keep running, and the failed slot returns to the previous spec.
 func TestPause(t *testing.T) {
 	const complete, failed, rejected = api.TaskState_TASK_COMPLETE, api.TaskState_TASK_FAILED, api.TaskState_TASK_REJECTED
 	for _, test := range []struct {
@@ -60,7 +62,8 @@ func TestPause(t *testing.T) {
 	}
 }
 
-// Whatever needs a task while the update is paused gets what worked; a new one that runs stays.
+// While an update is paused, every slot that needs a new task gets the previous spec. Updated tasks
+// that are running stay.
 func TestPausedUsesWhatWorks(t *testing.T) {
 	b := newBed(t)
 	web := three(b)
@@ -84,7 +87,8 @@ func TestPausedUsesWhatWorks(t *testing.T) {
 	b.settle()
 	b.runAll(web)
 	b.changeNode(b.wanted(web)[0].NodeId, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_DRAIN })
-	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 4 }) // no word of the update
+	// scaling does not resume the update
+	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 4 })
 	b.settle()
 	b.wantRolled(web, "stopping>pending running running assigned")
 	b.stopAll(web)
@@ -96,7 +100,8 @@ func TestPausedUsesWhatWorks(t *testing.T) {
 	}
 }
 
-// A paused update goes on where its state is left out, and where it changes; a change that works ends it, and becomes what worked.
+// A paused update resumes when its status is cleared or the spec changes. A new spec that works
+// completes the update, and becomes the spec to fall back to.
 func TestResume(t *testing.T) {
 	b := newBed(t)
 	web := three(b)
@@ -124,7 +129,8 @@ func TestResume(t *testing.T) {
 	if s.UpdateStatus.State != api.UpdateState_UPDATE_COMPLETED || s.Previous.SpecVersion != 1 || s.SpecVersion != 3 {
 		t.Errorf("status %v, previous %v", s.UpdateStatus, s.Previous)
 	}
-	b.report(b.wanted(web)[0], api.TaskState_TASK_FAILED) // the update is over: this is no failure of it
+	// The update is over, so this failure does not count against it.
+	b.report(b.wanted(web)[0], api.TaskState_TASK_FAILED)
 	b.settle()
 	b.now = b.now.Add(time.Second)
 	b.settle()
@@ -137,7 +143,8 @@ func TestResume(t *testing.T) {
 	}
 }
 
-// A secret's new value that does not work leaves the tasks with the old one, for as long as that is there.
+// If tasks fail with a new value of a secret, they fall back to the old value for as long as that
+// version exists.
 func TestPauseRotation(t *testing.T) {
 	b := newBed(t)
 	secret := storetest.Secret("db")
@@ -161,14 +168,15 @@ func TestPauseRotation(t *testing.T) {
 	if v := b.wanted(web)[0].Spec.Secrets[0].Version; v != 1 {
 		t.Errorf("version %d in the first slot, want 1", v)
 	}
-	rotate(3) // another value is another try
+	rotate(3) // another new value starts another attempt
 	b.wantRolled(web, "assigned* running running")
 	b.runAll(web)
 	b.steady()
 	b.wantRolled(web, "running* stopping>pending* running")
 }
 
-// Where nothing worked before, an update pauses nothing: the next one gets through to all slots at once.
+// If no earlier version has worked, failures do not pause an update, and the next update reaches
+// all slots at once.
 func TestNothingToGoBackTo(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)

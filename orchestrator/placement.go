@@ -9,14 +9,18 @@ import (
 	"warden/scheduler"
 )
 
-// company has the affinities of all services.
+// company indexes the affinities and anti-affinities of all services.
 type company struct {
-	named []scheduler.Affinity              // each once
-	bars  map[string][]scheduler.Affinity   // by service ID: what its tasks must not be with
-	is    map[groupKey][]scheduler.Affinity // what tasks are of those in named
+	// named lists each distinct affinity or anti-affinity that any service uses.
+	named []scheduler.Affinity
+	// bars holds the anti-affinities of each service, by service ID.
+	bars map[string][]scheduler.Affinity
+	// is caches the entries of named that match the tasks of a group.
+	is map[groupKey][]scheduler.Affinity
 }
 
-// affinities returns the company of all services: which tasks matter to others is known only from these.
+// affinities returns the index of affinities, and builds it on first use. It reads all services,
+// because any service may refer to the tasks of any other.
 func (c *cluster) affinities() *company {
 	if c.company != nil {
 		return c.company
@@ -26,7 +30,7 @@ func (c *cluster) affinities() *company {
 	note := func(texts []string) (all []scheduler.Affinity) {
 		for _, text := range texts {
 			a, err := warden.ParseAffinity(text)
-			if err != nil { // of a newer version: choose says so
+			if err != nil { // syntax of a newer release; choose reports it
 				continue
 			}
 			if all = append(all, a); !known[a] {
@@ -46,7 +50,7 @@ func (c *cluster) affinities() *company {
 	return k
 }
 
-// names returns what the task is of what affinities name.
+// names returns the affinities and anti-affinities, of any service, that match the task.
 func (c *cluster) names(t *api.Task) []scheduler.Affinity {
 	k := c.affinities()
 	if len(k.named) == 0 {
@@ -65,7 +69,8 @@ func (c *cluster) names(t *api.Task) []scheduler.Affinity {
 	return is
 }
 
-// keepCompany notes on the node what its task is to others.
+// keepCompany records on n which affinities its task t matches, and which tasks the anti-affinities
+// of t keep off the node.
 func (c *cluster) keepCompany(n *scheduler.Node, t *api.Task) {
 	for _, a := range c.names(t) {
 		if n.Has == nil {
@@ -83,8 +88,8 @@ func (c *cluster) keepCompany(n *scheduler.Node, t *api.Task) {
 	}
 }
 
-// companyFirst moves the steps that place tasks with affinities to the end, in the order in which they were placed: the apply refuses a task that
-// comes before the one that it is to be with.
+// companyFirst moves the steps that place tasks with affinities to the end, in the order of their
+// placement. The store refuses to place such a task before the task that it must share a node with.
 func (c *cluster) companyFirst(steps []Step, placed []*api.Task) {
 	turn := make(map[string]int) // by task ID
 	for i, t := range placed {
@@ -97,12 +102,14 @@ func (c *cluster) companyFirst(steps []Step, placed []*api.Task) {
 	}
 }
 
-// strategies are the scheduler's words; it spreads unless told otherwise.
+// strategies maps the API's placement strategies to the scheduler's. A missing entry yields the
+// scheduler's default, which spreads tasks.
 var strategies = map[api.PlacementStrategy]scheduler.Strategy{
 	api.PlacementStrategy_PLACEMENT_STRATEGY_BINPACK: scheduler.Binpack, api.PlacementStrategy_PLACEMENT_STRATEGY_RANDOM: scheduler.Random,
 }
 
-// choose has the group ask what its service says today of where its tasks run.
+// choose fills in the placement options of g from the current spec of the service, and the
+// platforms and generic resources from the spec of t.
 func (c *cluster) choose(g *group, t *api.Task) {
 	p := c.service(t.GetServiceId()).GetSpec().GetPlacement()
 	g.Strategy = strategies[c.strategy]

@@ -14,7 +14,8 @@ import (
 	"warden/store/storetest"
 )
 
-// Tasks are spread over the racks, then over the nodes; a change of where they run moves none, and counts for those that come.
+// Tasks are spread over the racks first, and then over the nodes. A change of the placement options
+// moves no running task, and applies only to new tasks.
 func TestPlacementPreferences(t *testing.T) {
 	b := newBed(t)
 	rack := func(name string) func(*api.Node) {
@@ -46,13 +47,13 @@ func TestPlacementPreferences(t *testing.T) {
 			waits++
 		}
 	}
-	if waits != 1 { // two are on b1, and each other node has one
+	if waits != 1 { // b1 has two tasks, and each other node has one
 		t.Errorf("%d tasks wait, want 1: %s", waits, b.picture(web))
 	}
 }
 
-// A task waits for the one that it is to be with, also where that comes in the same pass, and never gets the node of one that it must not be with, whichever of them
-// says so.
+// A task with an affinity waits for the matching task, even if that task is placed in the same
+// pass. An anti-affinity keeps two tasks on different nodes, whichever of the two declares it.
 func TestAffinities(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -80,7 +81,7 @@ func TestAffinities(t *testing.T) {
 	}
 }
 
-// A service's strategy comes before the cluster's.
+// A service's placement strategy overrides the cluster's.
 func TestPlacementStrategies(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -105,7 +106,8 @@ func TestPlacementStrategies(t *testing.T) {
 	}
 }
 
-// A node of another architecture than the image's gets none of its tasks. Where the platforms are of another image, they say nothing.
+// A node whose architecture the image does not support gets none of its tasks. A list of platforms
+// that was recorded for another image is ignored.
 func TestPlatformOfTheImage(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -129,7 +131,8 @@ func TestPlatformOfTheImage(t *testing.T) {
 	b.want(web, "1:running@arm 2:running@arm")
 }
 
-// A task waits for its generic resources. Explain says the same of each node, for services that exist and for others, and is first where the task goes.
+// A task waits for its generic resources. Explain gives the reason for each node, even for a
+// service that does not exist yet, and lists first the node that would get the task.
 func TestGenericResourcesAreExplained(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -161,7 +164,8 @@ func TestGenericResourcesAreExplained(t *testing.T) {
 	}
 }
 
-// Where each node has as many tasks as it may, an update that starts new ones first stops the old ones first: else it would wait for ever. With room for one more, it keeps its order.
+// If every node has its maximum of tasks, a start-first update stops the old task first, because it
+// would otherwise wait forever. With room for one more task, the update stays start-first.
 func TestStartFirstAtMaximum(t *testing.T) {
 	for _, c := range []struct {
 		replicas uint64
@@ -186,7 +190,8 @@ func TestStartFirstAtMaximum(t *testing.T) {
 	}
 }
 
-// Tasks that are placed in one pass with those that they want to be with are committed after these, also where that takes several commands.
+// If a task with an affinity is placed in the same pass as the matching task, it is committed after
+// that task, even if the pass takes several commands.
 func TestCompanyIsCommittedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -194,7 +199,7 @@ func TestCompanyIsCommittedFirst(t *testing.T) {
 		r.quiet()
 		var ops []*api.Operation
 		var ids []string
-		for i := range 3 { // each follows the one with the next ID
+		for i := range 3 { // each service has an affinity to the service with the next ID
 			s := storetest.Service(fmt.Sprint("s", i), "default")
 			s.Id, s.Spec.Replicas = fmt.Sprint(i)+s.Id[1:], 400
 			if i < 2 {
@@ -203,7 +208,8 @@ func TestCompanyIsCommittedFirst(t *testing.T) {
 			ops, ids = append(ops, store.Put(s, 0)), append(ids, s.Id)
 		}
 		r.store.mu.Lock()
-		r.store.lose = func(cmd *api.Command) error { // the first command is the slowest
+		// delay the first command, so that others could overtake it
+		r.store.lose = func(cmd *api.Command) error {
 			if cmd.Operations[0].GetPut().GetObject().GetTask().GetServiceName() == "s2" {
 				time.Sleep(time.Millisecond)
 			}

@@ -7,8 +7,11 @@ import (
 	"warden/scheduler"
 )
 
-// rebalance marks the tasks that other nodes should have by now, while the service is rebalanced. The scheduler says which nodes
-// would get the tasks from before it today. Of those that a node has beyond that, the lowest slots go; roll replaces them as the update policy says. Each slot moves once at most, so that it ends.
+// rebalance marks the tasks that should move to other nodes while the service is being rebalanced.
+// It asks the scheduler where it would place the tasks that predate the rebalance. If a node has
+// more of those tasks than the scheduler would give it, the tasks in its lowest slots are marked.
+// roll then replaces them according to the update policy. Each slot moves at most once, so the
+// rebalance always ends.
 func (r *reconciler) rebalance(w *want, used []*slot) {
 	status := w.service.GetUpdateStatus()
 	if w.paused || !status.GetRebalances() || status.GetState() != api.UpdateState_UPDATE_UPDATING {
@@ -16,9 +19,10 @@ func (r *reconciler) rebalance(w *want, used []*slot) {
 	}
 	var here []*slot
 	var running, tasks []*api.Task
-	var ids []string                                         // of the tasks to place
-	waits := 0                                               // so many of these have no node yet
-	has, spare := make(map[string]int), make(map[string]int) // by node ID: the current tasks, and those of them that may go
+	var ids []string // IDs of the tasks to place
+	waits := 0       // how many of ids have no node yet
+	// By node ID, has counts the current tasks, and spare counts the current tasks that may move.
+	has, spare := make(map[string]int), make(map[string]int)
 	for _, x := range used {
 		t, n := x.current, r.cluster.host(x.current.GetNodeId())
 		running = append(running, t)
@@ -28,7 +32,7 @@ func (r *reconciler) rebalance(w *want, used []*slot) {
 			spare[n.ID]++
 		} else if t.Holds() {
 			tasks = append(tasks, t)
-		} else if !t.GetStatus().GetState().Ended() { // it waits for a node, which is none of those that the others keep
+		} else if !t.GetStatus().GetState().Ended() { // a waiting task needs a place of its own
 			ids = append(ids, t.GetId())
 			waits++
 		}
@@ -37,22 +41,24 @@ func (r *reconciler) rebalance(w *want, used []*slot) {
 		return
 	}
 	zone, others := r.cluster.others(w)
-	tasks = append(tasks, others...) // of its own tasks, others than the current ones are about to go
+	// The service's own tasks that are not current are left out, because they are about to stop.
+	tasks = append(tasks, others...)
 	g := r.cluster.wanted(w).Group
-	if g.Strategy == scheduler.Random { // any node is as good
+	if g.Strategy == scheduler.Random { // with this strategy, no node is better than another
 		return
 	}
 	g.TaskIDs = ids
 	against := r.cluster.failures.count(r.in.Now, map[string]*api.TaskSpec{w.service.GetId(): w.spec}, running)
 	nodes := r.cluster.list(slices.Values(zone), tasks, against, len(g.Ports) > 0, volumes{})
-	for i := range nodes { // of nodes that are as good, one that has a task keeps it
+	// Among equally good nodes, prefer a node that already has a task, so that the task stays.
+	for i := range nodes {
 		nodes[i].Favour = has[nodes[i].ID]
 	}
 	placed, unplaced := scheduler.Place(nodes, []scheduler.Group{g})
-	if len(unplaced) > 0 { // one that leaves its node may find no other
+	if len(unplaced) > 0 { // a task that leaves its node might find no other node
 		return
 	}
-	var open []string // the nodes that should have more
+	var open []string // node IDs, once for each task that the node should gain
 	for _, p := range placed {
 		if spare[p.NodeID]--; spare[p.NodeID] < 0 {
 			open = append(open, p.NodeID)
@@ -67,7 +73,8 @@ func (r *reconciler) rebalance(w *want, used []*slot) {
 	}
 }
 
-// others returns the IDs of the nodes in the service's zone, and the tasks that these have of other services.
+// others returns the IDs of the nodes in the service's zone, and the tasks of other services on
+// those nodes.
 func (c *cluster) others(w *want) (nodes []string, tasks []*api.Task) {
 	for _, id := range c.ids() {
 		if h := c.host(id); h != nil && h.Zone == w.spec.GetZone() {
@@ -82,21 +89,23 @@ func (c *cluster) others(w *want) (nodes []string, tasks []*api.Task) {
 	return nodes, tasks
 }
 
-// settle gives the new task of a slot that moves its node.
+// settle assigns the slot's new task to the node that rebalance has chosen, if any.
 func (x *slot) settle(now int64) {
 	if x.to != "" {
 		x.current.NodeId, x.current.Status = x.to, &api.TaskStatus{State: api.TaskState_TASK_ASSIGNED, TimeNs: now}
 	}
 }
 
-// stays reports whether the task was there before the rebalance of its service that is under way.
+// stays reports whether the service's latest update is a rebalance and the task was created before
+// that rebalance began.
 func (w *want) stays(t *api.Task) bool {
 	status := w.service.GetUpdateStatus()
 	return status.GetRebalances() && t.GetMeta() != nil && t.GetMeta().GetCreatedNs() < status.GetStartedNs()
 }
 
-// gives reports which of two tasks of a slot gives way where only a rebalance tells them apart: the one that was there, or the new one if the
-// rebalance has paused. The successor in a handover does not give way to a paused rebalance.
+// gives reports whether t must give way to the other task of its slot when only a rebalance tells
+// the two apart. Normally the task from before the rebalance gives way. If the rebalance is paused,
+// the new task gives way, unless it is the successor in a handover.
 func (w *want) gives(t *api.Task) bool {
 	return w.service.GetUpdateStatus().GetRebalances() && w.stays(t) != w.paused && !(w.paused && t.GetMovingSinceNs() != 0)
 }

@@ -12,14 +12,14 @@ import (
 	"warden/api"
 )
 
-// rebalance begins to move tasks of the service, and returns when.
+// rebalance starts a rebalance of the service and returns its start time.
 func (b *bed) rebalance(service string) int64 {
 	b.t.Helper()
 	b.apply(&api.Operation{Of: &api.Operation_Rebalance{Rebalance: &api.Rebalance{ServiceId: service, Expect: b.s.View().Service(service).Meta.Version}}})
 	return b.status(service).StartedNs
 }
 
-// moved returns how many tasks the service has got since then.
+// moved returns how many tasks of the service were created at or after since.
 func (b *bed) moved(service string, since int64) (n int) {
 	for _, x := range b.s.View().TasksByService(service) {
 		if x.Meta.CreatedNs >= since {
@@ -29,7 +29,8 @@ func (b *bed) moved(service string, since int64) (n int) {
 	return n
 }
 
-// finish plays the service's update to its end, with good nodes, and fails where fewer tasks than least take connections meanwhile.
+// finish plays the service's update to its end, with tasks that work. It fails the test if fewer
+// than least tasks take connections at any point.
 func (b *bed) finish(service string, least int) {
 	b.t.Helper()
 	for start := b.now; b.status(service).State.Ongoing(); b.now = b.now.Add(time.Second) {
@@ -50,7 +51,7 @@ func (b *bed) finish(service string, least int) {
 	}
 }
 
-// spread returns how many tasks of the service each node has: "a2 b1".
+// spread returns the number of the service's tasks on each node, in the form "a2 b1".
 func (b *bed) spread(service string) string {
 	count := map[string]int{}
 	for _, x := range b.wanted(service) {
@@ -64,7 +65,8 @@ func (b *bed) spread(service string) string {
 	return strings.Join(out, " ")
 }
 
-// TestRebalance: new nodes get what they should have, one task at a time, and what stays is not touched.
+// A rebalance gives new nodes their share of tasks, one task at a time, and leaves the other tasks
+// alone.
 func TestRebalance(t *testing.T) {
 	for _, order := range []api.UpdateOrder{api.UpdateOrder_UPDATE_ORDER_STOP_FIRST, api.UpdateOrder_UPDATE_ORDER_START_FIRST} {
 		t.Run(order.Word(), func(t *testing.T) {
@@ -99,7 +101,8 @@ func TestRebalance(t *testing.T) {
 	}
 }
 
-// TestRebalanceToBadNode: where what moved fails, the rest stays, and another rebalance goes on. What worked before the last update is still known.
+// If a moved task fails, the rebalance pauses and the other tasks stay. Another rebalance continues
+// the work. The service keeps the previous spec from before its last update.
 func TestRebalanceToBadNode(t *testing.T) {
 	for _, order := range []api.UpdateOrder{api.UpdateOrder_UPDATE_ORDER_STOP_FIRST, api.UpdateOrder_UPDATE_ORDER_START_FIRST} {
 		t.Run(order.Word(), func(t *testing.T) {
@@ -153,7 +156,8 @@ func TestRebalanceToBadNode(t *testing.T) {
 	}
 }
 
-// A rebalance ends, moves each task once at most, takes no more away than the update policy lets it, and leaves nothing for the next one to do.
+// A rebalance always ends, moves each task at most once, and takes down no more tasks than the
+// update policy allows. A second rebalance has nothing to do.
 func TestRebalanceLaws(t *testing.T) {
 	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {

@@ -12,26 +12,34 @@ import (
 	"warden/store"
 )
 
-// Input is one view of the cluster. Messages are not changed.
+// Input is a snapshot of the cluster. Reconcile and Schedule do not modify its messages.
 type Input struct {
-	Services  []*api.Service // sorted by ID
-	Tasks     []*api.Task    // sorted by ID; those of a service that is not in Services are a removed service's
-	Nodes     []*api.Node    // without evicted ones
-	Secrets   []*api.Secret  // and configs
-	Zones     []*api.Zone
-	Volumes   []*api.Volume
-	Opens     func(networkID, zone string) bool          // whether tasks of the zone may be in the network; nil: in all
-	Versions  func(secretID string, version uint64) bool // whether the secret has it; nil: it has all
-	Addresses func(nodeID string) int                    // how many tasks of the node can have an address; nil: all can
+	Services []*api.Service // sorted by ID
+	// Tasks is sorted by ID. A task whose service is not in Services belongs to a removed service.
+	Tasks   []*api.Task
+	Nodes   []*api.Node   // all nodes except evicted ones
+	Secrets []*api.Secret // secrets and configs
+	Zones   []*api.Zone
+	Volumes []*api.Volume
+	// Opens reports whether tasks of the zone may join the network. If Opens is nil, every network
+	// is open to every zone.
+	Opens func(networkID, zone string) bool
+	// Versions reports whether the secret has the version. If Versions is nil, every version
+	// exists.
+	Versions func(secretID string, version uint64) bool
+	// Addresses returns how many tasks on the node can have an address. If Addresses is nil, there
+	// is no limit.
+	Addresses func(nodeID string) int
 	Liveness  func(nodeID string) api.Liveness
-	Strategy  api.PlacementStrategy // of services that choose none
-	Now       int64                 // command time, Unix nanoseconds
-	NewID     func() string         // for new tasks
+	Strategy  api.PlacementStrategy // default for services that set no strategy
+	Now       int64                 // command time, in Unix nanoseconds
+	NewID     func() string         // returns the ID for a new task
 
-	ApplyVersion uint32 // of the rules in force
+	ApplyVersion uint32 // the cluster's apply version
 }
 
-// Read takes an input from a view, at the given time or that of the last command, whichever is later.
+// Read builds an Input from a view. Input.Now is the given time or the time of the last command,
+// whichever is later.
 func Read(v *store.View, liveness func(nodeID string) api.Liveness, now time.Time) Input {
 	in := Input{
 		Services: v.Services(), Tasks: v.Tasks(), Secrets: append(v.Secrets(), v.Configs()...), Versions: versions(v), Zones: v.Zones(), Volumes: v.Volumes(), Opens: opens(v), Liveness: liveness,
@@ -50,7 +58,8 @@ func versions(v *store.View) func(secretID string, version uint64) bool {
 	return func(id string, n uint64) bool { return v.FileVersion(id, n) != nil }
 }
 
-// addresses returns what says how many tasks of a node can have an address; nil while the pools have more.
+// addresses returns the function for Input.Addresses. It returns nil as long as the address pools
+// are not used up.
 func addresses(v *store.View) func(nodeID string) int {
 	if v.PoolsUsedUp() {
 		return v.AddressesOf
@@ -62,31 +71,42 @@ func opens(v *store.View) func(networkID, zone string) bool {
 	return func(id, zone string) bool { return slices.Contains(v.Network(id).GetZones(), zone) }
 }
 
-// Step is operations that belong into one command: none of them without the others.
+// Step is a list of operations that must be applied together, in one command.
 type Step []*api.Operation
 
-// Reconcile returns what to change so that each service has as many tasks as it wants, each what and where it should be; and when
-// there is more to do if nothing changes before, in command time, 0 where there is not:
+// Reconcile returns the steps that give each service the right number of tasks, with the right spec
+// and on suitable nodes. next is the command time at which there will be more to do even if nothing
+// changes, or 0.
 //
-//   - A slot without a task gets one. Slots too many lose theirs: those that do not run first, then those whose task is older than
-//     the service, then those on the nodes with most tasks of the service.
-//   - A task that ended by itself is replaced as the service's restart condition of now says: after the service's delay
-//     (RestartDelayMin where it has none) where it did its work (worked), else after a back-off that doubles from that with each
-//     end in a row, to RestartDelayMax; a task that ran for longer than that starts the row anew. After restart_attempts_max in a row
-//     the slot stays as it is. One that its node stopped at the offline limit is always replaced.
-//   - A task whose node is removed or down is orphaned; one whose node is drained, in another zone or on its way there, without a constraint,
-//     in a zone that one of its secrets may not enter, or has another task with a port that both take is told to stop. Either is replaced at once, whatever the condition.
-//     With the order start-first, a task in a planned move stays until its successor takes
-//     connections, see mayLinger.
-//   - A task that is not what the service wants (changed) is replaced: at once where it does not run, else slot after slot, see roll.
-//     New ones that fail pause that or have the service rolled back, see judge. While it is paused, the service wants what worked before, and what runs stays.
-//     With the order start-first, the old task of a slot stays until the new one takes connections, see pair.
-//   - Of secrets and configs that a node replaces in place, each task gets the current version, also one that waits to be replaced.
-//   - Of ended tasks the newest TaskHistoryPerSlot stay, none of a slot or service that is gone.
+// The rules are:
+//   - A slot without a task gets one. If a service has too many slots, it first gives up those
+//     whose task does not run, then those whose task is outdated, then those on the nodes with the
+//     most tasks of the service.
+//   - A task that ended by itself is replaced according to the service's current restart condition.
+//     If the task did its work (see worked), the replacement waits for the service's restart delay,
+//     which defaults to RestartDelayMin. Otherwise the delay doubles with each consecutive failure,
+//     up to RestartDelayMax. A task that ran for longer than RestartDelayMax resets the count.
+//     After restart_attempts_max consecutive restarts, the slot gets no new task. A task that its
+//     node stopped at the offline limit is always replaced.
+//   - A task is orphaned if its node is removed or down. A task is told to stop if its node is
+//     drained, is in or moves to another zone, violates a constraint, is in a zone that one of the
+//     task's secrets may not enter, or has another task with the same host port. In both cases the
+//     task is replaced at once, regardless of the restart condition. With the order start-first, a
+//     task in a planned move stays until its successor takes connections (see mayLinger).
+//   - An outdated task (see changed) is replaced at once if it does not run, and otherwise slot by
+//     slot (see roll). If new tasks fail, the update is paused or rolled back (see judge). While
+//     the update is paused, running tasks stay and new tasks get the last spec that worked. With
+//     the order start-first, the old task of a slot stays until the new one takes connections (see
+//     pair).
+//   - Every task gets the current version of the secrets and configs that its node replaces in
+//     place, even a task that is about to be replaced.
+//   - Each slot keeps its newest TaskHistoryPerSlot ended tasks. A removed slot or service keeps
+//     none.
 //
-// Steps that take something from a node come first. What it returns, applied, leaves nothing more to do now but to delete what was
-// orphaned. Times are counted from command times in the records, and how far a roll-out is from the tasks, so a new leader continues
-// where the old one was. Pure but for NewID.
+// Steps that take a task off a node come first. Once the steps are applied, a second call at the
+// same time only deletes orphaned tasks. Delays are measured from the command times in the records,
+// and the progress of a rollout is derived from the tasks, so a new leader continues where the old
+// one stopped. Reconcile is pure, except that it calls NewID.
 func Reconcile(in Input) (steps []Step, next int64) {
 	r := reconcile(in, newCluster(in))
 	for _, at := range r.wakes {
@@ -97,7 +117,8 @@ func Reconcile(in Input) (steps []Step, next int64) {
 	return r.steps(), next
 }
 
-// reconcile is Reconcile for the services of the input; of nodes and secrets it asks the cluster.
+// reconcile implements Reconcile for the services and tasks in the input. It reads nodes and
+// secrets from c instead of the input.
 func reconcile(in Input, c *cluster) *reconciler {
 	r := &reconciler{in: in, cluster: c, wakes: make(map[string]int64), rolling: make(map[string]bool), global: make(map[string]bool), short: make(map[string]bool)}
 	tasks := byService(in.Tasks)
@@ -115,7 +136,8 @@ func reconcile(in Input, c *cluster) *reconciler {
 	return r
 }
 
-// byService returns the tasks of each service. Where those of one follow each other, nothing is copied.
+// byService groups the tasks by service ID. It copies nothing if the tasks of each service are
+// adjacent.
 func byService(tasks []*api.Task) map[string][]*api.Task {
 	out := make(map[string][]*api.Task)
 	for from := 0; from < len(tasks); {
@@ -136,49 +158,59 @@ func byService(tasks []*api.Task) map[string][]*api.Task {
 type reconciler struct {
 	in      Input
 	cluster *cluster
-	ends    []Step // with their replacements
+	ends    []Step // steps that end tasks, including their replacements
 	starts  []Step
 	deletes []Step
-	wakes   map[string]int64 // by service ID: when there is more to do
-	rolling map[string]bool  // service IDs: older tasks run still, so that each new one that comes to run matters
-	global  map[string]bool  // service IDs: each node matters
-	short   map[string]bool  // service IDs: an update has tasks without a node, so each change of the cluster matters
+	wakes   map[string]int64 // by service ID: when to reconcile the service again
+	// rolling holds the IDs of services that still run old tasks. Such a service is reconciled
+	// again whenever one of its tasks starts running.
+	rolling map[string]bool
+	// global holds the IDs of global services, which are reconciled again whenever a node changes.
+	global map[string]bool
+	// short holds the IDs of services whose update has tasks without a node. Such a service is
+	// reconciled again in every pass.
+	short map[string]bool
 }
 
 func (r *reconciler) steps() []Step { return slices.Concat(r.ends, r.starts, r.deletes) }
 
-// wake has the service looked at again at the time.
+// wake requests that the service be reconciled again at the given time, or earlier.
 func (r *reconciler) wake(s *api.Service, at int64) {
 	if old := r.wakes[s.GetId()]; old == 0 || at < old {
 		r.wakes[s.GetId()] = at
 	}
 }
 
-// want is what a service wants of its tasks now.
+// want describes the tasks that a service should have at present.
 type want struct {
-	service     *api.Service
-	policy      *api.UpdatePolicy
-	paused      bool          // its update is: spec is the previous one, where that can be had
-	spec        *api.TaskSpec // references to secrets resolved
-	version     uint64        // of the spec
+	service *api.Service
+	policy  *api.UpdatePolicy
+	// paused is true if the service's update is paused. spec is then the previous spec, if that
+	// spec is still usable.
+	paused      bool
+	spec        *api.TaskSpec // with references to secrets resolved to versions
+	version     uint64        // version of spec
 	constraints []scheduler.Constraint
-	broken      bool // a constraint does not parse: no node will do
+	broken      bool // a constraint does not parse, so no node meets it
 
-	free int // how many tasks may begin still; -1: any number
+	free int // how many more tasks may start; -1 means no limit
 
 	vacant    map[string]bool // IDs of the tasks whose slots are vacancies, see findVacancies
 	blameless map[string]bool // IDs of waiting tasks that the update does not count as failed
 
-	last    *api.TaskSpec // the spec that was compared last: tasks share them
-	changes bool          // and what came of it
-	behind  bool          // it has another version of a secret or config
+	// last, changes and behind cache the latest comparison with spec, because many tasks share one
+	// spec. last is the task spec that was compared.
+	last    *api.TaskSpec
+	changes bool // result of api.Changed
+	behind  bool // last has another version of a secret or config
 
-	stale, fresh *api.TaskSpec // the spec that was refreshed last, and what came of it
+	// stale and fresh cache the input and the result of the latest refresh.
+	stale, fresh *api.TaskSpec
 }
 
 func (r *reconciler) want(s *api.Service) *want {
 	w := &want{service: s, policy: s.Policy()}
-	if s.GetSpec().GetMode().Job() { // it begins anew
+	if s.GetSpec().GetMode().Job() { // an updated job starts over, so no update policy applies
 		w.policy = &api.UpdatePolicy{}
 	}
 	if state := s.GetUpdateStatus().GetState(); state.Paused() {
@@ -192,7 +224,7 @@ func (r *reconciler) want(s *api.Service) *want {
 	return w
 }
 
-// ask sets what the service's tasks are to run.
+// ask sets the spec that the service's tasks should run.
 func (w *want) ask(spec *api.TaskSpec, version uint64) {
 	w.spec, w.version, w.constraints, w.broken, w.last = spec, version, nil, false, nil
 	for _, text := range spec.GetConstraints() {
@@ -202,9 +234,13 @@ func (w *want) ask(spec *api.TaskSpec, version uint64) {
 	}
 }
 
-// changed reports whether the task must be replaced to become what the service wants: its spec says something else (api.Changed),
-// or its node does not meet the service's constraints. Where secrets cannot be replaced in place, since the node does not know how or there is none yet, their
-// versions count, too. A task without a node takes any other constraints; one that has ended none.
+// changed reports whether the task is outdated and must be replaced. A task is outdated in these
+// cases:
+//   - Its spec differs from the wanted spec (see api.Changed).
+//   - It has other versions of secrets or configs, and cannot get them in place because it has no
+//     node yet or its node is too old.
+//   - It has not ended, the service's constraints have changed, and the task has no node yet or its
+//     node does not meet the new constraints.
 func (w *want) changed(t *api.Task, n *host) bool {
 	if w.last != t.GetSpec() || w.last == nil {
 		w.last, w.changes, w.behind = t.GetSpec(), api.Changed(w.spec, t.GetSpec()), api.Behind(w.spec, t.GetSpec())
@@ -223,19 +259,19 @@ func (w *want) meets(n *host) bool {
 	return !w.broken && !slices.ContainsFunc(w.constraints, func(c scheduler.Constraint) bool { return !c.Matches(n.Node) })
 }
 
-// slot is one place of a service.
+// slot holds the tasks of one replica of a service.
 type slot struct {
 	number  uint64
-	current *api.Task   // the one that is wanted, ended or not; nil: the slot is not in use
-	others  []*api.Task // that are to run as well, until pair has decided
-	older   *api.Task   // it runs until current takes its place
-	fails   *api.Task   // one that the update has made and that failed
-	moves   string      // why current can't stay where it is; empty: it can
-	to      string      // the ID of the node that should have current in place of its own; empty: it is where it should be
-	changed bool        // current is not what the service wants
-	up      bool        // current is, and runs or has done its work
-	copies  int         // tasks of the service on current's node in lower slots
-	past    []*api.Task // told to stop
+	current *api.Task   // the slot's task, which may have ended; nil if the slot is unused
+	others  []*api.Task // further tasks with desired state running; pair sorts them out
+	older   *api.Task   // a task that keeps running until current takes over
+	fails   *api.Task   // a failed task that the update created
+	moves   string      // why current must leave its node; empty if it can stay
+	to      string      // ID of the node to which a rebalance moves the slot, or empty
+	changed bool        // current is outdated
+	up      bool        // current is up to date, and runs or has done its work
+	copies  int         // number of the service's tasks in lower slots on current's node
+	past    []*api.Task // tasks that were told to stop
 
 	// movingSince is when the handover to an outdated successor of current began, or 0. The next
 	// successor inherits this time, so that changes of the service do not prolong a handover.
@@ -244,9 +280,9 @@ type slot struct {
 
 func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	w, replicas := r.want(s), int(s.Wanted())
-	var nodes []string // that have yet to get a task for them
+	var nodes []string // for a global service, the nodes that still need a task
 	slots := r.cluster.slotsOf(tasks)
-	defer clear(slots) // the next service gets their memory
+	defer clear(slots) // the next service reuses the buffer
 	r.findVacancies(w, slots)
 	r.judge(w, slots)
 	for i := range slots {
@@ -269,7 +305,7 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 		r.refresh(w, x.current)
 		r.refresh(w, x.older)
 	}
-	free, number := slots, uint64(1) // the free slots with the lowest numbers
+	free, number := slots, uint64(1) // fill the lowest free slots first
 	for n := len(used); n < replicas && w.begins(); n++ {
 		for len(free) > 0 && (free[0].number < number || free[0].number == number && free[0].current != nil) {
 			number = free[0].number + 1
@@ -290,7 +326,8 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	}
 }
 
-// slotsOf sorts the tasks of a service into their slots, by number. They are good until the next call.
+// slotsOf groups the tasks of a service into slots, ordered by number. The result is valid until
+// the next call.
 func (c *cluster) slotsOf(tasks []*api.Task) []slot {
 	bySlot := func(a, b *api.Task) int {
 		if a.GetSlot() != b.GetSlot() {
@@ -305,7 +342,7 @@ func (c *cluster) slotsOf(tasks []*api.Task) []slot {
 	if cap(c.slots) < len(tasks) {
 		c.slots = make([]slot, 0, len(tasks)+len(tasks)/8)
 	}
-	slots := c.slots[:0] // never grows: pointers into it stay good
+	slots := c.slots[:0] // never reallocated, so pointers into it stay valid
 	for _, t := range tasks {
 		if len(slots) == 0 || slots[len(slots)-1].number != t.GetSlot() {
 			slots = append(slots, slot{number: t.GetSlot()})
@@ -339,7 +376,7 @@ func (r *reconciler) inUse(w *want, slots []slot) []*slot {
 	return used
 }
 
-// scaleDown empties the slots that are too many and returns the others, by number.
+// scaleDown empties the surplus slots and returns the remaining ones, ordered by number.
 func (r *reconciler) scaleDown(w *want, used []*slot, replicas int) []*slot {
 	if len(used) <= replicas {
 		return used
@@ -362,7 +399,7 @@ func (r *reconciler) scaleDown(w *want, used []*slot, replicas int) []*slot {
 	return used
 }
 
-// empty ends the tasks of a slot, which gets no other.
+// empty ends the tasks of a slot without replacing them.
 func (r *reconciler) empty(w *want, x *slot, why string) {
 	for _, t := range []*api.Task{x.current, x.older} {
 		if t != nil {
@@ -372,8 +409,9 @@ func (r *reconciler) empty(w *want, x *slot, why string) {
 	x.current, x.older = nil, nil
 }
 
-// class is 0 for a slot that runs what the service wants, 1 for one that runs something older, 2 for one that is on its way or takes no
-// connections, 3 for others.
+// class ranks the slot for scaleDown, which empties slots of higher classes first. The class is 0
+// if the slot runs an up-to-date task, 1 if it runs an outdated task, 2 if its task is starting or
+// takes no connections, and 3 if its task has ended or must move.
 func (x *slot) class() int {
 	switch {
 	case x.current.GetStatus().GetState().Ended() || x.moves != "":
@@ -386,7 +424,8 @@ func (x *slot) class() int {
 	return 0
 }
 
-// keep replaces the slot's task where it ended, can't stay, or does not run and is not what the service wants.
+// keep replaces the slot's task if the task has ended, must leave its node, or is outdated and not
+// running.
 func (r *reconciler) keep(w *want, x *slot) {
 	old := x.current
 	switch state := old.GetStatus().GetState(); {
@@ -403,7 +442,7 @@ func (r *reconciler) keep(w *want, x *slot) {
 			next = fmt.Sprintf("restart %d", again.row)
 		}
 		fresh.Status.Message = fmt.Sprintf("waiting %v before %s", time.Duration(again.after-old.GetMeta().GetUpdatedNs()), next)
-	case state.Ended(): // what comes now has not ended yet
+	case state.Ended(): // the task is outdated, so its successor starts without backoff
 		if w.begins() {
 			r.replace(w, x, "")
 		}
@@ -426,14 +465,15 @@ func (r *reconciler) keep(w *want, x *slot) {
 	}
 }
 
-// Why a task was told to stop, and why the next one waits, where the service was updated.
+// Status messages of the old and new tasks during an update.
 const (
 	updated     = "the service was updated"
 	paused      = "the update was paused"
 	waitForStop = "waiting for the previous task to stop"
 )
 
-// refresh has a task get the current versions of what its node replaces in place.
+// refresh gives a task the current versions of the secrets and configs that its node replaces in
+// place.
 func (r *reconciler) refresh(w *want, t *api.Task) {
 	if len(t.GetSpec().GetSecrets())+len(t.GetSpec().GetConfigs()) == 0 || t.GetMeta() == nil || t.GetNodeId() == "" || t.GetStatus().GetState().Ended() {
 		return
@@ -451,7 +491,10 @@ func (r *reconciler) refresh(w *want, t *api.Task) {
 	}
 }
 
-// wanted returns what a task with the spec is to have: what the service wants, and until it is replaced, what it has, with the current versions.
+// wanted returns the spec that names the versions of secrets and configs that a task should get.
+// The argument has is the spec of that task. For an up-to-date task, this is the service's spec.
+// For an outdated task, it is the task's own spec with the current versions of all files that are
+// replaced in place.
 func (r *reconciler) wanted(w *want, has *api.TaskSpec) *api.TaskSpec {
 	if !api.Changed(w.spec, has) {
 		return w.spec
@@ -486,13 +529,14 @@ func (r *reconciler) replace(w *want, x *slot, why string) *api.Task {
 	return fresh
 }
 
-// waitsFor reports whether the new task of a slot starts only once the old one has stopped: where they are not the same. One that only
-// moves starts at once.
+// waitsFor reports whether the new task of a slot must wait until the old task has stopped. It must
+// if their specs differ. A task that only moves to another node starts at once.
 func waitsFor(fresh, old *api.Task) bool {
 	return api.Changed(fresh.GetSpec(), old.GetSpec()) || api.Behind(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
 }
 
-// tidy sees to the tasks of a slot that were told to stop.
+// tidy cleans up the tasks of a slot that were told to stop. It orphans those whose node is lost,
+// and deletes ended tasks beyond the history limit.
 func (r *reconciler) tidy(w *want, x *slot) {
 	if len(x.past) == 0 {
 		return
@@ -502,7 +546,9 @@ func (r *reconciler) tidy(w *want, x *slot) {
 		switch {
 		case t.GetStatus().GetState().Ended():
 			ended = append(ended, t)
-		case t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN: // else this round tells it to stop
+		// Drop only the tasks that were already asked to stop. This pass asks the others to stop
+		// first.
+		case t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN:
 			r.drop(w, t, "")
 		}
 	}
@@ -515,13 +561,15 @@ func (r *reconciler) tidy(w *want, x *slot) {
 	}
 	slices.SortFunc(ended, newest)
 	for _, t := range ended[min(keep, len(ended)):] {
-		if t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN { // else this round changes it
+		// A task with a lower desired state is skipped, because this pass already changes it.
+		if t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN {
 			r.deletes = append(r.deletes, Step{store.Delete(t)})
 		}
 	}
 }
 
-// drop ends a task that gets no replacement, where it does not end by itself.
+// drop disposes of a task that gets no replacement. It deletes an ended task. It ends any other
+// task, unless the task is already stopping on a reachable node.
 func (r *reconciler) drop(w *want, t *api.Task, why string) {
 	switch {
 	case t.GetStatus().GetState().Ended():
@@ -531,8 +579,9 @@ func (r *reconciler) drop(w *want, t *api.Task, why string) {
 	}
 }
 
-// end returns the operation that ends t: never placed, it is deleted; else told to stop, in the time that the service gives now, and where
-// nobody is left to do that, orphaned. w is nil where the service is gone.
+// end returns the operation that ends t. A task that was never placed is deleted. Any other task is
+// told to stop, with the service's current grace period, and is orphaned if its node is down or
+// removed. w is nil if the service was removed.
 func (r *reconciler) end(w *want, t *api.Task, why string) *api.Operation {
 	if t.GetNodeId() == "" {
 		return store.Delete(t)
@@ -562,8 +611,9 @@ func (r *reconciler) task(w *want, slot uint64) *api.Task {
 	}
 }
 
-// edit returns a copy of t with a status of its own; the specification and the meta are shared. Fields of a newer version are kept: the
-// apply refuses a task that has lost them.
+// edit returns a copy of t that has its own status, but shares the spec and the meta with t. The
+// copy keeps unknown fields from newer releases, because the store refuses a task that has lost
+// them.
 func edit(t *api.Task) *api.Task {
 	s := t.GetStatus()
 	out := &api.Task{

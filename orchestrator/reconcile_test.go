@@ -22,20 +22,20 @@ type fataler interface {
 	Fatalf(format string, args ...any)
 }
 
-// bed is a state under the real rules of the apply, with a clock of its own.
+// bed is a cluster state that applies commands with the store's real rules, and has its own clock.
 type bed struct {
 	t     fataler
 	s     *store.State
 	index uint64
 	now   time.Time
-	live  map[string]api.Liveness // absent: ready
+	live  map[string]api.Liveness // by node ID; a node without an entry is ready
 	token *api.Token
 	pci   *api.Token
 }
 
 func newBed(t fataler) *bed { return newBedOf(t, warden.ApplyVersion) }
 
-// newBedOf returns one of a cluster whose managers go by the rules of the apply version.
+// newBedOf returns a bed whose cluster has the given apply version.
 func newBedOf(t fataler, version uint32) *bed {
 	b := &bed{t: t, s: store.NewState(), now: time.Now(), live: map[string]api.Liveness{},
 		token: storetest.Token(api.Role_ROLE_WORKER), pci: storetest.Token(api.Role_ROLE_WORKER)}
@@ -48,7 +48,7 @@ func newBedOf(t fataler, version uint32) *bed {
 	return b
 }
 
-// apply applies the operations as one command, which must pass.
+// apply applies the operations as one command, and fails the test if the command is refused.
 func (b *bed) apply(ops ...*api.Operation) {
 	b.t.Helper()
 	c := storetest.Command(ops...)
@@ -84,7 +84,8 @@ func (b *bed) service(name string, replicas uint64, change ...func(*api.Service)
 	return s.Id
 }
 
-// changeNode and changeService put a changed copy.
+// changeNode applies f to a copy of the node and stores the copy. changeService does the same for a
+// service.
 func (b *bed) changeNode(id string, f func(*api.Node)) {
 	b.t.Helper()
 	n := api.Clone(b.s.View().Node(id))
@@ -115,8 +116,8 @@ func (b *bed) input() orchestrator.Input {
 	}, b.now)
 }
 
-// reconcile applies what Reconcile wants until it wants nothing more, each step as a command of its own, and returns how many
-// rounds that took.
+// reconcile calls Reconcile and applies each step as a separate command, until no steps are left.
+// It returns the number of rounds.
 func (b *bed) reconcile() int {
 	b.t.Helper()
 	for round := 0; ; round++ {
@@ -133,7 +134,7 @@ func (b *bed) reconcile() int {
 	}
 }
 
-// schedule applies what Schedule wants and returns when to look again.
+// schedule applies the steps of Schedule, and returns when the next backoff ends.
 func (b *bed) schedule() int64 {
 	b.t.Helper()
 	steps, next := orchestrator.Schedule(b.input())
@@ -149,13 +150,13 @@ func (b *bed) settle() {
 	b.schedule()
 }
 
-// report moves a task on.
+// report applies a node's report that the task has reached the state.
 func (b *bed) report(t *api.Task, state api.TaskState) {
 	b.t.Helper()
 	b.apply(storetest.Report(t, state))
 }
 
-// wanted returns the tasks of the service that are to run and have not ended, by slot.
+// wanted returns the service's tasks that should run and have not ended, ordered by slot.
 func (b *bed) wanted(service string) []*api.Task {
 	var out []*api.Task
 	for _, t := range b.s.View().TasksByService(service) {
@@ -167,7 +168,7 @@ func (b *bed) wanted(service string) []*api.Task {
 	return out
 }
 
-// runAll reports all placed tasks of the service running.
+// runAll reports all placed tasks of the service as running.
 func (b *bed) runAll(service string) {
 	b.t.Helper()
 	for _, t := range b.wanted(service) {
@@ -177,7 +178,8 @@ func (b *bed) runAll(service string) {
 	}
 }
 
-// picture writes the tasks of a service by slot, newest first: "1:running@a 1:failed@b".
+// picture formats the tasks of a service by slot, newest first, as in "1:running@a 1:failed@b". A
+// "!" marks a task that was told to stop.
 func (b *bed) picture(service string) string {
 	tasks := b.s.View().TasksByService(service)
 	slices.SortFunc(tasks, func(a, b *api.Task) int {
@@ -221,14 +223,17 @@ func TestScale(t *testing.T) {
 	b.want(web, "1:assigned@a 2:assigned@a 3:assigned@b")
 	b.runAll(web)
 
-	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 2 }) // from the node with most of them
+	// Scaling down takes a task from the node with the most tasks.
+	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 2 })
 	b.settle()
 	b.want(web, "1:running@a 2:running!@a 3:running@b")
-	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 3 }) // the slot is free again
+	// Scaling up reuses the free slot.
+	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 3 })
 	b.now = b.now.Add(time.Second)
 	b.settle()
 	b.want(web, "1:running@a 2:assigned@b 2:running!@a 3:running@b")
-	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 2 }) // what does not run yet goes first
+	// A task that is not running yet is stopped first.
+	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 2 })
 	b.settle()
 	b.want(web, "1:running@a 2:assigned!@b 2:running!@a 3:running@b")
 	for _, x := range b.s.View().TasksByService(web) {
@@ -237,7 +242,7 @@ func TestScale(t *testing.T) {
 		}
 	}
 	b.settle()
-	b.want(web, "1:running@a 3:running@b") // no history of a slot that is gone
+	b.want(web, "1:running@a 3:running@b") // a removed slot keeps no history
 
 	b.changeNode(a.Id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_PAUSE })
 	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 5 })
@@ -270,7 +275,7 @@ func TestScaleDownPrefersWaitingAndEnded(t *testing.T) {
 	b.want(web, "2:running@a 3:assigned@a 4:pending")
 	b.changeService(web, func(s *api.Service) { s.Spec.Replicas = 1 })
 	b.settle()
-	b.want(web, "2:running@a 3:assigned!@a") // what was never placed is just deleted
+	b.want(web, "2:running@a 3:assigned!@a") // a task that was never placed is simply deleted
 }
 
 func TestTasksLeaveNodes(t *testing.T) {
@@ -301,7 +306,8 @@ func TestTasksLeaveNodes(t *testing.T) {
 			s.Zones = []string{"pci"}
 			b.apply(store.Put(s, s.Meta.Version))
 		}, "1:pending 1:running!@a", `its node is in zone "default", which a secret of the service may not enter`},
-		{"tombstone first", func(b *bed, n *api.Node) { // an eviction in two commands
+		// the first command of an eviction that takes two
+		{"tombstone first", func(b *bed, n *api.Node) {
 			b.apply(store.Put(&api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, KeyHashes: [][]byte{n.KeyHash}, RemovedNs: b.now.UnixNano()}, 0))
 		}, "1:assigned@b 1:orphaned@a", "its node was removed"},
 		{"other label", func(b *bed, n *api.Node) {
@@ -315,7 +321,8 @@ func TestTasksLeaveNodes(t *testing.T) {
 			b.apply(store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
 			web := b.service("web", 1, func(s *api.Service) {
 				s.Spec.Task.Constraints = []string{"node.labels.disk!=slow"}
-				s.Spec.Task.Restart = api.RestartCondition_RESTART_NONE // a move is no restart
+				// a move does not count as a restart
+				s.Spec.Task.Restart = api.RestartCondition_RESTART_NONE
 				s.Spec.Task.Secrets = []*api.SecretReference{storetest.Reference(secret)}
 			})
 			b.settle()
@@ -336,7 +343,7 @@ func TestTasksLeaveNodes(t *testing.T) {
 	}
 }
 
-// What was told to stop and whose node is lost then is orphaned, so that it holds nothing any more.
+// A stopping task whose node goes down is orphaned, so that it releases its resources.
 func TestStoppingTaskOfLostNode(t *testing.T) {
 	b := newBed(t)
 	n := b.node("a", b.token)
@@ -350,7 +357,8 @@ func TestStoppingTaskOfLostNode(t *testing.T) {
 	b.now = b.now.Add(time.Second)
 	b.settle()
 	b.want(web, "1:pending 1:orphaned@a")
-	b.live[n.Id] = api.Liveness_LIVENESS_READY // back: the orphan stays one, the new task may go there
+	// When the node returns, the old task stays orphaned and the new task may be placed there.
+	b.live[n.Id] = api.Liveness_LIVENESS_READY
 	b.settle()
 	b.want(web, "1:assigned@a 1:orphaned@a")
 
@@ -360,7 +368,8 @@ func TestStoppingTaskOfLostNode(t *testing.T) {
 	b.want(web, "")
 }
 
-// A task that its node stopped at the offline limit is replaced whatever the restart policy says, as it is when a manager sees the node go down.
+// A task that its node stopped at the offline limit is replaced regardless of the restart policy,
+// just as if a manager had seen the node go down.
 func TestReplacedAfterOfflineLimit(t *testing.T) {
 	for name, policy := range map[string]func(*api.Service){
 		"no restarts": func(s *api.Service) { s.Spec.Task.Restart = api.RestartCondition_RESTART_NONE },
@@ -408,7 +417,8 @@ func TestRestartConditions(t *testing.T) {
 		if got := len(b.wanted(web)) == 1; got != test.replaced {
 			t.Errorf("%v, %v: replaced = %v, want %v", test.condition, test.end, got, test.replaced)
 		}
-		b.changeService(web, func(s *api.Service) { s.Spec.Task.Env = []string{"A=B"} }) // a new specification starts anew
+		// A new spec gets a new task at once, regardless of the restart condition.
+		b.changeService(web, func(s *api.Service) { s.Spec.Task.Env = []string{"A=B"} })
 		b.settle()
 		if w := b.wanted(web); len(w) != 1 || w[0].SpecVersion != 2 || w[0].StartAfterNs != 0 || w[0].NodeId == "" {
 			t.Errorf("%v, %v: after an update %v", test.condition, test.end, w)
@@ -449,7 +459,7 @@ func TestBackOffDoublesAndResets(t *testing.T) {
 		t.Fatalf("delay after an hour of starting = %v, want the longest", got)
 	}
 	b.runAll(web)
-	b.now = b.now.Add(warden.RestartDelayMax) // not longer
+	b.now = b.now.Add(warden.RestartDelayMax) // not quite long enough to reset the backoff
 	if got := fail(); got != warden.RestartDelayMax {
 		t.Fatalf("delay = %v, want the longest", got)
 	}
@@ -481,10 +491,12 @@ func TestRestartAttempts(t *testing.T) {
 	}
 	b.report(b.wanted(web)[0], api.TaskState_TASK_FAILED)
 	b.settle()
-	b.want(web, "1:failed@a 1:failed@a 1:failed@a") // the last of them counts for the history
+	// the slot's last task counts toward the history limit
+	b.want(web, "1:failed@a 1:failed@a 1:failed@a")
 }
 
-// A move neither waits nor forgets how often the slot's tasks ended.
+// A task that moves to another node starts without delay, and keeps the slot's count of consecutive
+// restarts.
 func TestMoveKeepsTheRow(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -502,7 +514,8 @@ func TestMoveKeepsTheRow(t *testing.T) {
 	}
 }
 
-// No command lets such a task in; if one is there, it stops (I11).
+// No command admits a task with a constraint that does not parse. If such a task exists anyway, it
+// is stopped (invariant I11).
 func TestUnreadableConstraintFitsNowhere(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -516,7 +529,8 @@ func TestUnreadableConstraintFitsNowhere(t *testing.T) {
 	}
 }
 
-// A task that waits takes a new specification at once; one that runs keeps its own while another slot is down.
+// A waiting task gets a new spec at once. A running task keeps its old spec while another slot is
+// down.
 func TestUpdateReachesWaitingTasks(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token, func(n *api.Node) { n.Description.NanoCpus = 1e9 })
@@ -549,7 +563,8 @@ func TestScheduleSaysWhy(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
 	web := b.service("web", 1, func(s *api.Service) { s.Spec.Task.Resources.ReserveMemoryBytes = 9 << 30 })
-	odd := b.service("odd", 1, func(s *api.Service) { s.Spec.Task.Constraints = []string{"node.labels.a=b"} }) // control would have refused it
+	// Package control would have refused this constraint.
+	odd := b.service("odd", 1, func(s *api.Service) { s.Spec.Task.Constraints = []string{"node.labels.a=b"} })
 	b.settle()
 	if got, want := b.wanted(web)[0].Status, "no suitable node (1 node paused or drained; 1 node with 8 GiB of memory free, 9 GiB needed)"; got.Message != want || got.ReasonClass != scheduler.ClassMemory {
 		t.Errorf("status = %v, want %q of class %q", got, want, scheduler.ClassMemory)
@@ -557,7 +572,8 @@ func TestScheduleSaysWhy(t *testing.T) {
 	if got := b.wanted(odd)[0].Status; !strings.Contains(got.Message, "parsing constraint") || got.ReasonClass != scheduler.ClassOther {
 		t.Errorf("status = %v, want class %q", got, scheduler.ClassOther)
 	}
-	first := api.Clone(b.wanted(web)[0]) // as a leader of the first release leaves it
+	// A leader of the first release sets no reason class.
+	first := api.Clone(b.wanted(web)[0])
 	first.Status.ReasonClass = ""
 	b.apply(store.Put(first, first.Meta.Version))
 	b.settle()

@@ -9,7 +9,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A secret that is replaced in place reaches the tasks that run, whatever else is under way. Nodes that cannot do it get new tasks.
+// A secret that is replaced in place reaches the running tasks, even during an update. On nodes
+// that cannot replace secrets in place, the tasks are replaced instead.
 func TestRefresh(t *testing.T) {
 	b := newBed(t)
 	tls := storetest.Secret("tls")
@@ -52,17 +53,17 @@ func TestRefresh(t *testing.T) {
 	if now := b.status(web); now.Index != status.Index || now.State != status.State {
 		t.Errorf("a rotation in place is an update: %v, before %v", now, status)
 	}
-	b.apply(store.Delete(b.s.View().SecretVersion(tls.Id, 1))) // no task has it
+	b.apply(store.Delete(b.s.View().SecretVersion(tls.Id, 1))) // no task uses version 1 any more
 	done := b.wanted(web)[0]
 	report := storetest.Report(done, api.TaskState_TASK_RUNNING)
 	report.GetReportTask().Status.Refreshes = 1
 	b.apply(report)
-	b.report(done, api.TaskState_TASK_RUNNING) // of a daemon that has started again
+	b.report(done, api.TaskState_TASK_RUNNING) // a restarted daemon reports no refresh count
 	if x := b.s.View().Task(done.Id); x.Refreshing() {
 		t.Errorf("after its node has reported: %v", x)
 	}
 
-	// Tasks that wait to be replaced get it, too, and those that start then.
+	// A rotation also reaches tasks that are waiting to be replaced, and their successors.
 	b.update(web)
 	b.settle()
 	b.wantRolled(web, "stopping>pending* running running")
@@ -82,18 +83,18 @@ func TestRefresh(t *testing.T) {
 		t.Fatalf("the update is %v", got)
 	}
 	rotate()
-	has(4, 4, 4) // also of the spec that worked before
+	has(4, 4, 4) // tasks with the previous spec get the new version too
 	if got := b.status(web).State; got != api.UpdateState_UPDATE_PAUSED {
 		t.Errorf("after a rotation in place the update is %v", got)
 	}
 
-	// What is to happen next time changes without a new task.
+	// Changing the on-change action of a secret does not replace the task.
 	b.runAll(web)
 	b.now = b.now.Add(warden.UpdateMonitor)
 	b.settle()
 	same := b.wanted(web)[1]
 	b.changeService(web, func(s *api.Service) {
-		s.UpdateStatus, s.Spec.Task.Env = nil, same.Spec.Env // which goes back to what worked
+		s.UpdateStatus, s.Spec.Task.Env = nil, same.Spec.Env // return to the spec that worked
 		s.Spec.Task.Secrets[0].OnChange, s.Spec.Task.Secrets[0].Signal = api.OnChange_ON_CHANGE_NONE, ""
 	})
 	b.settle()

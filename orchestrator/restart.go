@@ -7,17 +7,19 @@ import (
 	"warden/api"
 )
 
-// again says how an ended task is replaced.
+// again describes the replacement of an ended task.
 type again struct {
-	after    int64  // not before this command time
-	row      uint32 // the new one comes after so many that failed in a row
-	attempts uint32 // with a restart window: so many restarts since the time below
-	since    int64
+	after    int64  // the earliest command time at which the new task may start
+	row      uint32 // number of consecutive failures before the new task
+	attempts uint32 // number of restarts in the current restart window, if there is one
+	since    int64  // start of that window
 }
 
-// restart says whether and how the ended task is replaced. spec is the service's.
+// restart returns whether and how the ended task is replaced. spec is the service's current spec.
 func restart(spec *api.TaskSpec, t *api.Task) (next again, ok bool) {
-	if t.CutOff() { // no fault of the task, as if its node had been down. The delay bounds what a node that keeps saying so adds to the log
+	// A task that was stopped at the offline limit is not at fault, just as if its node had been
+	// down. The delay limits how fast a node that keeps reporting this can grow the log.
+	if t.CutOff() {
 		return again{after: t.GetMeta().GetUpdatedNs() + int64(warden.UpdateMonitor), row: t.GetRestarts(), attempts: t.GetAttempts(), since: t.GetAttemptsSinceNs()}, true
 	}
 	switch spec.GetRestart() {
@@ -32,7 +34,9 @@ func restart(spec *api.TaskSpec, t *api.Task) (next again, ok bool) {
 	if worked(spec, t) {
 		return again{after: ended + int64(backOff(base, 0))}, true
 	}
-	if ran(t) > warden.RestartDelayMax { // the time that it took to start does not count: a large image that is damaged may take longer to download
+	// Only the running time counts here. The time to start does not, because downloading a large,
+	// damaged image may take longer than RestartDelayMax.
+	if ran(t) > warden.RestartDelayMax {
 		row = 0
 	}
 	next = again{after: ended + int64(backOff(base, row)), row: row + 1}
@@ -50,8 +54,10 @@ func restart(spec *api.TaskSpec, t *api.Task) (next again, ok bool) {
 	return next, true
 }
 
-// backOff returns the delay after row ends before this one. A base beyond RestartDelayMax does not grow. One below RestartDelayMin holds for the first
-// restart alone: the log has seven entries for each start, and a base of a nanosecond would have to double thirty times to slow that down.
+// backOff returns the restart delay for a task that follows row earlier consecutive failures. The
+// delay doubles from base up to RestartDelayMax, and a larger base stays constant. A base below
+// RestartDelayMin applies only to the first restart. Each start adds seven entries to the log, and
+// a base of one nanosecond would need thirty doublings to slow that down.
 func backOff(base time.Duration, row uint32) time.Duration {
 	if base <= 0 {
 		base = warden.RestartDelayMin
@@ -66,7 +72,7 @@ func backOff(base time.Duration, row uint32) time.Duration {
 	return min(base, most)
 }
 
-// ran returns for how long the ended task ran; 0 where nobody saw it run.
+// ran returns how long the ended task ran, or 0 if it was never reported as running.
 func ran(t *api.Task) time.Duration {
 	if t.GetRunningNs() == 0 {
 		return 0
@@ -74,12 +80,14 @@ func ran(t *api.Task) time.Duration {
 	return time.Duration(t.GetMeta().GetUpdatedNs() - t.GetRunningNs())
 }
 
-// worked reports whether the task ended as a job does, and not as a server that crashes: with exit code 0, once it had run for as long as a
-// server must to count as up. Where the service waits longer than that between two runs, a job may take as little as it likes.
+// worked reports whether the task ended like a successful job rather than like a crashing server.
+// That requires exit code 0 and a running time of at least warden.UpdateMonitor. If the service's
+// restart delay is at least that long, the running time does not matter.
 func worked(spec *api.TaskSpec, t *api.Task) bool {
 	return t.GetStatus().GetState() == api.TaskState_TASK_COMPLETE && t.GetStatus().GetExitCode() == 0 &&
 		max(ran(t), time.Duration(spec.GetRestartDelayNs())) >= warden.UpdateMonitor
 }
 
-// rests reports whether the task waits for its time after one that worked.
+// rests reports whether the task is waiting out the restart delay after a predecessor that did its
+// work.
 func rests(t *api.Task) bool { return waiting(t) && t.GetStartAfterNs() > 0 && t.GetRestarts() == 0 }

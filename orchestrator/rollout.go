@@ -11,14 +11,18 @@ import (
 	"warden/scheduler"
 )
 
-// How far an update is stands in the service's record (api.UpdateStatus), and each step follows from that and from the tasks: another leader
-// decides the same. A cluster of apply version 1 has no such status: there nothing pauses, and what crashes holds a roll-out up.
+// The progress of an update is stored in the service's record (api.UpdateStatus). Each step follows
+// from that status and from the tasks, so every leader makes the same decisions. A cluster at apply
+// version 1 has no such status. Its updates never pause, and crashing tasks simply block the
+// rollout.
 
-// judge looks for new tasks that failed. Where more slots have one than the policy of the update bears, it pauses the update or has the service rolled
-// back. Those that the policy bears hold nothing up.
+// judge looks for new tasks that have failed. If more slots have such a task than the update policy
+// tolerates, judge pauses the update or rolls the service back. Tolerated failures do not block the
+// update.
 func (r *reconciler) judge(w *want, slots []slot) {
 	status := w.service.GetUpdateStatus()
-	if !status.GetState().Ongoing() || w.service.GetSpec().GetMode().Job() { // what a job did before is no version to go back to
+	// Jobs are exempt, because an earlier run of a job is not a version to go back to.
+	if !status.GetState().Ongoing() || w.service.GetSpec().GetMode().Job() {
 		return
 	}
 	failed, older, why := 0, false, (*api.Task)(nil)
@@ -35,18 +39,18 @@ func (r *reconciler) judge(w *want, slots []slot) {
 	if failed == 0 || float64(failed) <= w.policy.GetMaxFailureRatio()*float64(w.service.Wanted()) || w.policy.GetFailureAction() == api.FailureAction_FAILURE_ACTION_CONTINUE {
 		return
 	}
-	for i := range slots { // what is not borne holds the update up
+	for i := range slots { // the failures are not tolerated, so their slots block the update
 		slots[i].fails = nil
 	}
 	works := r.cluster.previous(w.service)
-	if status.GetRebalances() { // the version has worked: it is the nodes that don't suit
+	if status.GetRebalances() { // the spec has worked before, so the new nodes are at fault
 		works, older = nil, true
 	}
 	switch {
 	case status.GetState() == api.UpdateState_UPDATE_ROLLING_BACK:
 		r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_ROLLBACK_PAUSED, Message: r.whyFailed(why)})
 	case works == nil || !api.Changed(w.spec, works):
-		if !older { // there is nothing to save, as in a new service
+		if !older { // no old task needs protection, as in a new service
 			return
 		}
 		r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_PAUSED, Message: r.whyFailed(why)})
@@ -60,7 +64,7 @@ func (r *reconciler) judge(w *want, slots []slot) {
 	w.paused = true
 }
 
-// failure returns a task of the slot that the update has made and that failed; nil where none did.
+// failure returns a failed task of the slot that the update created, or nil.
 func (r *reconciler) failure(w *want, x *slot) *api.Task {
 	since := w.service.GetUpdateStatus().GetStartedNs()
 	bad := func(t *api.Task) bool {
@@ -70,7 +74,9 @@ func (r *reconciler) failure(w *want, x *slot) *api.Task {
 		return x.current
 	}
 	rivals := x.others
-	if looksBack(w.policy) { // else the first failure decides, while it is current
+	// Other policies act on the first failure, while the failed task is still current, so they need
+	// no past tasks.
+	if looksBack(w.policy) {
 		rivals = slices.Concat(x.others, x.past)
 	}
 	if i := slices.IndexFunc(rivals, bad); i >= 0 {
@@ -79,12 +85,13 @@ func (r *reconciler) failure(w *want, x *slot) *api.Task {
 	return nil
 }
 
-// looksBack reports whether an update also counts failed tasks that others have replaced.
+// looksBack reports whether an update also counts failed tasks that have already been replaced.
 func looksBack(p *api.UpdatePolicy) bool {
 	return p.GetMaxFailureRatio() > 0 || p.GetFailureAction() == api.FailureAction_FAILURE_ACTION_CONTINUE
 }
 
-// failedSoon reports whether the task ended by itself before it counted as up, or not for the first time.
+// failedSoon reports whether the task ended by itself without doing its work, either within the
+// update's monitor period or as the successor of a task that had also failed.
 func (r *reconciler) failedSoon(w *want, t *api.Task) bool {
 	switch t.GetStatus().GetState() {
 	case api.TaskState_TASK_COMPLETE, api.TaskState_TASK_FAILED, api.TaskState_TASK_REJECTED:
@@ -93,8 +100,9 @@ func (r *reconciler) failedSoon(w *want, t *api.Task) bool {
 	return false
 }
 
-// late reports whether the task takes no connections though it has had warden.UpdateDeadline for that. An update waits no longer for one.
-// The deadline restarts when the task gets a node, because its slot may have been a vacancy before.
+// late reports whether the task still takes no connections after warden.UpdateDeadline, which is
+// the longest that an update waits for a task. The deadline restarts when the task gets a node,
+// because its slot may have been a vacancy before.
 func (r *reconciler) late(w *want, t *api.Task) bool {
 	if t.GetMeta() == nil || t.GetStatus().GetState().Ended() || t.Serves() || rests(t) || w.blameless[t.GetId()] {
 		return false
@@ -107,7 +115,8 @@ func (r *reconciler) late(w *want, t *api.Task) bool {
 	return true
 }
 
-// assignedAt returns when the task got its node; 0 if it has none, or if its record does not say.
+// assignedAt returns when the task got its node. It returns 0 if the task has no node or its record
+// lacks the time.
 func assignedAt(t *api.Task) int64 {
 	for _, s := range t.GetStates() {
 		if s.GetState() == api.TaskState_TASK_ASSIGNED {
@@ -117,10 +126,13 @@ func assignedAt(t *api.Task) int64 {
 	return 0
 }
 
-// pair decides about a slot with several tasks that are to run: the wanted one is current. One that runs and is older stays beside it where the update starts new
-// tasks first: until the new one takes connections, and of the first ones until they have done so for as long as the update watches them.
-// linger decides about a task that has to leave its node. If the node can keep the task after all,
-// the task stays, and a successor that is not ready is stopped.
+// pair sorts out a slot that has several tasks with desired state running. The task that best
+// matches the service becomes x.current. With the order start-first, one outdated task that takes
+// connections stays as x.older until the new task takes over (see takesOver). All other tasks are
+// ended.
+//
+// linger handles a task that has to leave its node. If the node can keep the task after all, the
+// task stays, and a successor that is not ready is stopped.
 func (r *reconciler) pair(w *want, x *slot) {
 	if len(x.others) == 0 {
 		return
@@ -161,13 +173,16 @@ func (r *reconciler) pair(w *want, x *slot) {
 	}
 }
 
-// startsFirst reports whether an update starts the new task of a slot before the old one stops. Two tasks never share a volume of one slot.
+// startsFirst reports whether an update starts the new task of a slot before the old one stops. It
+// never does for a service that keeps volumes, because the two tasks would share the slot's volume.
 func (w *want) startsFirst() bool {
 	return w.policy.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST && !w.spec.KeepsVolumes()
 }
 
-// beside returns how many of n new tasks start before the old ones stop: all, if that is the order of the update. Where the service has a maximum on each
-// node, those that no node takes beside the old ones would wait for ever.
+// beside returns how many of n new tasks may start before their predecessors stop. With the order
+// start-first that is normally all of them, and otherwise none. If the service limits its tasks per
+// node, only the new tasks that fit next to the old ones count, because the others would wait
+// forever.
 func (r *reconciler) beside(w *want, used []*slot, n int) int {
 	limit := w.service.GetSpec().GetPlacement().GetReplicasMaxPerNode()
 	if n == 0 || !w.startsFirst() {
@@ -178,7 +193,7 @@ func (r *reconciler) beside(w *want, used []*slot, n int) int {
 	}
 	nodes, tasks := r.cluster.others(w)
 	waits := 0               // tasks without a node get the free places before the new ones do
-	for _, x := range used { // what was told to stop makes room
+	for _, x := range used { // past tasks are left out, because they are about to make room
 		if waiting(x.current) && x.current.GetOnlyNode() == "" {
 			waits++
 		}
@@ -197,7 +212,9 @@ func (r *reconciler) beside(w *want, used []*slot, n int) int {
 	return n
 }
 
-// takesOver reports whether the task can replace the older one beside it.
+// takesOver reports whether t is ready to replace the older task of its slot. t must take
+// connections or have finished its work. Until the update is steady, a task that takes connections
+// must also have run for the monitor period.
 func (r *reconciler) takesOver(w *want, t *api.Task) bool {
 	if !t.Serves() {
 		return api.Finished(w.spec, t)
@@ -243,8 +260,10 @@ func (r *reconciler) whyFailed(t *api.Task) string {
 	return fmt.Sprintf("%s.%d %s: %s", t.GetServiceName(), t.GetSlot(), how, cmp.Or(why, "no reason given"))
 }
 
-// previous returns what the tasks of the service ran when it worked, with the secrets and configs that they had; nil where there is nothing, or one
-// of those or of its networks is gone. What is replaced in place is no part of an update: all tasks have its current version.
+// previous returns the last task spec of the service that worked, with the versions of secrets and
+// configs that it had then. It returns nil if there is no such spec, or if one of its secrets,
+// configs or networks is unavailable. Files that are replaced in place get their current version,
+// because they are not part of an update.
 func (c *cluster) previous(s *api.Service) *api.TaskSpec {
 	p := s.GetPrevious()
 	refs := p.GetSpec().GetTask().Files()
@@ -268,12 +287,18 @@ func (c *cluster) previous(s *api.Service) *api.TaskSpec {
 	return spec
 }
 
-// roll replaces running tasks that are not what the service wants, the lowest slots first, each told to stop before the new one is
-// placed (Schedule waits for it). It does so only while fewer slots than the update's parallelism are down, so that a
-// version that does not come to run takes no more with it. Vacancies do not count, see findVacancies. One that takes no connections counts as down, whatever its version, and goes
-// first: so no replacement ends the last task that does. It waits until the first new ones have run for UpdateMonitor, and for the
-// update's delay after the last wanted task came to run. With parallelism 0 all are replaced now. A paused update replaces none, and
-// an update pauses where the zone has come to forbid what the service wants.
+// roll replaces the running tasks that are outdated, starting with the lowest slots. Unless the
+// order is start-first, each old task is told to stop first, and Schedule places its successor once
+// it has stopped.
+//
+// roll replaces tasks only while fewer slots are down than the update's parallelism allows, so that
+// a broken version cannot take down more slots. Vacancies do not count (see findVacancies). A new
+// task that takes no connections counts as down. Outdated tasks that take no connections are
+// replaced first, so that an update does not end the last task that takes connections.
+//
+// roll also waits until the first new tasks have run for the monitor period, and for the update's
+// delay after the latest new task came up. With parallelism 0, it replaces all tasks at once. A
+// paused update replaces none. roll pauses the update if the zone forbids the new spec.
 func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 	if w.paused {
 		return
@@ -316,7 +341,8 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 	if len(older) == 0 {
 		return
 	}
-	if why := r.cluster.forbidden(w.spec); why != "" { // no new task would find a node: those that run stay
+	// If the zone forbids the spec, no new task would find a node, so the running tasks stay.
+	if why := r.cluster.forbidden(w.spec); why != "" {
 		switch w.service.GetUpdateStatus().GetState() {
 		case api.UpdateState_UPDATE_UPDATING:
 			r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_PAUSED, Message: why})
@@ -345,7 +371,9 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 	for _, x := range older[:min(room, len(older))] {
 		if begin > 0 && x.current.Serves() {
 			begin--
-			if x.older != nil { // of an earlier update: the newer task that serves takes its place
+			// An older task is left over from an earlier update. The current task takes
+			// connections, so it becomes the older task instead.
+			if x.older != nil {
 				r.drop(w, x.older, updated)
 			}
 			x.older, x.current = x.current, r.task(w, x.number)
@@ -363,11 +391,12 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 	}
 	r.rolling[w.service.GetId()] = r.rolling[w.service.GetId()] || room < len(older) || w.startsFirst()
 	if room >= len(older) && w.service.GetUpdateStatus().GetState().Ongoing() {
-		r.wake(w.service, r.in.Now+int64(w.policy.Monitor())) // as in progress
+		// Check again after the monitor period, as progress does.
+		r.wake(w.service, r.in.Now+int64(w.policy.Monitor()))
 	}
 }
 
-// forbidden says why the zone of the spec takes no new tasks that have it; "" where it does.
+// forbidden returns why the spec's zone accepts no new tasks with this spec, or "" if it does.
 func (c *cluster) forbidden(spec *api.TaskSpec) string {
 	zone := c.zone(spec.GetZone())
 	if zone.GetHostNetworkForbidden() && spec.SharesHostNetwork() {
@@ -376,7 +405,8 @@ func (c *cluster) forbidden(spec *api.TaskSpec) string {
 	return offPolicy(zone, spec)
 }
 
-// offPolicy says what the zone's task policy forbids in the spec, and what to do about it; "" where it allows all of it.
+// offPolicy returns which part of the spec the zone's task policy forbids, followed by a hint. It
+// returns "" if the policy allows the spec.
 func offPolicy(zone *api.Zone, spec *api.TaskSpec) string {
 	if err := zone.GetTaskPolicy().Check(spec, nil); err != nil {
 		return err.Error() + ": " + warden.HintOf(err)
@@ -384,18 +414,19 @@ func offPolicy(zone *api.Zone, spec *api.TaskSpec) string {
 	return ""
 }
 
-// progress is how the tasks that a service wants are.
+// progress summarises the state of a service's up-to-date tasks.
 type progress struct {
-	ran   bool  // one has run for UpdateMonitor, or has done its work
-	young int64 // when the last of those that run will have; 0: all have
-	open  bool  // one is on its way, or has yet to be made
-	waits int64 // until when what has found no node yet is given time for that; 0: until now
-	older bool  // there are others to replace
+	ran   bool  // a task has run for the monitor period, or has done its work
+	young int64 // when the youngest running task completes the monitor period; 0 if all have
+	open  bool  // a task is still starting, or has yet to be created
+	waits int64 // until when the update waits for tasks that have not started; 0 if it does not
+	older bool  // outdated tasks remain to be replaced
 }
 
 func (p *progress) add(x *slot, now int64, w *want) {
 	t, monitor := x.current, w.policy.Monitor()
-	proves := !w.stays(t) // what was there before a rebalance says nothing of the nodes that others move to
+	// A task from before a rebalance proves nothing about the nodes that other tasks move to.
+	proves := !w.stays(t)
 	switch state := t.GetStatus().GetState(); {
 	case state == api.TaskState_TASK_RUNNING && !t.Serves():
 		p.open = true
@@ -407,7 +438,8 @@ func (p *progress) add(x *slot, now int64, w *want) {
 		}
 	case x.up:
 		p.ran = p.ran || proves
-	case !state.Ended(): // what finds no node for as long is nothing that an update could wait for
+	// The update stops waiting for a task that finds no node within the monitor period.
+	case !state.Ended():
 		p.open = p.open || t.GetMeta() == nil || !waiting(t) || t.GetStartAfterNs() > 0 || slices.ContainsFunc(x.past, (*api.Task).Holds)
 		if at := t.GetMeta().GetCreatedNs() + int64(monitor); at > now {
 			p.waits = max(p.waits, at)
@@ -415,7 +447,8 @@ func (p *progress) add(x *slot, now int64, w *want) {
 	}
 }
 
-// progress notes in the service's record what has changed of how far its update is, and returns whether the new version counts as one that works.
+// progress records any change of the update's state in the service's record. It reports whether the
+// new version is steady, that is, known to work.
 func (r *reconciler) progress(w *want, p *progress) (steady bool) {
 	status := w.service.GetUpdateStatus()
 	if status == nil {
@@ -442,19 +475,22 @@ func (r *reconciler) progress(w *want, p *progress) (steady bool) {
 		}
 	}
 	if !p.older {
-		r.wake(w.service, r.in.Now+int64(w.policy.Monitor())) // what starts until then is found in time
+		// Check again after the monitor period, so that a task that starts until then is noticed in
+		// time.
+		r.wake(w.service, r.in.Now+int64(w.policy.Monitor()))
 	}
 	return steady
 }
 
-// advance has a change of the update's state committed.
+// advance adds a step that changes the state of the update.
 func (r *reconciler) advance(w *want, a *api.AdvanceUpdate) {
 	a.ServiceId, a.Index = w.service.GetId(), w.service.GetUpdateStatus().GetIndex()
 	r.ends = append(r.ends, Step{{Of: &api.Operation_AdvanceUpdate{AdvanceUpdate: a}}})
 }
 
-// steadyAt returns from when on a running task is no slot that is down: one that stands in for tasks that failed only once it has run twice
-// as long as it had to wait, so that what crashes again and again holds a roll-out up.
+// steadyAt returns the time from which a running task counts as up. A task that replaces failed
+// tasks must first run for twice the backoff that it waited, so that a crash loop blocks the
+// rollout.
 func steadyAt(spec *api.TaskSpec, t *api.Task) int64 {
 	if t.GetRestarts() == 0 {
 		return t.GetMeta().GetUpdatedNs()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -30,10 +31,12 @@ func (r *rig) changeService(id string, f func(*api.Service)) {
 	r.propose(store.Put(s, s.Meta.Version))
 }
 
-// Whatever happens, once it is quiet a look at everything finds nothing that the looks at what changed have missed.
+// After any sequence of events, once the loop is idle, a full Reconcile and Schedule find nothing
+// that the incremental passes have missed.
 func TestRunMissesNothing(t *testing.T) {
 	for seed := range uint64(25) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, seed) // for the IDs, which order the records
 			synctest.Test(t, func(t *testing.T) { missNothing(t, rand.New(rand.NewPCG(seed, 1))) })
 		})
 	}
@@ -127,7 +130,7 @@ func missNothing(t *testing.T, random *rand.Rand) {
 	r.quiet()
 }
 
-// A roll-out goes on by itself when its delay is over, to the instant, though nothing else happens.
+// A rollout continues exactly when its delay is over, without any other event.
 func TestRunRollsAfterDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -145,14 +148,15 @@ func TestRunRollsAfterDelay(t *testing.T) {
 		r.want(web, "assigned@a:1 running@a:1 shutdown@a:1")
 		r.report(web, assigned, running)
 		start := time.Now()
-		time.Sleep(2 * warden.UpdateMonitor) // the first has run for long enough, which is noted
+		// Wait until the loop has recorded that the first new task is steady.
+		time.Sleep(2 * warden.UpdateMonitor)
 		quiet := r.store.proposals()
 		time.Sleep(time.Minute - 2*warden.UpdateMonitor - time.Millisecond)
 		synctest.Wait()
 		if n := r.store.proposals(); n != quiet {
 			t.Fatalf("%d proposals before the delay was over", n-quiet)
 		}
-		time.Sleep(2 * time.Millisecond) // the command times are those of the store's clock
+		time.Sleep(2 * time.Millisecond) // command times come from the store's clock
 		r.want(web, "pending:1 running!@a:1 running@a:1 shutdown@a:1")
 		if n := r.store.proposals(); n != quiet+1 {
 			t.Errorf("%d proposals after %v, want 1", n-quiet, time.Since(start))
@@ -160,7 +164,8 @@ func TestRunRollsAfterDelay(t *testing.T) {
 	})
 }
 
-// A task is made with its placement in one command, and what nodes report on the way to running has nobody look at anything.
+// One command both creates and places the tasks. The nodes' reports on the way to running cause no
+// pass.
 func TestRunCommitsLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -188,7 +193,7 @@ func TestRunCommitsLittle(t *testing.T) {
 			}
 		}
 		a := r.store.View().Nodes()[0]
-		r.changeNode(a.Id, func(n *api.Node) { n.LeafNotBeforeNs++ }) // a renewal
+		r.changeNode(a.Id, func(n *api.Node) { n.LeafNotBeforeNs++ }) // a certificate renewal
 		r.quiet()
 		if n := rounds(); n != before {
 			t.Errorf("%d passes where there is nothing to do", n-before)
@@ -201,8 +206,9 @@ func TestRunCommitsLittle(t *testing.T) {
 	})
 }
 
-// A leader that lost its office and got it back at once may find what it proposed before in the log, and applied, after it has decided the
-// same again. Each slot then has two tasks, of which one goes, though nothing else happens.
+// A leader that briefly loses leadership may repeat a decision, and then find that its earlier
+// proposal was applied too. Each slot then has two tasks. The loop must stop one of them without
+// any further event.
 func TestRunFindsWhatAnAnswerWasLostOf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -11,10 +11,13 @@ import (
 	"warden/scheduler"
 )
 
-// Schedule returns a step for each waiting task that finds a node now, and one for each whose reason why it finds none has
-// changed; and when the next task's back-off is over, in command time, 0 where none waits for that. A task that stands in for
-// another that it differs from waits until that one has stopped. The placements that it returns fit together, but others may have
-// been committed since: each is re-checked in the apply. Pure.
+// Schedule returns a step for each waiting task that finds a node, and a step for each task whose
+// reason for waiting has changed. next is the command time at which the next backoff ends, or 0 if
+// no task is in backoff.
+//
+// A task that replaces a task with a different spec waits until the old task has stopped. The
+// returned placements are consistent with each other. The store checks each one again, because
+// other placements may have been committed in the meantime. Schedule is pure.
 func Schedule(in Input) (steps []Step, next int64) {
 	ids := func(yield func(string) bool) {
 		for _, n := range in.Nodes {
@@ -30,8 +33,8 @@ func Schedule(in Input) (steps []Step, next int64) {
 	return steps, next
 }
 
-// schedule is Schedule for the tasks and the nodes with the IDs, on a cluster whose nodes were not loaded before. It returns the tasks
-// as they should be. failures may be nil.
+// schedule implements Schedule for the given tasks and node IDs. It returns updated copies of the
+// tasks that change. failures may be nil.
 func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, failures failures) (changed []*api.Task, next int64) {
 	var waits []*api.Task
 	stopping := make(map[place][]*api.Task)
@@ -59,7 +62,9 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 	if len(waits) == 0 {
 		return nil, next
 	}
-	slices.SortFunc(waits, func(a, b *api.Task) int { // who waits longest comes first, and the tasks of a service together
+	// The tasks that have waited longest come first. Among tasks of equal age, those of one service
+	// stay together.
+	slices.SortFunc(waits, func(a, b *api.Task) int {
 		return cmp.Or(cmp.Compare(made(a), made(b)), cmp.Compare(a.GetServiceId(), b.GetServiceId()),
 			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
 	})
@@ -81,7 +86,9 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 		if t.GetOnlyNode() != "" {
 			g = g.bound(t.GetOnlyNode())
 		}
-		if needs := volumes.needs[t.GetId()]; needs != nil { // each such task has nodes of its own
+		// The suitable nodes depend on the task's volumes, so each such task gets a group of its
+		// own.
+		if needs := volumes.needs[t.GetId()]; needs != nil {
 			alone := *g
 			alone.Volumes = needs
 			g = &alone
@@ -95,7 +102,7 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 		byID[t.GetId()] = t
 	}
 	placed, unplaced := scheduler.Place(c.list(nodes, tasks, failures.count(now, specs, tasks), takesPorts, volumes), flat(groups))
-	for _, g := range groups { // the cluster keeps the groups for the next call
+	for _, g := range groups { // reset the groups, because the cluster caches them
 		g.TaskIDs = nil
 	}
 	for _, p := range placed {
@@ -110,7 +117,8 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 	return changed, next
 }
 
-// made returns when the task was made; one that no command has made yet comes last.
+// made returns when the task was created. For a task that is not committed yet it returns the
+// largest time, so that the task sorts last.
 func made(t *api.Task) int64 {
 	if t.GetMeta() == nil {
 		return math.MaxInt64
@@ -118,13 +126,14 @@ func made(t *api.Task) int64 {
 	return t.GetMeta().GetCreatedNs()
 }
 
-// place is one slot of one service.
+// place identifies one slot of one service.
 type place struct {
 	service string
 	slot    uint64
 }
 
-// appendWaits adds t as it is to say why it waits, where its record does not say so already.
+// appendWaits appends to changed a copy of t whose status gives the reason for waiting. It appends
+// nothing if the status already gives that reason.
 func (c *cluster) appendWaits(changed []*api.Task, t *api.Task, why warden.Reason) []*api.Task {
 	if t.GetStatus().GetMessage() == why.Text && t.GetStatus().GetReasonClass() == why.Class {
 		return changed
@@ -134,8 +143,9 @@ func (c *cluster) appendWaits(changed []*api.Task, t *api.Task, why warden.Reaso
 	return append(changed, t)
 }
 
-// list returns the nodes as the scheduler wants them, with what they hold, in any order: it sorts them. The ports that tasks have taken are
-// left out unless asked for.
+// list builds the scheduler's view of the nodes, including the resources that their tasks use. The
+// order is arbitrary, because the scheduler sorts the nodes. Occupied host ports are included only
+// if ports is true.
 func (c *cluster) list(ids iter.Seq[string], tasks []*api.Task, against map[string]standing, ports bool, volumes volumes) []scheduler.Node {
 	nodes, at := make([]scheduler.Node, 0, len(c.hosts)), make(map[string]int, len(c.hosts))
 	for id := range ids {
@@ -145,7 +155,7 @@ func (c *cluster) list(ids iter.Seq[string], tasks []*api.Task, against map[stri
 			n.RecentFailures, n.Unfit, n.ServiceTasks = against[id].failures, against[id].unfit, make(map[string]int)
 			if c.addresses != nil {
 				n.Addresses = c.addresses(id)
-				if h.unplaced { // as if tasks had all of its addresses
+				if h.unplaced { // report the node as having run out of addresses
 					n.Can |= scheduler.Connect
 					n.Addresses, n.UsedAddresses = 1, 1
 				}

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -16,12 +17,14 @@ import (
 	"warden/store/storetest"
 )
 
-// flaky loses answers while it is bad: of commands that are applied, that never are, or that are before the next one.
+// flaky is a store that loses the answers to proposals while bad is set. Such a command is applied
+// at once, never, or just before the next command.
 type flaky struct {
 	*store.Store
 	mu     sync.Mutex
 	random *rand.Rand
 	bad    bool
+	wasBad bool // bad was set at some time since the last check
 	late   *api.Command
 	before func()
 }
@@ -61,11 +64,30 @@ func (f *flaky) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 	return f.Store.Propose(ctx, cmd)
 }
 
-// Whatever happens, nodes that come, go and change zones, managers that lose answers or hand over in the middle, once it is quiet a look at
-// everything finds nothing to do, every slot has one task, and each task is in its zone.
+// elect stands for the election between two leaders. Raft has applied or discarded every command of
+// the old leader by the time the new leader's barrier returns. The test's store never changes its
+// term, so elect has to finish those commands itself. The old leader's loop must have ended.
+func (f *flaky) elect(t *testing.T) {
+	synctest.Wait() // A cancelled Propose leaves a goroutine that still hands the command to raft.
+	f.mu.Lock()
+	late := f.late
+	f.late = nil
+	f.mu.Unlock()
+	if late != nil {
+		f.Store.Propose(t.Context(), late) // The store may refuse a stale command.
+	}
+	if err := f.Barrier(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Nodes join, leave and change zones, while managers lose answers or hand over leadership. Once the
+// loop is idle, a full pass finds nothing to do, every slot has one task, and each task is in its
+// zone. The seed does not fix how the events interleave with the loop's passes.
 func TestRunInAStorm(t *testing.T) {
 	for seed := range uint64(25) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, seed) // for the IDs, which order the records
 			synctest.Test(t, func(t *testing.T) { storm(t, rand.New(rand.NewPCG(seed, 7))) })
 		})
 	}
@@ -115,7 +137,8 @@ func storm(t *testing.T, random *rand.Rand) {
 		if len(ops) == 0 {
 			return
 		}
-		if _, err := s.Propose(t.Context(), storetest.Command(ops...)); err != nil { // some of it breaks the rules
+		// some random changes are invalid
+		if _, err := s.Propose(t.Context(), storetest.Command(ops...)); err != nil {
 			t.Logf("test's own: %v", err)
 		}
 	}
@@ -247,19 +270,17 @@ func storm(t *testing.T, random *rand.Rand) {
 			}
 		case what == 13 && random.IntN(2) == 0:
 			stop()
-			if err := s.Barrier(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			f.elect(t)
 			start()
 		case what == 14:
 			f.mu.Lock()
-			f.bad = !f.bad
+			f.bad, f.wasBad = !f.bad, true
 			f.mu.Unlock()
 		default:
 			reports()
 		}
 	}
-	f.before = func() { // between decision and commit
+	f.before = func() { // runs between a decision and its commit
 		v := s.View()
 		if ids := nodeIDs(); len(ids) > 0 {
 			n := api.Clone(v.Node(ids[f.random.IntN(len(ids))]))
@@ -274,11 +295,11 @@ func storm(t *testing.T, random *rand.Rand) {
 			continue
 		}
 		f.mu.Lock()
-		bad := f.bad
-		f.bad = false
+		bad, mayBackOff := f.bad, f.bad || f.wasBad
+		f.bad, f.wasBad = false, false
 		f.mu.Unlock()
 		time.Sleep(200 * time.Millisecond)
-		if bad {
+		if mayBackOff {
 			time.Sleep(25 * time.Second)
 		}
 		synctest.Wait()

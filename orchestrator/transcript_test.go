@@ -14,15 +14,16 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write testdata/updates.txt anew from what happens")
 
-// What becomes of the tasks of a new version.
+// The possible fates of the tasks of a new version.
 const (
 	good    = "works"
 	crashes = "crashes"           // a second after each start
-	second  = "crashes in slot 2" // there alone
+	second  = "crashes in slot 2" // only in that slot
 	silent  = "never starts"
 )
 
-// TestUpdates plays updates of a service with three tasks, and compares each with its transcript in testdata/updates.txt, which says how to read it.
+// TestUpdates plays updates of a service with three tasks, and compares each with its transcript in
+// testdata/updates.txt. That file explains the notation.
 func TestUpdates(t *testing.T) {
 	const file = "testdata/updates.txt"
 	b, err := os.ReadFile(file)
@@ -63,7 +64,8 @@ func TestUpdates(t *testing.T) {
 	}
 }
 
-// play updates a service to a version with such a fate, and returns what is to be seen until the update has ended or paused, and half a minute longer.
+// play updates a service to a version with the given fate. It returns the transcript until half a
+// minute after the update has ended or paused.
 func play(t *testing.T, policy *api.UpdatePolicy, fate string) string {
 	b := newBed(t)
 	web := three(b, func(s *api.Service) { s.Spec.Update = policy })
@@ -84,7 +86,8 @@ func play(t *testing.T, policy *api.UpdatePolicy, fate string) string {
 		}
 		b.act(web, fate)
 		b.now = b.now.Add(time.Second)
-		if fate == silent && b.status(web).State == api.UpdateState_UPDATE_UPDATING && now == last && b.now.Sub(start) > 5*time.Second && b.now.Sub(start)%(10*time.Minute) > 5*time.Second { // nothing happens for long
+		// Skip ahead while nothing happens before the update's deadline.
+		if fate == silent && b.status(web).State == api.UpdateState_UPDATE_UPDATING && now == last && b.now.Sub(start) > 5*time.Second && b.now.Sub(start)%(10*time.Minute) > 5*time.Second {
 			b.now = start.Add(b.now.Sub(start).Truncate(10*time.Minute) + 10*time.Minute)
 			ended = b.now
 		}
@@ -92,7 +95,7 @@ func play(t *testing.T, policy *api.UpdatePolicy, fate string) string {
 	return out
 }
 
-// act has nodes do for a second what they are to do with the service's tasks.
+// act simulates one second of the nodes' work on the service's tasks.
 func (b *bed) act(service, fate string) {
 	b.t.Helper()
 	for _, x := range b.s.View().TasksByService(service) {
@@ -110,7 +113,7 @@ func (b *bed) act(service, fate string) {
 	}
 }
 
-// look writes the state of the service's update and, for each slot, its tasks.
+// look formats the tasks of each slot and the state of the update as one line of a transcript.
 func (b *bed) look(service string) string {
 	slots := map[uint64]string{}
 	tasks := b.s.View().TasksByService(service)

@@ -10,8 +10,9 @@ import (
 	"warden/api"
 )
 
-// An update takes no more tasks away than its parallelism, and none where new ones start first: neither if the new version works, nor if it fails at once.
-// It always ends, and with it the service has as many tasks as before.
+// An update takes down no more tasks than its parallelism, and none with the order start-first.
+// This holds whether the new version works or fails at once. The update always ends, and leaves the
+// service with as many tasks as before.
 func TestUpdateLaws(t *testing.T) {
 	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {

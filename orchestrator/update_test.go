@@ -17,13 +17,13 @@ import (
 	"warden/store/storetest"
 )
 
-// update changes the environment: something that counts.
+// update changes the service's environment, so that all its tasks must be replaced.
 func (b *bed) update(service string) {
 	b.t.Helper()
 	b.changeService(service, func(s *api.Service) { s.Spec.Task.Env = []string{fmt.Sprintf("A=%d", b.index)} })
 }
 
-// stopAll reports all tasks of the service stopped that were told to.
+// stopAll reports as stopped all tasks of the service that were told to stop.
 func (b *bed) stopAll(service string) {
 	b.t.Helper()
 	for _, t := range b.s.View().TasksByService(service) {
@@ -33,7 +33,8 @@ func (b *bed) stopAll(service string) {
 	}
 }
 
-// rolled writes for each slot the state of its wanted task, "*" where it is the service's newest: "running* stopping>pending* running".
+// rolled formats the state of each slot's wanted task, as in "running* stopping>pending* running".
+// A "*" marks an up-to-date task, and "stopping>" a predecessor that is still stopping.
 func (b *bed) rolled(service string) string {
 	v, out := b.s.View(), ""
 	s := v.Service(service)
@@ -84,7 +85,7 @@ func three(b *bed, change ...func(*api.Service)) string {
 	return web
 }
 
-// steady has so much time go by that new tasks count as up.
+// steady advances the clock until new tasks count as up.
 func (b *bed) steady() {
 	b.t.Helper()
 	b.now = b.now.Add(warden.UpdateMonitor)
@@ -104,7 +105,7 @@ func TestRollOneByOne(t *testing.T) {
 	if got := b.wanted(web)[0].Status.Message; got != "waiting for the previous task to stop" {
 		t.Errorf("message = %q", got)
 	}
-	b.settle() // nothing more before the old one has stopped
+	b.settle() // nothing happens until the old task has stopped
 	b.wantRolled(web, "stopping>pending* running running")
 	b.stopAll(web)
 	b.settle()
@@ -119,7 +120,8 @@ func TestRollOneByOne(t *testing.T) {
 	}
 	b.now = b.now.Add(warden.UpdateMonitor - 1)
 	b.settle()
-	b.wantRolled(web, "running* running running") // the first has to run for a while
+	// the first new task must run for the monitor period
+	b.wantRolled(web, "running* running running")
 	b.now = b.now.Add(1)
 	b.settle()
 	b.wantRolled(web, "running* stopping>pending* running")
@@ -127,7 +129,7 @@ func TestRollOneByOne(t *testing.T) {
 	b.settle()
 	b.runAll(web)
 	b.settle()
-	b.wantRolled(web, "running* running* stopping>pending*") // the others follow at once
+	b.wantRolled(web, "running* running* stopping>pending*") // later slots do not wait
 	b.stopAll(web)
 	b.settle()
 	b.runAll(web)
@@ -166,14 +168,15 @@ func TestRollParallelism(t *testing.T) {
 	}
 }
 
-// The delay counts from when the last new task came to run, and the time to look again is known.
+// The update's delay counts from when the latest new task started running, and Reconcile returns
+// the time at which the delay ends.
 func TestRollDelay(t *testing.T) {
 	b := newBed(t)
 	web := three(b, func(s *api.Service) {
 		s.Spec.Update = &api.UpdatePolicy{Parallelism: 1, DelayNs: int64(30 * time.Second)}
 	})
 	b.update(web)
-	b.settle() // the first waits for nothing
+	b.settle() // the first slot is replaced without delay
 	b.wantRolled(web, "stopping>pending* running running")
 	b.stopAll(web)
 	b.settle()
@@ -191,7 +194,9 @@ func TestRollDelay(t *testing.T) {
 	b.now = b.now.Add(1)
 	b.settle()
 	b.wantRolled(web, "running* stopping>pending* running")
-	b.update(web) // an update of the update: none of the new ones runs, so there is nothing to wait for but the slot that is down
+	// Update again during the update. No task with the newest spec runs, so the rollout waits only
+	// for the slot that is down.
+	b.update(web)
 	b.settle()
 	b.wantRolled(web, "running stopping>pending* running")
 	b.stopAll(web)
@@ -204,7 +209,8 @@ func TestRollDelay(t *testing.T) {
 	b.wantRolled(web, "stopping>pending* running* running")
 }
 
-// Slots that are down take the new spec at once, and while they are down the others are left alone.
+// Slots that are down get the new spec at once. While they are down, the other slots are left
+// alone.
 func TestRollCountsSlotsThatAreDown(t *testing.T) {
 	b := newBed(t)
 	web := three(b)
@@ -217,7 +223,7 @@ func TestRollCountsSlotsThatAreDown(t *testing.T) {
 	if x := b.wanted(web)[2]; x.StartAfterNs != 0 || x.Restarts != 0 {
 		t.Errorf("what is new waits as the old one would have: %v", x)
 	}
-	b.update(web) // and again, though it is on its way
+	b.update(web) // the task that is still starting is replaced too
 	b.settle()
 	b.wantRolled(web, "running running stopping>pending*")
 	b.stopAll(web)
@@ -227,8 +233,8 @@ func TestRollCountsSlotsThatAreDown(t *testing.T) {
 	b.wantRolled(web, "stopping>pending* running running*")
 }
 
-// Under the rules of apply version 1 nothing pauses: a version that can't start takes no more slots than the parallelism with it, and the
-// next version gets through.
+// At apply version 1, updates never pause. A version that cannot start takes down no more slots
+// than the parallelism, and the next update still gets through.
 func TestRollStalls(t *testing.T) {
 	for _, end := range []api.TaskState{api.TaskState_TASK_REJECTED, api.TaskState_TASK_FAILED} {
 		b := newBedOf(t, 1)
@@ -246,7 +252,7 @@ func TestRollStalls(t *testing.T) {
 			b.settle()
 			b.now = b.now.Add(5 * time.Second)
 		}
-		b.wantRolled(web, "running running") // the first slot has given up
+		b.wantRolled(web, "running running") // the first slot has used up its restart attempts
 		b.update(web)
 		b.settle()
 		b.wantRolled(web, "assigned* running running")
@@ -256,7 +262,7 @@ func TestRollStalls(t *testing.T) {
 	}
 }
 
-// A version that starts and soon ends, again and again, is not taken for one that runs.
+// A version that keeps crashing soon after its start does not count as running.
 func TestRollWaitsForWhatCrashes(t *testing.T) {
 	b := newBedOf(t, 1)
 	web := three(b)
@@ -280,7 +286,7 @@ func TestRollWaitsForWhatCrashes(t *testing.T) {
 	b.wantRolled(web, "running* stopping>pending* running")
 }
 
-// What has done its work and is not started again is no slot that is down.
+// A slot whose task has finished its work, and is not restarted, does not count as down.
 func TestRollGoesOnAfterWorkIsDone(t *testing.T) {
 	b := newBed(t)
 	web := three(b, func(s *api.Service) { s.Spec.Task.Restart = api.RestartCondition_RESTART_ON_FAILURE })
@@ -302,7 +308,8 @@ func TestRollWithNodesThatGo(t *testing.T) {
 	b.settle()
 	b.wantRolled(web, "assigned* running running")
 	second := b.wanted(web)[1].NodeId
-	b.live[second] = api.Liveness_LIVENESS_DOWN // what moves takes the new spec, and the roll-out waits for it
+	// A task that has to move gets the new spec, and the rollout waits for it.
+	b.live[second] = api.Liveness_LIVENESS_DOWN
 	b.settle()
 	b.wantRolled(web, "assigned* assigned* running")
 	b.report(b.wanted(web)[0], api.TaskState_TASK_RUNNING)
@@ -319,7 +326,7 @@ func TestRollWithNodesThatGo(t *testing.T) {
 	b.wantRolled(web, "running* running* running*")
 }
 
-// Scaling down takes the older tasks first, and what is left is rolled.
+// Scaling down removes outdated tasks first, and the rollout continues with the remaining ones.
 func TestRollWhileScaling(t *testing.T) {
 	b := newBed(t)
 	web := three(b)
@@ -335,14 +342,14 @@ func TestRollWhileScaling(t *testing.T) {
 	b.settle()
 	b.runAll(web)
 	b.changeService(web, func(s *api.Service) { s.Spec.Replicas, s.Spec.Task.Env = 4, []string{"A=new"} })
-	b.settle() // slots that are new are down until they run
+	b.settle() // new slots count as down until their tasks run
 	b.wantRolled(web, "running running assigned* assigned*")
 	b.runAll(web)
 	b.steady()
 	b.wantRolled(web, "stopping>pending* running running* running*")
 }
 
-// Of tasks that run, those that are older than the service go first.
+// Among running tasks, scaling down removes the outdated ones first.
 func TestScaleDownPrefersOlderTasks(t *testing.T) {
 	b := newBed(t)
 	web := three(b, func(s *api.Service) { s.Spec.Update = &api.UpdatePolicy{Parallelism: 1, DelayNs: int64(time.Hour)} })
@@ -360,7 +367,7 @@ func TestScaleDownPrefersOlderTasks(t *testing.T) {
 	}
 }
 
-// All at once means now, whatever the delay says.
+// With parallelism 0, all tasks are replaced at once, regardless of the delay.
 func TestRollAllAtOnceHasNoDelay(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -370,13 +377,14 @@ func TestRollAllAtOnceHasNoDelay(t *testing.T) {
 	b.runAll(web)
 	b.changeNode(b.wanted(web)[0].NodeId, func(n *api.Node) { n.Labels = map[string]string{"disk": "slow"} })
 	b.changeService(web, func(s *api.Service) { s.Spec.Task.Constraints = []string{"node.labels.disk!=slow"} })
-	b.settle() // the others are as wanted, and came to run just now
+	b.settle() // the other tasks are up to date and have only just started
 	if got := strings.Count(b.rolled(web), "stopping>"); got != 2 {
 		t.Errorf("slots: %s", b.rolled(web))
 	}
 }
 
-// What has ended for good is started again by what counts as a change, and by nothing else.
+// A task that has ended for good is replaced only after a real change of the spec. A change of
+// constraints is not enough.
 func TestConstraintsStartNothingAgain(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -392,7 +400,8 @@ func TestConstraintsStartNothingAgain(t *testing.T) {
 	b.want(web, "1:pending 1:complete@a")
 }
 
-// A secret that is followed is rolled by its new version alone; one that is pinned is not.
+// A new version of a secret starts a rollout of the services that follow the secret, but not of
+// those that pin a version.
 func TestRollSecret(t *testing.T) {
 	b := newBed(t)
 	secret := storetest.Secret("db")
@@ -422,7 +431,8 @@ func TestRollSecret(t *testing.T) {
 	b.wantRolled(web, "running* stopping>pending* running")
 }
 
-// Constraints replace the tasks alone whose nodes do not meet them; and a node need not meet what nobody asks any more.
+// New constraints replace only the tasks whose nodes do not meet them. A node need not meet a
+// constraint that the service has dropped.
 func TestRollConstraints(t *testing.T) {
 	b := newBed(t)
 	web := three(b)
@@ -448,11 +458,14 @@ func TestRollConstraints(t *testing.T) {
 	b.settle()
 	b.wantRolled(web, "running* running* running*")
 	b.changeNode(b.wanted(web)[0].NodeId, func(n *api.Node) { n.Labels = map[string]string{"disk": "fast"} })
-	b.settle() // it was placed without that constraint, so that this is a roll-out and not a move
+	// The task was placed without this constraint, so it is replaced by a rollout and not by a
+	// move.
+	b.settle()
 	b.wantRolled(web, "stopping>pending* running* running*")
 }
 
-// What does not count as a change replaces nothing, and what concerns the end of a task counts for those that run.
+// Changes of labels and policies replace no task. New restart and stop settings still apply to the
+// tasks that are already running.
 func TestPoliciesCountForTasksThatRun(t *testing.T) {
 	b := newBed(t)
 	web := three(b)
@@ -486,8 +499,9 @@ func TestPoliciesCountForTasksThatRun(t *testing.T) {
 	b.settle()
 }
 
-// Whatever comes between, a roll-out stops running tasks only while fewer slots than its parallelism are down, waits its delay, does the
-// same on the same view, and comes to its end if tasks start.
+// Whatever else happens, a rollout stops running tasks only while fewer slots are down than its
+// parallelism. It also respects its delay, makes the same decisions on the same view, and completes
+// if its tasks start.
 func TestRolloutLaws(t *testing.T) {
 	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -584,7 +598,8 @@ func TestRolloutLaws(t *testing.T) {
 	})
 }
 
-// lawfulRound applies one round of Reconcile and checks what it stops.
+// lawfulRound applies one round of Reconcile, and checks that the update was allowed to stop the
+// tasks that it stopped.
 func lawfulRound(t *rapid.T, b *bed, service string) {
 	in := b.input()
 	ids := func() func() string {
@@ -629,7 +644,8 @@ func lawfulRound(t *rapid.T, b *bed, service string) {
 		if x.DesiredState != api.TaskState_TASK_RUNNING {
 			continue
 		}
-		if x.NodeId == "" && x.StartAfterNs > 0 && x.Restarts == 0 && !api.Changed(want, x.Spec) { // it waits for its next run, after one that worked
+		// A task that waits for its next run after a successful one does not count as down.
+		if x.NodeId == "" && x.StartAfterNs > 0 && x.Restarts == 0 && !api.Changed(want, x.Spec) {
 			down--
 		}
 		if x.Status.State == api.TaskState_TASK_RUNNING || api.Finished(want, x) {

@@ -40,7 +40,7 @@ func (r *reconciler) findVacancies(w *want, slots []slot) {
 	}
 	r.short[w.service.GetId()] = true
 
-	// The tasks that find a node in this very pass are on their way, like any new task.
+	// A task that finds a node in this pass is treated like any other new task that is starting.
 	w.blameless = make(map[string]bool, len(homeless))
 	tasks := r.cluster.present()
 	placed := r.wouldPlace(tasks)
@@ -58,7 +58,8 @@ func (r *reconciler) findVacancies(w *want, slots []slot) {
 	if len(asBefore) == 0 {
 		return
 	}
-	if r.cluster.unheard(w.spec.GetZone()) { // a new leader does not know yet which nodes there are
+	// A new leader does not know yet which nodes are ready, so it blames no task for now.
+	if r.cluster.unheard(w.spec.GetZone()) {
 		for id := range asBefore {
 			w.blameless[id] = true
 		}
@@ -77,8 +78,8 @@ func (r *reconciler) findVacancies(w *want, slots []slot) {
 	}
 }
 
-// survey sorts the tasks of a service. The homeless tasks are up to date, have found no node, and
-// share their slot with no task that can stay on its node. The older tasks are running, and the
+// survey classifies the tasks of a service. The homeless tasks are up to date, have found no node,
+// and share their slot with no task that can stay on its node. The older tasks are running, and the
 // update has yet to replace them. serves reports whether any task takes connections.
 func (r *reconciler) survey(w *want, slots []slot) (homeless, older []*api.Task, serves bool) {
 	for i := range slots {
@@ -130,7 +131,7 @@ func (r *reconciler) successorsFit(w *want, tasks, old []*api.Task) bool {
 	return !slices.ContainsFunc(successors, func(t *api.Task) bool { return placed[t.GetId()] == nil })
 }
 
-// wouldPlace returns, by ID, those of the waiting tasks that would get a node, each with its node.
+// wouldPlace returns the waiting tasks that would get a node, by task ID and with NodeId set.
 func (r *reconciler) wouldPlace(tasks []*api.Task) map[string]*api.Task {
 	changed, _ := schedule(r.cluster, tasks, slices.Values(r.cluster.ids()), r.in.Now, nil)
 	placed := make(map[string]*api.Task)
@@ -157,7 +158,7 @@ func exchange(tasks []*api.Task, with map[string]*api.Task) []*api.Task {
 	return out
 }
 
-// unheard reports whether the zone has a node that is neither known to be ready nor to be down.
+// unheard reports whether the zone has a node that is not known to be either ready or down.
 func (c *cluster) unheard(zone string) bool {
 	return slices.ContainsFunc(c.ids(), func(id string) bool {
 		n := c.host(id)

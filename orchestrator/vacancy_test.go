@@ -19,7 +19,7 @@ func onePerNode(s *api.Service) { s.Spec.Placement = &api.Placement{ReplicasMaxP
 
 func drained(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_DRAIN }
 
-// serving returns how many tasks of the service take connections and are to go on.
+// serving returns how many tasks of the service take connections and were not told to stop.
 func (b *bed) serving(service string) int {
 	return len(slices.DeleteFunc(b.wanted(service), func(x *api.Task) bool { return !x.Serves() }))
 }
@@ -36,7 +36,8 @@ func (b *bed) vacate(service string) (nodeID string) {
 	return nodeID
 }
 
-// wantUpdated fails unless the update is complete, and so many tasks run the new version.
+// wantUpdated fails the test unless the update is complete and the given number of tasks run the
+// new version.
 func (b *bed) wantUpdated(service string, tasks int) {
 	b.t.Helper()
 	v := b.s.View()
@@ -46,7 +47,7 @@ func (b *bed) wantUpdated(service string, tasks int) {
 	}
 }
 
-// A rotation reaches all running tasks although one slot lacks a node, whatever the reason for that is.
+// The rotation of a secret reaches all running tasks even if one slot lacks a node, for any reason.
 func TestRotationPassesVacancy(t *testing.T) {
 	for name, scarce := range map[string]func(*api.Service){
 		"one task on a node": onePerNode,
@@ -75,7 +76,8 @@ func TestRotationPassesVacancy(t *testing.T) {
 	}
 }
 
-// Beside a vacancy, an update whose own tasks find no node stops no further task, and fails in time.
+// If the update's own tasks find no node, a vacancy does not excuse the update. It stops no further
+// task, and fails at its deadline.
 func TestVacancyExcusesNoUpdate(t *testing.T) {
 	for name, change := range map[string]func(b *bed, web string){
 		"constraint": func(b *bed, web string) {
@@ -112,7 +114,8 @@ func TestVacancyExcusesNoUpdate(t *testing.T) {
 	}
 }
 
-// A slot that the update itself has left without a node is no vacancy, even if the next task would fit.
+// A slot that the update itself has left without a node is no vacancy, even if the next task would
+// fit.
 func TestUpdateMakesNoVacancy(t *testing.T) {
 	b := newBed(t)
 	web := three(b, onePerNode)
@@ -151,7 +154,8 @@ func TestOldVacancyFailsNoUpdate(t *testing.T) {
 	}
 }
 
-// With any number of vacancies, a good update ends and takes no more tasks away than its parallelism.
+// With any number of vacancies, a good update ends and takes no more tasks away than its
+// parallelism.
 func TestVacancyLaws(t *testing.T) {
 	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -173,7 +177,7 @@ func TestVacancyLaws(t *testing.T) {
 	})
 }
 
-// The loop goes on with an update as soon as the scheduler has found no node for the vacant slot.
+// The loop continues an update as soon as the scheduler has found no node for the vacant slot.
 func TestRunPassesVacancy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -6,18 +6,22 @@ import (
 	"warden/store"
 )
 
-// volumes says where the volumes are that waiting tasks need.
+// volumes records which volumes the waiting tasks need, and which nodes have those volumes.
 type volumes struct {
 	needs map[string][]scheduler.Volume             // by task ID
 	on    map[string]map[string]scheduler.VolumeUse // by node ID, then by the volume's name
 }
 
-// findVolumes looks for the volumes of the tasks that wait, also of those whose back-off is not over: what is theirs is kept for them. A task comes back
-// to the volume that the last task of its slot had; else to one whose owner is its slot, as after its service was scaled down and up, or removed and
-// created again. Cost where a task waits for a volume: a look at each task.
+// findVolumes locates the volumes of all waiting tasks. It includes tasks in backoff, so that their
+// volumes stay reserved for them.
+//
+// A task returns to the volume that the last task of its slot used. Failing that, it takes a volume
+// that its slot owns, for example after the service was scaled down and up, or removed and created
+// again. If any waiting task needs a volume, the cost is linear in the number of tasks.
 func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 	found := volumes{}
-	last := make(map[place]*api.Task) // of the slots with a task that waits: the newest that had a node
+	// For each slot with a waiting task, last holds the newest task that had a node.
+	last := make(map[place]*api.Task)
 	var waits []*api.Task
 	for _, t := range tasks {
 		if waiting(t) && t.HasVolume("") {
@@ -29,7 +33,7 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 		return found
 	}
 	found.needs, found.on = make(map[string][]scheduler.Volume, len(waits)), make(map[string]map[string]scheduler.VolumeUse)
-	inUse := make(map[string]bool) // by the volume's ID: a task that is to go on has it
+	inUse := make(map[string]bool) // IDs of the volumes in use by tasks that keep running
 	for _, t := range tasks {
 		if t.GetNodeId() == "" {
 			continue
@@ -44,7 +48,7 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 			}
 		}
 	}
-	if c.slot != nil { // tasks are without the past ones
+	if c.slot != nil { // tasks lacks the past tasks, so look them up
 		for at, newer := range last {
 			for _, t := range c.slot(at.service, at.slot) {
 				if t.GetNodeId() != "" && (newer == nil || newest(t, newer) < 0) {
@@ -83,7 +87,9 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 			switch {
 			case c.shut(v):
 				use = scheduler.VolumeClosed
-			case inUse[v.GetId()], c.named(v.GetServiceName()): // also while its owner is scaled down
+			// A volume stays taken as long as its service exists, even if the service is scaled
+			// down.
+			case inUse[v.GetId()], c.named(v.GetServiceName()):
 				use = scheduler.VolumeTaken
 			}
 			found.on[v.GetNodeId()][name] = use
@@ -92,12 +98,14 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 	return found
 }
 
-// shut reports whether no task gets the volume: it is being removed, or its node has moved to another zone, which is not to see its data.
+// shut reports whether no task may use the volume. That is the case if the volume is being removed,
+// or if its node has moved to another zone, which must not see the data.
 func (c *cluster) shut(v *api.Volume) bool {
 	return v.GetRemoving() || v.GetZone() != c.host(v.GetNodeId()).Zone
 }
 
-// home returns the node of that copy of a volume which the task comes back to; "" where there is none. before is the last task of its slot that had a node.
+// home returns the ID of the node whose copy of a volume t should return to, or "" if there is
+// none. before is the last task of the same slot that had a node.
 func (c *cluster) home(t, before *api.Task, copies []*api.Volume) string {
 	var mine *api.Volume
 	for _, v := range copies {

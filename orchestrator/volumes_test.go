@@ -13,7 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// volumeBed returns a bed with the nodes, which come in this order where all else is equal.
+// volumeBed returns a bed with the named nodes. Their IDs follow their names, so the scheduler
+// breaks ties in alphabetical order.
 func volumeBed(t fataler, names ...string) (*bed, map[string]*api.Node) {
 	b, nodes := newBed(t), map[string]*api.Node{}
 	for _, name := range names {
@@ -28,7 +29,7 @@ func (b *bed) later() {
 	b.settle()
 }
 
-// endAll reports what was told to stop as stopped.
+// endAll reports as stopped all tasks that were told to stop.
 func (b *bed) endAll() {
 	b.t.Helper()
 	for _, t := range b.s.View().Tasks() {
@@ -38,8 +39,9 @@ func (b *bed) endAll() {
 	}
 }
 
-// A task comes back to the node that has its volume: after an update, after its service was scaled down and up, after it was removed and created
-// again. It waits for that node until an operator gives the data up.
+// A task returns to the node that has its volume after an update, after its service was scaled down
+// and up, and after the service was removed and created again. The task waits for that node until
+// an operator removes the volume.
 func TestTasksComeBackToTheirVolumes(t *testing.T) {
 	b, nodes := volumeBed(t, "a", "b", "c")
 	mounts := func(s *api.Service) { storetest.Mount(s, "data") }
@@ -52,7 +54,7 @@ func TestTasksComeBackToTheirVolumes(t *testing.T) {
 	b.changeService(db, func(s *api.Service) { s.Spec.Task.Force++; s.Spec.Update = &api.UpdatePolicy{} })
 	b.settle()
 	b.want(db, "1:pending 1:running!@a 2:pending 2:running!@b")
-	other := b.service("other", 1, mounts) // its data is none of these
+	other := b.service("other", 1, mounts) // another service does not get the volumes of db
 	b.settle()
 	b.want(other, "1:assigned@c")
 	b.endAll()
@@ -66,7 +68,7 @@ func TestTasksComeBackToTheirVolumes(t *testing.T) {
 	b.later()
 	b.changeService(db, func(s *api.Service) { s.Spec.Replicas = 3 })
 	b.later()
-	b.want(db, "1:assigned@a 2:assigned@b 3:assigned@c") // all are in use
+	b.want(db, "1:assigned@a 2:assigned@b 3:assigned@c") // every node's volume is in use
 	b.runAll(db)
 
 	b.apply(store.Delete(b.s.View().Service(db)))
@@ -97,7 +99,8 @@ func TestTasksComeBackToTheirVolumes(t *testing.T) {
 	gone.Removing = true
 	b.apply(store.Put(gone, gone.Meta.Version))
 	b.later()
-	b.want(db, "1:pending 1:shutdown@a 2:assigned@b 2:orphaned@b") // until the data has gone
+	// db.1 waits until the volume is deleted
+	b.want(db, "1:pending 1:shutdown@a 2:assigned@b 2:orphaned@b")
 	b.apply(store.Delete(b.s.View().Volume(nodes["a"].Id, "data")))
 	b.later()
 	if at := b.wanted(db)[0].NodeId; at == "" || at == nodes["a"].Id {
@@ -105,8 +108,9 @@ func TestTasksComeBackToTheirVolumes(t *testing.T) {
 	}
 }
 
-// A volume that an operator made before is for the first task that asks for it, one of another zone is not, and a task with two volumes on two
-// nodes says so.
+// A volume that an operator created in advance goes to the first task that asks for it, unless the
+// volume is in another zone. A task whose two volumes are on different nodes reports that as its
+// reason for waiting.
 func TestVolumesMadeBefore(t *testing.T) {
 	b, nodes := volumeBed(t, "a", "b", "c")
 	far := b.node("far", b.pci)
@@ -125,7 +129,7 @@ func TestVolumesMadeBefore(t *testing.T) {
 	b.endAll()
 	db := b.service("db", 1, func(s *api.Service) { storetest.Mount(s, "data", "wal") })
 	b.later()
-	if st := b.wanted(db)[0].Status; st.ReasonClass != scheduler.ClassVolume || !strings.Contains(st.Message, `volume "data" is on node a, c; volume "wal" is on node b): its volumes have to be on one node`) {
+	if st := b.wanted(db)[0].Status; st.ReasonClass != scheduler.ClassVolume || !strings.Contains(st.Message, `volume "data" is on node a, c; volume "wal" is on node b): the task's volumes must be on one node`) {
 		t.Errorf("a task with volumes on two nodes waits because of %s: %s", st.ReasonClass, st.Message)
 	}
 	made(nodes["a"], "wal")
@@ -133,7 +137,8 @@ func TestVolumesMadeBefore(t *testing.T) {
 	b.want(db, "1:assigned@a")
 }
 
-// A service that is scaled down keeps its volumes: each task comes back to its own, whoever has named the volume meanwhile.
+// A service that is scaled down keeps its volumes. Each task returns to its own volume, even if
+// another service has mounted that name in the meantime.
 func TestScaledDownServiceKeepsItsVolumes(t *testing.T) {
 	b, nodes := volumeBed(t, "a", "b", "c", "d")
 	mounts := func(s *api.Service) { storetest.Mount(s, "data") }
@@ -151,14 +156,14 @@ func TestScaledDownServiceKeepsItsVolumes(t *testing.T) {
 	scale(db, 1)
 	other := b.service("other", 1, mounts)
 	b.settle()
-	b.want(other, "1:assigned@d") // b and c have fewer tasks
+	b.want(other, "1:assigned@d") // not on b or c, which have the volumes of db
 	b.runAll(other)
 	guest := b.service("guest", 1, func(s *api.Service) {
 		mounts(s)
 		s.Spec.Task.Constraints = []string{"node.hostname==c"}
 	})
 	b.settle()
-	b.want(guest, "1:assigned@c") // no other node fits: it shares
+	b.want(guest, "1:assigned@c") // no other node fits, so guest shares the volume
 	b.runAll(guest)
 	scale(db, 3)
 	b.want(db, "1:running@a 2:assigned@b 3:assigned@c")
@@ -171,10 +176,11 @@ func TestScaledDownServiceKeepsItsVolumes(t *testing.T) {
 	b.endAll()
 	next := b.service("next", 1, mounts)
 	b.later()
-	b.want(next, "1:assigned@a") // its owner is gone
+	b.want(next, "1:assigned@a") // the volume is free, because its owner was removed
 }
 
-// A task that shared the volume of another service comes back to it, though the task before it has stopped long ago.
+// A task that shared the volume of another service returns to that volume, even if its predecessor
+// stopped long ago.
 func TestRunFindsTheVolumeOfThePastTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -7,15 +7,19 @@ import (
 	"warden/api"
 )
 
-// Checks asks nodes to check their networks. It reaches each node through the manager that has its session.
+// Checks asks nodes to check their networks. It reaches each node through the manager that has its
+// session.
 type Checks struct {
 	Peers *Peers
-	Own   func(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) // over a session with this manager
-	Claim func(nodeID string) (manager string)                                                                   // as Logs.Claim
+	// Own makes the call on a node that has its session with this manager.
+	Own func(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
+	// Claim works like Logs.Claim.
+	Claim func(nodeID string) (manager string)
 }
 
-// CheckNetwork returns the problems that the node finds. Errors: CodeUnavailable if no reachable manager has its session; CodeUnsupported if the node or
-// its manager has a version without networks; or an error of the node.
+// CheckNetwork returns the problems that the node finds. It returns CodeUnavailable if no reachable
+// manager has the node's session, CodeUnsupported if the node or its manager is too old for
+// networks, or an error of the node.
 func (c *Checks) CheckNetwork(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (reply *api.CheckNetworkReply, err error) {
 	err = askHolders(ctx, c.Peers, c.Claim(nodeID), func(holder string) error {
 		reply, err = c.from(ctx, holder, nodeID, req)
@@ -24,9 +28,13 @@ func (c *Checks) CheckNetwork(ctx context.Context, nodeID string, req *api.Check
 	return reply, err
 }
 
-// askHolders asks one manager after the other that may have a node's session, until one has it. Errors: CodeUnavailable if none has; else as ask.
+// askHolders calls ask for one manager after the other, until it finds the manager that has the
+// node's session. It returns the result of that call, or CodeUnavailable if no manager has the
+// session.
 func askHolders(ctx context.Context, p *Peers, claimed string, ask func(holder string) error) (err error) {
-	var unsupported error // of the node, or of an older manager that may not even have its session
+	// CodeUnsupported may come from the node, or from an old manager that does not even have the
+	// session. So remember the error and try the other managers.
+	var unsupported error
 	for _, holder := range holders(p, claimed) {
 		err = ask(holder)
 		switch code := warden.CodeOf(err); {
@@ -54,7 +62,8 @@ func (c *Checks) from(ctx context.Context, holder, nodeID string, req *api.Check
 	return reply, api.FromError(err)
 }
 
-// holders returns the managers that may have a node's session, the claimed one first.
+// holders returns the IDs of the managers that may have a node's session, starting with claimed if
+// it is set.
 func holders(p *Peers, claimed string) []string {
 	all := []string{p.self.NodeID}
 	for _, i := range List(p.store.View()).Managers {

@@ -16,8 +16,10 @@ import (
 	"warden/door"
 )
 
-// find returns how to reach a manager: by its record, by what the node knew before the replica had it, or by what the log says, of
-// which nothing is applied before a leader is elected: a member that is being added or demoted may be on no list, and its vote is needed.
+// find returns the address and keys of a manager. It looks in the manager's record, then in the
+// node's stored list of managers, and then in the unapplied entries of the raft log. The log is
+// needed because nothing is applied before a leader is elected. A member that is being added or
+// demoted may be in no list, although the election needs its vote.
 func (p *Peers) find(id string) (*api.ManagerInfo, error) {
 	v := p.store.View()
 	if n := v.Node(id); n != nil && n.Address != "" {
@@ -36,8 +38,9 @@ func (p *Peers) find(id string) (*api.ManagerInfo, error) {
 	return nil, warden.Errorf(warden.CodeUnavailable, "looking up manager "+id, "its address is not known")
 }
 
-// DialRaft resolves a raft address, which is a node ID. A peer's key may have changed while this replica was down: it is
-// pinned for a leaf that is not valid now, and otherwise ID and role decide, as on the door itself.
+// DialRaft connects to the raft door of a manager. A raft address is a node ID. The manager's key
+// may have changed while this replica was down, so a currently valid leaf only needs the right ID
+// and role, as at the door itself. A leaf that is not currently valid must have a pinned key.
 func (p *Peers) DialRaft(ctx context.Context, id string) (net.Conn, error) {
 	i, err := p.find(id)
 	if err != nil {
@@ -49,13 +52,14 @@ func (p *Peers) DialRaft(ctx context.Context, id string) (net.Conn, error) {
 	return p.reach(ctx, i, warden.DoorRaft, want)
 }
 
-// DialClock is DialRaft for a question for the time.
+// DialClock opens a connection for asking a manager for its time. It uses the raft door.
 func (p *Peers) DialClock(ctx context.Context, id string) (net.Conn, error) {
 	return p.DialRaft(ctx, id)
 }
 
-// places returns where a manager may be, the likeliest first: where its record says, where this node knew it, where it says itself that it
-// is, and where its connections come from. Each is a hint only: the handshake proves who is there.
+// places returns the addresses at which a manager may be reachable, the most likely first. They
+// come from the manager's record, this node's stored list, the manager's own description, and the
+// source of its connections. Each address is only a hint, because the handshake proves who answers.
 func (p *Peers) places(i *api.ManagerInfo) []string {
 	all := []string{i.Address}
 	for _, known := range p.self.Known().GetManagers() {
@@ -64,7 +68,7 @@ func (p *Peers) places(i *api.ManagerInfo) []string {
 		}
 	}
 	from := p.origins.last(i.NodeId)
-	if from.IsLoopback() { // of all who are on this host
+	if from.IsLoopback() { // Every process on this host connects from loopback, so ignore it.
 		from = netip.Addr{}
 	}
 	if n := p.store.View().Node(i.NodeId); n != nil {
@@ -76,7 +80,9 @@ func (p *Peers) places(i *api.ManagerInfo) []string {
 		all = append(all, net.JoinHostPort(from.String(), port))
 	}
 	var out []string
-	for _, a := range all { // this host's own loopback is no place of another host's manager
+	// Drop duplicates. Also drop loopback addresses, unless the manager's recorded address is one,
+	// because they cannot lead to another host.
+	for _, a := range all {
 		if a != "" && !slices.Contains(out, a) && (a == i.Address || !isLoopback(a) || isLoopback(i.Address)) {
 			out = append(out, a)
 		}
@@ -90,10 +96,11 @@ func isLoopback(address string) bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// nextPlace is how long a manager has to answer at one place before the next is tried beside it.
+// nextPlace is how long reach waits for one address before it also dials the next.
 const nextPlace = time.Second
 
-// reach dials a manager wherever it may be, and returns the first connection on which it has proved who it is.
+// reach dials the possible addresses of a manager, and returns the first connection on which the
+// manager has proved its identity.
 func (p *Peers) reach(ctx context.Context, i *api.ManagerInfo, through string, want door.Expect) (net.Conn, error) {
 	places := p.places(i)
 	if len(places) == 1 {
@@ -127,7 +134,7 @@ func (p *Peers) reach(ctx context.Context, i *api.ManagerInfo, through string, w
 			}
 		case a := <-answers:
 			if a.err == nil {
-				go func(left int) { // those that come too late
+				go func(left int) { // Close the connections that succeed later.
 					for range left {
 						if late := <-answers; late.err == nil {
 							late.conn.Close()

@@ -11,7 +11,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A manager is looked for where its record says, then where it may have moved to; this host's loopback is no place of another host's manager.
+// A manager is looked for where its record says, then where it may have moved to; this host's
+// loopback is no place of another host's manager.
 func TestPlaces(t *testing.T) {
 	moved, local := storetest.Manager(warden.NewID()), storetest.Manager(warden.NewID())
 	moved.Address, local.Address = "192.0.2.1:2377", "127.0.0.1:2377"

@@ -6,15 +6,19 @@ import (
 	"warden/api"
 )
 
-// Images has nodes list and remove images. It reaches each node through the manager that has its session.
+// Images asks nodes to list and remove images. It reaches each node through the manager that has
+// its session.
 type Images struct {
 	Peers *Peers
-	Own   func(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error) // over a session with this manager
-	Claim func(nodeID string) (manager string)                                                       // as Logs.Claim
+	// Own makes the call on a node that has its session with this manager.
+	Own func(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error)
+	// Claim works like Logs.Claim.
+	Claim func(nodeID string) (manager string)
 }
 
-// NodeImages returns the node's answer. Errors: CodeUnavailable if no reachable manager has the node's session; CodeUnsupported if it, or its manager, cannot
-// do that; or an error of the node.
+// NodeImages sends req to the node and returns the node's answer. It returns CodeUnavailable if no
+// reachable manager has the node's session, CodeUnsupported if the node or its manager does not
+// support the call, or an error of the node.
 func (i *Images) NodeImages(ctx context.Context, nodeID string, req *api.ImagesRequest) (reply *api.ImagesReply, err error) {
 	err = askHolders(ctx, i.Peers, i.Claim(nodeID), func(holder string) (err error) {
 		if holder == i.Peers.self.NodeID {

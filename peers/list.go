@@ -11,20 +11,22 @@ import (
 	"warden/store"
 )
 
-// Self is what a manager needs of its own to reach others.
+// Self holds this manager's identity, which it needs to connect to other managers.
 type Self struct {
 	NodeID      string
 	ClusterID   string
-	Root        func() *x509.Certificate // of its own chain
+	Root        func() *x509.Certificate // returns the root of this manager's chain
 	Certificate func() *tls.Certificate
-	Known       func() *api.ManagerList // the managers that the node knows of from before, for as long as the replica is empty
+	// Known returns the node's stored list of managers, which is used while the replica is empty.
+	Known func() *api.ManagerList
 }
 
-// List returns the managers of a state as nodes and joiners get them, with the key hashes that are good for each.
+// List returns the list of managers that is sent to nodes and to joining hosts. Each entry has the
+// hashes of that manager's valid keys.
 func List(v *store.View) *api.ManagerList {
 	l := authorities(v.Cluster())
 	if l.Index = v.Index(); len(l.OldRoots) == 0 {
-		l.RootCert = nil // each node has it
+		l.RootCert = nil // The root has never changed, so every node has it already.
 	}
 	for _, n := range v.Managers() {
 		if n.EffectiveRole() == api.Role_ROLE_MANAGER && n.WasManager {
@@ -45,7 +47,8 @@ func Info(n *api.Node) *api.ManagerInfo {
 	return i
 }
 
-// Expect returns whom to expect behind an entry of a manager list.
+// Expect returns the identity that a handshake with the manager i must prove. If loose is set, a
+// key that is not pinned is accepted too.
 func Expect(t ca.Trust, i *api.ManagerInfo, loose bool) door.Expect {
 	e := door.Expect{Trust: t, NodeID: i.NodeId, Loose: loose}
 	for _, h := range i.KeyHashes {

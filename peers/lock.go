@@ -14,15 +14,18 @@ import (
 	"warden/door"
 )
 
-// Times of AskLock.
+// Timeouts of AskLock.
 const (
 	askMax   = 3 * time.Second        // for the first answer
-	askGrace = 250 * time.Millisecond // for the others, once there is one
+	askGrace = 250 * time.Millisecond // for further answers after the first
 )
 
-// AskLock asks the managers that the node knows of how its key file must be sealed by now, before its own manager starts (I9). It
-// returns the newest answer, nil where nobody answered within 3 s. What a peer says counts until this node's replica has
-// caught up, and no longer: one that was evicted meanwhile could answer anything. stale: the list is so old that its keys may have changed.
+// AskLock asks the known managers how this node's key file must be sealed (I9). It is called before
+// the node's own manager starts. It returns the newest answer, or nil if nobody answers within
+// askMax. stale means that the list of managers is so old that their keys may have changed.
+//
+// The answer holds only until this node's replica has caught up, because a manager that was evicted
+// meanwhile could answer anything.
 func AskLock(ctx context.Context, self Self, stale bool, logger *slog.Logger) *api.LockState {
 	ctx, cancel := context.WithTimeout(ctx, askMax)
 	defer cancel()
@@ -75,6 +78,7 @@ func askLock(ctx context.Context, self Self, i *api.ManagerInfo, want door.Expec
 		return nil, err
 	}
 	defer cc.Close()
-	state, err := api.NewPeerClient(cc).Recipient(ctx, &api.RecipientRequest{}) // fails at once where nothing listens
+	// This call fails at once if nothing listens at the address.
+	state, err := api.NewPeerClient(cc).Recipient(ctx, &api.RecipientRequest{})
 	return state, api.FromError(err)
 }

@@ -9,15 +9,19 @@ import (
 	"warden/api"
 )
 
-// Logs relays logs of tasks from the managers that have their nodes' sessions.
+// Logs streams the logs of tasks. It reaches each node through the manager that has its session.
 type Logs struct {
 	Peers *Peers
-	Own   func(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error // from a session with this manager
-	Claim func(nodeID string) (manager string)                                                                 // that has the session, as far as this manager knows; "": none
+	// Own streams a log from a node that has its session with this manager.
+	Own func(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error
+	// Claim returns the ID of the manager that has the node's session, or "" if this manager does
+	// not know.
+	Claim func(nodeID string) (manager string)
 }
 
-// RelayLogs streams the log of a task from the manager that has its node's session: the claimed one where this manager leads, else whichever
-// says that it has it. It ends with that session: CodeUnavailable.
+// RelayLogs streams the log of a task through the manager that has the node's session. The leader
+// knows that manager from its claims. Any other manager tries each manager in turn. If the session
+// ends, RelayLogs returns CodeUnavailable.
 func (l *Logs) RelayLogs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {
 	var err error
 	sent := false

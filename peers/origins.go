@@ -5,15 +5,17 @@ import (
 	"sync"
 )
 
-// Origins remembers where the connections of other managers come from: one that has moved can reach this manager before anybody can tell it
-// where that one is. The leader hears of those of all managers: the one that has moved may not find it. Its zero value is ready. Safe for concurrent use.
+// Origins remembers the IP addresses from which other managers connect. A manager whose address has
+// changed can still dial out, so its connections reveal the new address before its record does. All
+// managers report their origins to the leader, because the moved manager may not find the leader
+// itself. The zero value is ready to use. Safe for concurrent use.
 type Origins struct {
 	mu   sync.Mutex // guards all below
 	of   map[string]netip.Addr
-	open map[string]int // connections of it to this manager
+	open map[string]int // number of open connections to this manager, by node ID
 }
 
-// Begin notes a connection, until end is called.
+// Begin records an incoming connection from the manager id. Call end when the connection closes.
 func (o *Origins) Begin(id string, ip netip.Addr) (end func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -31,7 +33,8 @@ func (o *Origins) Begin(id string, ip netip.Addr) (end func()) {
 	}
 }
 
-// Told takes over what another manager sees of those that this one does not.
+// Told records the origins that another manager has reported, except for managers that are
+// connected to this one.
 func (o *Origins) Told(of map[string]string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -45,10 +48,12 @@ func (o *Origins) Told(of map[string]string) {
 	}
 }
 
-// originsMax is more than the managers that a cluster has had in the life of one process.
+// originsMax limits the number of entries. No cluster has this many different managers during the
+// life of one process.
 const originsMax = 1024
 
-// Now returns where the present connections come from, as a report has it.
+// Now returns the IP addresses of the connected managers by node ID, for a report. It omits
+// loopback addresses.
 func (o *Origins) Now() map[string]string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

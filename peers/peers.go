@@ -1,13 +1,15 @@
-// Package peers is how managers reach one another.
+// Package peers connects managers to each other.
 //
-// It finds where another manager is, proves who answers there, and keeps one connection for calls to each (Peers). Server is the other end:
-// what a manager does for the others. It also dials for raft.
+// Peers finds another manager's address, verifies its identity, and keeps one gRPC connection to
+// it. Peers also dials the connections for raft. Server is the other end, which answers the calls
+// of other managers.
 //
-// It leaves to others who may connect to this manager (manager, door), raft's own calls (store/rafttransport), and what a call does: Server
-// hands it on.
+// The packages manager and door decide who may connect to this manager. Package store/rafttransport
+// carries raft's own calls. Server only passes each call on to a function in its configuration.
 //
-// What must always hold: a manager is identified by its key, never by its address. Only nodes that are recorded as managers are called; when a
-// commit changes that, open connections to the node are closed. A manager speaks only for itself, and what it reports is recorded with its ID.
+// Invariants: a manager is identified by its key, never by its address. Only nodes that are
+// recorded as managers are called, and the connections to a node are closed when a commit ends that
+// role. A manager speaks only for itself, and its reports are recorded with its ID.
 package peers
 
 import (
@@ -25,8 +27,8 @@ import (
 	"warden/store"
 )
 
-// Peers keeps one connection to each other manager's peer door, for as long as its record is a manager's: the doors cut what
-// comes in, this what goes out.
+// Peers keeps one connection to the peer door of each other manager. When a node stops being a
+// manager, Peers closes the outgoing connection, and the doors close the incoming ones.
 type Peers struct {
 	self    Self
 	store   *store.Store
@@ -34,19 +36,21 @@ type Peers struct {
 
 	mu     sync.Mutex // guards all below; not held across I/O
 	to     map[string]*grpc.ClientConn
-	led    string          // the last leader that this manager heard of
-	tenure context.Context // ends when it hears of another one
+	led    string          // ID of the last known leader
+	tenure context.Context // ends shortly after another manager becomes the leader
 	over   func()
 }
 
-// New returns what reaches the other managers of the state, some of them by where their connections come from.
+// New returns the Peers for the managers in s. o supplies further addresses for managers that have
+// moved.
 func New(self Self, s *store.Store, o *Origins) *Peers {
 	p := &Peers{self: self, store: s, origins: o, to: map[string]*grpc.ClientConn{}}
 	p.tenure, p.over = context.WithCancel(context.Background())
 	return p
 }
 
-// Client returns a client for the manager. Errors: CodeUnavailable where the node is no manager any more.
+// Client returns a client for the manager id. It returns CodeUnavailable if that node is not a
+// manager.
 func (p *Peers) Client(id string) (api.PeerClient, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,7 +87,8 @@ func (p *Peers) Client(id string) (api.PeerClient, error) {
 	return api.NewPeerClient(c), nil
 }
 
-// May refuses a node that the state says is no manager, or none any more. Where the replica is still empty it says nothing.
+// May returns an error if the node was removed or is recorded as a worker. It allows a node without
+// a record, because the replica may still be empty.
 func (p *Peers) May(id string) error {
 	v := p.store.View()
 	if n := v.Node(id); v.Tombstone(id) == nil && (n == nil || n.EffectiveRole() == api.Role_ROLE_MANAGER) {
@@ -92,19 +97,21 @@ func (p *Peers) May(id string) error {
 	return warden.Errorf(warden.CodeUnavailable, "connecting to manager "+id, "the node is not a manager")
 }
 
-// Rejudge closes the connections to nodes that are managers no more, and ends the calls that wait there.
+// Rejudge closes the connections to nodes that have stopped being managers, which ends the pending
+// calls on them.
 func (p *Peers) Rejudge() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, c := range p.to {
 		if p.May(id) != nil {
 			delete(p.to, id)
-			go c.Close() // it may wait a few seconds for a peer that does not read
+			go c.Close() // Close may block for a few seconds if the peer does not read.
 		}
 	}
 }
 
-// leader returns a client for the leader. Errors: CodeNoLeader, CodeNotLeader where this manager itself leads.
+// leader returns a client for the leader. It returns CodeNoLeader if there is none, and
+// CodeNotLeader if raft names this manager as the leader.
 func (p *Peers) leader() (api.PeerClient, error) {
 	id := p.store.Leader()
 	switch id {
@@ -117,11 +124,13 @@ func (p *Peers) leader() (api.PeerClient, error) {
 	return p.Client(id)
 }
 
-// Ask makes a call on the leader. It ends when another manager leads: a leader that hangs, and whose host still answers, would keep it until
-// the caller gives up. Errors: the call's; those of leader; CodeUnavailable where another manager leads, who can be asked again.
+// Ask makes a call on the leader. If another manager becomes the leader, Ask cancels the call and
+// returns CodeUnavailable, and the caller can retry. Otherwise a hung leader whose host still
+// responds would block the call until the caller gives up. Ask also returns the errors of call and
+// of p.leader.
 func (p *Peers) Ask(ctx context.Context, call func(context.Context, api.PeerClient) error) error {
 	p.mu.Lock()
-	tenure := p.tenure // before it looks who leads
+	tenure := p.tenure // Read this before looking up the leader, to miss no change.
 	p.mu.Unlock()
 	client, err := p.leader()
 	if err != nil {
@@ -137,10 +146,12 @@ func (p *Peers) Ask(ctx context.Context, call func(context.Context, api.PeerClie
 	return err
 }
 
-// answerGrace is how long a leader that leads no more has to answer the calls that it was at: one that does not hang says so at once.
+// answerGrace is how long a deposed leader has to answer its pending calls. Unless it hangs, it
+// answers at once that it has lost the leadership.
 const answerGrace = 2 * time.Second
 
-// Follow ends the calls on a leader when there is another one. It returns when ctx ends.
+// Follow cancels the pending calls to the old leader after each change of leader. It returns when
+// ctx ends.
 func (p *Peers) Follow(ctx context.Context, changes <-chan struct{}) {
 	for {
 		select {
@@ -169,8 +180,8 @@ func (p *Peers) Close() {
 	}
 }
 
-// Propose commits a command, here where this manager leads, else on the leader. It tries again while there is no leader,
-// until ctx ends; the request ID makes that safe.
+// Propose commits a command, directly if this manager leads and otherwise through the leader. While
+// there is no leader, it retries until ctx ends. The request ID makes the retries idempotent.
 func (p *Peers) Propose(ctx context.Context, cmd *api.Command) (*api.Result, error) {
 	for {
 		res, err := p.proposeOnce(ctx, cmd)
@@ -197,7 +208,8 @@ func (p *Peers) proposeOnce(ctx context.Context, cmd *api.Command) (*api.Result,
 	return res, err
 }
 
-// Forward is control's Config.Forward: run one call on the leader, for a caller that this manager authenticated.
+// Forward runs one call on the leader, for a caller that this manager has authenticated. It
+// implements control.Config.Forward.
 func (p *Peers) Forward(ctx context.Context, req *api.ForwardRequest) (*api.ForwardReply, error) {
 	var reply *api.ForwardReply
 	err := p.Ask(ctx, func(ctx context.Context, leader api.PeerClient) (err error) {

@@ -15,21 +15,24 @@ import (
 	"warden/store"
 )
 
-// ServerConfig is what a Server hands calls to. All fields are required.
+// ServerConfig holds the functions that a Server passes calls to. All fields are required.
 type ServerConfig struct {
-	Store   *store.Store
-	Judge   func(ca.Identity) error // whether the caller is still a manager: the cut of its connection may be a moment behind the commit that said otherwise
-	Refused func(error)             // counts what was refused
+	Store *store.Store
+	// Judge checks that the caller is still a manager. Each call is checked, because the connection
+	// is closed only a moment after the commit that removes a manager.
+	Judge   func(ca.Identity) error
+	Refused func(error) // counts a refused call
 	Run     func(ctx context.Context, method string, request []byte, caller *api.Actor, requestID string) ([]byte, error)
 	Report  func(ctx context.Context, from string, req *api.ReportRequest) (*api.ReportReply, error)
-	Lock    func() *api.LockState // how a manager's keys are to be sealed, as far as this one knows
+	Lock    func() *api.LockState // returns the cluster's lock state according to this replica
 	Logs    func(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error
 	Check   func(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
 	Images  func(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error)
-	Delete  func(ctx context.Context, nodeID, name string) error // a volume of a node that has its session here
+	// Delete deletes a volume on a node that has its session with this manager.
+	Delete func(ctx context.Context, nodeID, name string) error
 }
 
-// Server is what a manager does for other managers: the service of the peer door.
+// Server answers the calls of other managers at the peer door.
 type Server struct {
 	api.UnimplementedPeerServer
 	cfg ServerConfig
@@ -43,7 +46,9 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 	return s
 }
 
-// caller returns who calls, if it is still a manager. Errors: CodeDenied; CodeUnavailable, since a manager that only has a new key comes back at once.
+// caller returns the identity of the caller, and checks that the caller is still a manager. It
+// returns CodeDenied if the caller has no identity. A failed check becomes CodeUnavailable, because
+// a manager that has only changed its key reconnects at once and can retry.
 func (s *Server) caller(ctx context.Context) (ca.Identity, error) {
 	id, err := door.CallerOf(ctx)
 	if err != nil {
@@ -54,10 +59,12 @@ func (s *Server) caller(ctx context.Context) (ca.Identity, error) {
 	return id, warden.Recode(warden.CodeUnavailable, "", err)
 }
 
-// callsMax bounds the calls of a manager at once. Calls beyond it wait; logs that are followed hold one each.
+// callsMax limits the concurrent calls of one manager. Further calls wait. Each followed log
+// occupies one call.
 const callsMax = 4096
 
-// refusals counts the calls that gRPC refuses before a method has them: too large, or not to be read.
+// refusals counts the calls that gRPC rejects before they reach a method, because they are too
+// large or malformed.
 type refusals struct{ count func(error) }
 
 func (refusals) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
@@ -69,7 +76,7 @@ func (r refusals) HandleRPC(_ context.Context, s stats.RPCStats) {
 		return
 	}
 	switch st, _ := status.FromError(end.Error); {
-	case len(st.Details()) > 0: // a method's own word
+	case len(st.Details()) > 0: // The error comes from a method, not from gRPC.
 	case st.Code() == codes.ResourceExhausted:
 		r.count(warden.Errorf(warden.CodeTooLarge, "", ""))
 	case st.Code() == codes.Internal:
@@ -77,7 +84,8 @@ func (r refusals) HandleRPC(_ context.Context, s stats.RPCStats) {
 	}
 }
 
-// Forward runs a call here. The calling manager vouches for the caller, whom it names; it is on record as the way.
+// Forward runs a control call on this manager. The calling manager vouches for the original caller,
+// and its own ID is recorded in Actor.Via.
 func (s *Server) Forward(ctx context.Context, req *api.ForwardRequest) (*api.ForwardReply, error) {
 	id, err := s.caller(ctx)
 	if err != nil {
@@ -117,15 +125,17 @@ func (s *Server) Propose(ctx context.Context, cmd *api.Command) (*api.Result, er
 	return res, api.Error(err)
 }
 
-// Recipient says how a manager's keys are to be sealed, as far as this one knows.
+// Recipient returns the cluster's lock state according to this replica, which tells a manager how
+// to seal its keys.
 func (s *Server) Recipient(ctx context.Context, _ *api.RecipientRequest) (*api.LockState, error) {
 	if _, err := s.caller(ctx); err != nil {
 		return nil, api.Error(err)
 	}
-	return s.cfg.Lock(), nil // there is one: the door is shut until this replica has caught up
+	// The lock state exists, because the peer door stays shut until this replica has caught up.
+	return s.cfg.Lock(), nil
 }
 
-// RelayCheck has a node look at its network.
+// RelayCheck asks a node to check its network.
 func (s *Server) RelayCheck(ctx context.Context, req *api.RelayCheckRequest) (*api.CheckNetworkReply, error) {
 	if _, err := s.caller(ctx); err != nil {
 		return nil, api.Error(err)
@@ -134,7 +144,7 @@ func (s *Server) RelayCheck(ctx context.Context, req *api.RelayCheckRequest) (*a
 	return reply, api.Error(err)
 }
 
-// RelayImages has a node list or remove its images.
+// RelayImages asks a node to list or remove its images.
 func (s *Server) RelayImages(ctx context.Context, req *api.RelayImagesRequest) (*api.ImagesReply, error) {
 	if _, err := s.caller(ctx); err != nil {
 		return nil, api.Error(err)
@@ -143,7 +153,8 @@ func (s *Server) RelayImages(ctx context.Context, req *api.RelayImagesRequest) (
 	return reply, api.Error(err)
 }
 
-// RelayDelete has a node delete a volume, once this replica knows that it is being removed.
+// RelayDelete asks a node to delete a volume. It first waits until this replica has applied the
+// change that marks the volume as being removed.
 func (s *Server) RelayDelete(ctx context.Context, req *api.RelayDeleteRequest) (*api.DeleteVolumeReply, error) {
 	if _, err := s.caller(ctx); err != nil {
 		return nil, api.Error(err)

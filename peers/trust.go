@@ -10,7 +10,8 @@ import (
 	"warden/ca"
 )
 
-// Trust returns what a node judges others by. own is the root of its own chain. A list that does not know that root is older, and its roots do not count.
+// Trust returns the CAs that a node verifies other nodes against. own is the root of the node's own
+// chain. A list that lacks this root is out of date, so its roots are ignored.
 func Trust(clusterID string, own *x509.Certificate, l *api.ManagerList) ca.Trust {
 	t := ca.Trust{ClusterID: clusterID, Root: own, Distrusted: append(sums(l.GetDistrustedIssuers()), sums(l.GetDistrustedKeys())...)}
 	if len(l.GetOldRoots()) == 0 || !l.HasRoot(own.Raw) {
@@ -29,8 +30,10 @@ func Trust(clusterID string, own *x509.Certificate, l *api.ManagerList) ca.Trust
 	return t
 }
 
-// Trust returns what a manager judges others by: the record of its cluster. After a restart, that can be missing or older than the manager's own root until
-// there is a leader. Then the roots count that its node has stored. A root has left if either of the two says so.
+// Trust returns the CAs that a manager verifies other nodes against, according to the cluster's
+// record c. After a restart and until there is a leader, that record can be missing or older than
+// the manager's own root. The roots in the node's stored list of managers are used then. A root
+// counts as retired if either source says so.
 func (s Self) Trust(c *api.Cluster) ca.Trust {
 	own, l := s.Root(), authorities(c)
 	var known *api.ManagerList
@@ -47,15 +50,15 @@ func (s Self) Trust(c *api.Cluster) ca.Trust {
 	return t
 }
 
-// Trust is Self.Trust by the present state.
+// Trust calls Self.Trust with the cluster's current record.
 func (p *Peers) Trust() ca.Trust { return p.self.Trust(p.store.View().Cluster()) }
 
-// authorities returns the part of a manager list that says which CAs count.
+// authorities returns a manager list that contains only the cluster's trusted and distrusted CAs.
 func authorities(c *api.Cluster) *api.ManagerList {
 	return &api.ManagerList{RootCert: c.GetRootCert(), OldRoots: c.GetOldRoots(), DistrustedIssuers: c.GetDistrustedIssuers(), DistrustedKeys: c.GetDistrustedKeys()}
 }
 
-// sums cuts concatenated SHA-256 sums.
+// sums splits concatenated SHA-256 sums.
 func sums(b []byte) [][32]byte {
 	var out [][32]byte
 	for ; len(b) >= sha256.Size; b = b[sha256.Size:] {

@@ -6,15 +6,19 @@ import (
 	"warden/api"
 )
 
-// Volumes has nodes delete volumes. It reaches each node through the manager that has its session.
+// Volumes asks nodes to delete volumes. It reaches each node through the manager that has its
+// session.
 type Volumes struct {
 	Peers *Peers
-	Own   func(ctx context.Context, nodeID, name string) error // over a session with this manager
-	Claim func(nodeID string) (manager string)                 // as Logs.Claim
+	// Own makes the call on a node that has its session with this manager.
+	Own func(ctx context.Context, nodeID, name string) error
+	// Claim works like Logs.Claim.
+	Claim func(nodeID string) (manager string)
 }
 
-// DeleteVolume returns when the node has deleted the volume, which the state says is being removed. Errors: CodeUnavailable if no reachable manager has
-// the node's session; CodeUnsupported if its version has no volumes; or an error of the node.
+// DeleteVolume waits until the node has deleted the volume, whose record must be marked as being
+// removed. It returns CodeUnavailable if no reachable manager has the node's session,
+// CodeUnsupported if the node's version has no volumes, or an error of the node.
 func (v *Volumes) DeleteVolume(ctx context.Context, nodeID, name string) error {
 	return askHolders(ctx, v.Peers, v.Claim(nodeID), func(holder string) error {
 		if holder == v.Peers.self.NodeID {

@@ -1,11 +1,15 @@
-// Package policy is the *authorise* decision: may this subject do this, may this secret enter that zone, may this task run
-// there. It gives a decision with its reason, and does nothing.
+// Package policy makes authorisation decisions: whether a subject may perform an action, whether a
+// secret may enter a zone, and whether a task may run on a node. It returns each decision with its
+// reason, and leaves enforcement to the caller.
 //
-// It admits no nodes (package tokens), issues nothing (package ca), and does not judge records: whoever asks has already
-// authenticated the subject and looked up its record (I4). Pure: no I/O, no clock, no state.
+// It does not admit nodes (package tokens), issue certificates (package ca) or check records. The
+// caller has already authenticated the subject and looked up its record (I4). The package is pure:
+// it has no I/O, clock or state.
 //
-// Invariants: what no row of the table allows is denied, an unknown action and an unknown zone included (I11); every denial
-// has a reason.
+// Invariants:
+//   - Everything that the table does not allow is denied, including unknown actions and zones
+//     (I11).
+//   - Every denial has a reason.
 package policy
 
 import (
@@ -18,24 +22,26 @@ import (
 
 // Kinds of subjects.
 const (
-	KindUID      = "uid"      // a local user, identified by the kernel (SO_PEERCRED); Name is the decimal uid
-	KindNode     = "node"     // Name is the node ID of its leaf
-	KindOperator = "operator" // Name is of its leaf; no operator can exist yet
+	// a local user, identified by the kernel (SO_PEERCRED); Name is the decimal uid
+	KindUID      = "uid"
+	KindNode     = "node"     // Name is the node ID in the leaf
+	KindOperator = "operator" // Name comes from the leaf; operators cannot exist yet
 )
 
-// Subject is who asks, as authenticated. Name is never empty (I12).
+// Subject is an authenticated caller. Name is never empty (I12).
 type Subject struct{ Kind, Name string }
 
 // String returns "kind:name".
 func (s Subject) String() string { return s.Kind + ":" + s.Name }
 
-// Decision says whether, and why.
+// Decision says whether something is allowed, and why.
 type Decision struct {
 	Allow  bool
 	Reason string
 }
 
-// Err returns nil if the decision allows, and otherwise its reason as CodeDenied with op.
+// Err returns nil if the decision allows the action. Otherwise it returns a CodeDenied error with
+// op and the reason.
 func (d Decision) Err(op string) error {
 	if d.Allow {
 		return nil
@@ -46,14 +52,16 @@ func (d Decision) Err(op string) error {
 func allow(format string, args ...any) Decision { return Decision{true, fmt.Sprintf(format, args...)} }
 func deny(format string, args ...any) Decision  { return Decision{false, fmt.Sprintf(format, args...)} }
 
-// The actions are the full method names of the two services that a person calls, as gRPC gives them.
+// An action is the full gRPC method name of a call to one of these two services, which operators
+// use.
 const (
 	control = "/warden.v1.Control/"
 	local   = "/warden.v1.Local/"
 )
 
-// table lists, for each action, the kinds of subjects that may. A local user's right is the access to the socket: its file
-// mode and group are the gate. Nodes have nothing to call (I5); operators come with doors of their own.
+// table lists the kinds of subjects that may perform each action. A local user is authorised by
+// having access to the socket, which the socket's file mode and group control. Nodes may not call
+// anything (I5). Remote operators will need their own doors.
 var table = map[string][]string{
 	control + "List":             {KindUID},
 	control + "Browse":           {KindUID},
@@ -93,17 +101,19 @@ var table = map[string][]string{
 	control + "RotateCA":         {KindUID},
 	control + "RotateIssuing":    {KindUID},
 	control + "RotateTunnelKeys": {KindUID},
-	control + "ResetTime":        {KindUID}, // never for operators over the network: their certificates depend on the time
-	control + "Status":           {KindUID},
-	control + "Logs":             {KindUID},
-	control + "Events":           {KindUID},
-	control + "RevocationList":   {KindUID},
-	local + "Init":               {KindUID},
-	local + "Join":               {KindUID},
-	local + "Leave":              {KindUID},
-	local + "Unlock":             {KindUID},
-	local + "Info":               {KindUID},
-	local + "Reconnect":          {KindUID},
+	// ResetTime must never be open to remote operators, because the validity of their certificates
+	// depends on the time.
+	control + "ResetTime":      {KindUID},
+	control + "Status":         {KindUID},
+	control + "Logs":           {KindUID},
+	control + "Events":         {KindUID},
+	control + "RevocationList": {KindUID},
+	local + "Init":             {KindUID},
+	local + "Join":             {KindUID},
+	local + "Leave":            {KindUID},
+	local + "Unlock":           {KindUID},
+	local + "Info":             {KindUID},
+	local + "Reconnect":        {KindUID},
 }
 
 // Actions returns all known actions, sorted.
@@ -116,8 +126,9 @@ func Actions() []string {
 	return all
 }
 
-// Decide says whether s may do action ("/warden.v1.Control/CreateSecret") to resource (a reference, or empty). The resource
-// decides nothing yet; it stands in the reason.
+// Decide decides whether s may perform action, such as "/warden.v1.Control/CreateSecret", on
+// resource. resource is a reference to an object, or empty. It does not affect the decision yet,
+// and only appears in the reason.
 func Decide(s Subject, action, resource string) Decision {
 	kinds, known := table[action]
 	switch {
@@ -147,8 +158,9 @@ func of(resource string) string {
 	return fmt.Sprintf(" %q", warden.Clip(resource))
 }
 
-// SecretMayEnter says whether a secret that may enter secretZones (none: any zone) may enter nodeZone. known reports whether
-// a zone is declared: an unknown one on either side is denied, and so is everything where known is nil (I6, I11).
+// SecretMayEnter decides whether a secret that is restricted to secretZones may enter nodeZone.
+// Empty secretZones allow every zone. known reports whether a zone is declared. The decision is a
+// denial if any of the zones is undeclared, or if known is nil (I6, I11).
 func SecretMayEnter(secretZones []string, nodeZone string, known func(zone string) bool) Decision {
 	if d := declared(nodeZone, "the node's", known); !d.Allow {
 		return d
@@ -169,7 +181,8 @@ func SecretMayEnter(secretZones []string, nodeZone string, known func(zone strin
 	return deny("zone %q is not among the %d zones that it may enter", nodeZone, len(secretZones))
 }
 
-// TaskMayRun says whether a task of taskZone may run on a node of nodeZone: they have to be equal and declared.
+// TaskMayRun decides whether a task in taskZone may run on a node in nodeZone. The zones must be
+// equal and declared.
 func TaskMayRun(taskZone, nodeZone string, known func(zone string) bool) Decision {
 	if d := declared(taskZone, "the task's", known); !d.Allow {
 		return d

@@ -14,7 +14,8 @@ import (
 
 const create = "/warden.v1.Control/CreateSecret"
 
-// TestTableIsComplete: each method of the two services that a person calls has a row, and no row is for anything else.
+// TestTableIsComplete: each method of the two services that a person calls has a row, and no row is
+// for anything else.
 func TestTableIsComplete(t *testing.T) {
 	var want []string
 	for _, d := range []grpc.ServiceDesc{api.Control_ServiceDesc, api.Local_ServiceDesc} {

@@ -6,14 +6,14 @@ import (
 	"warden"
 )
 
-// Affinity is a rule of where tasks run that names others.
+// Affinity selects the tasks that another task must, or must not, share a node with.
 type Affinity = warden.Affinity
 
-// company is the nodes with a task that an affinity names.
+// company records which nodes run a task that matches one affinity.
 type company struct {
 	nodes set
-	stays set // those with one that is not being stopped
-	size  int // of stays
+	stays set // the nodes where such a task is not being stopped
+	size  int // the number of nodes in stays
 }
 
 func (c *company) add(i int, stays bool) {
@@ -24,7 +24,7 @@ func (c *company) add(i int, stays bool) {
 	}
 }
 
-// with returns the nodes with such a task.
+// with returns the nodes that run a task which matches the affinity a.
 func (p *placer) with(a Affinity) *company {
 	c := p.has[a]
 	if c == nil {
@@ -34,7 +34,7 @@ func (p *placer) with(a Affinity) *company {
 	return c
 }
 
-// without returns the nodes with a task that must not be with such a one.
+// without returns the nodes that run a task whose anti-affinities include a.
 func (p *placer) without(a Affinity) set {
 	s := p.bars[a]
 	if s == nil {
@@ -44,12 +44,14 @@ func (p *placer) without(a Affinity) set {
 	return s
 }
 
-// shuns reports whether no two tasks of the group can be on one node.
+// shuns reports whether the group's tasks match one of their own anti-affinities, so that no two of
+// them can share a node.
 func (g *Group) shuns() bool {
 	return len(g.Without) > 0 && slices.ContainsFunc(g.Without, func(a Affinity) bool { return slices.Contains(g.Is, a) })
 }
 
-// separate leaves the nodes in s without tasks that the group's must not be with, and without such that must not be with these.
+// separate applies anti-affinities in both directions. It removes a node from s if the node runs a
+// task that the group must avoid, or a task that must avoid the group.
 func (p *placer) separate(s set, g *Group) {
 	for _, a := range g.Without {
 		s.without(p.with(a).nodes)
@@ -59,8 +61,11 @@ func (p *placer) separate(s set, g *Group) {
 	}
 }
 
-// accompany leaves the nodes in s with all tasks that the group's want to be with. Those that it has itself need not be there yet: then it
-// returns true, and the first task that is placed decides for the others.
+// accompany removes from s the nodes that do not satisfy all affinities of the group.
+//
+// If the group's own tasks match an affinity, and no matching task runs in the zone yet, accompany
+// skips that affinity and returns true. The first task that is placed then determines the node for
+// the others.
 func (p *placer) accompany(s set, g *Group) (begins bool) {
 	for _, a := range g.With {
 		if there := p.with(a).stays; slices.Contains(g.Is, a) && !there.meets(p.zones[g.Zone]) {
@@ -72,9 +77,12 @@ func (p *placer) accompany(s set, g *Group) (begins bool) {
 	return begins
 }
 
-// join places tasks whose company has found a node since they were looked at.
+// join retries the unplaced tasks that have affinities, because the tasks that they need may have
+// been placed after them. It repeats until no more tasks can be placed.
 func (p *placer) join(groups []Group, done []int, placed *[]Placement) {
-	seen := make(map[int]int) // by group: how much company there was at the last look
+	// look counts the nodes that satisfy each affinity of a group. seen holds that count at the
+	// group's last attempt, so that a group is retried only if the count has grown.
+	seen := make(map[int]int)
 	look := func(g *Group) (all int) {
 		for _, a := range g.With {
 			all += p.with(a).size

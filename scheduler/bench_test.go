@@ -7,7 +7,8 @@ import (
 	"warden/scheduler"
 )
 
-// cluster returns nodes that hold a few tasks each, all the same but for their labels.
+// cluster returns n nodes with three tasks each. The nodes differ only in their IDs, labels and
+// addresses.
 func cluster(n int) []scheduler.Node {
 	nodes := make([]scheduler.Node, n)
 	for i := range nodes {
@@ -20,7 +21,7 @@ func cluster(n int) []scheduler.Node {
 	return nodes
 }
 
-// groups returns so many groups of so many tasks each.
+// groups returns n groups with the given number of tasks each.
 func groups(n, tasks int, change func(i int, g *scheduler.Group)) []scheduler.Group {
 	out := make([]scheduler.Group, n)
 	for i := range out {
@@ -30,8 +31,9 @@ func groups(n, tasks int, change func(i int, g *scheduler.Group)) []scheduler.Gr
 	return out
 }
 
-// Tasks on nodes, by the number of services that they are of: plain, with reservations and constraints, and where there is room for
-// half of them only, so that each service of the others is told why.
+// BenchmarkPlace places a fixed number of tasks that are divided among 1, 100 or 10,000 services,
+// under several kinds of rules. In the case "half-full", only half of the tasks fit, so Place also
+// has to compute the reasons for the rest.
 func BenchmarkPlace(b *testing.B) {
 	constraints := func(texts ...string) (out []scheduler.Constraint) {
 		for _, t := range texts {

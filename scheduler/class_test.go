@@ -9,10 +9,12 @@ import (
 	"warden/scheduler"
 )
 
-// Every reason that Place gives has its class, the last filter's, whatever a constraint is called and wherever the text is cut.
+// TestClass checks that each reason from Place has the class of the last filter that rejected a
+// node. The class must not depend on the wording of a constraint, or on where the text is
+// truncated.
 func TestClass(t *testing.T) {
 	away := node("a", func(n *scheduler.Node) { n.Zone = "dmz" })
-	var long []scheduler.Constraint // each keeps out one of lacking
+	var long []scheduler.Constraint // long[i] rejects the node lacking[i]
 	var lacking []scheduler.Node
 	for i := range 6 {
 		long = append(long, must(t, fmt.Sprintf("node.labels.%d!=%s", i, strings.Repeat("x", 200))))

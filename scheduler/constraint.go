@@ -17,20 +17,25 @@ const (
 		"node.platform.os, node.platform.arch, node.labels.NAME or engine.labels.NAME"
 )
 
-// Constraint is one condition on a node, such as node.labels.disk==ssd. The zero value matches nothing. Comparable.
+// Constraint is one condition on a node, such as node.labels.disk==ssd. The zero value matches no
+// node. Constraints can be compared with ==.
 type Constraint struct {
 	key    string
 	value  string
-	prefix netip.Prefix // node.ip only
+	prefix netip.Prefix // set only for the key node.ip
 	not    bool
 }
 
-// ParseConstraint reads KEY==VALUE or KEY!=VALUE; spaces around key and value do not count. Host names, roles, operating systems and
-// architectures compare without regard to letter case, and x86_64 means amd64, aarch64 arm64. The value of node.ip is an address or a
-// prefix in CIDR notation. Keys and all other values compare exactly. A node that lacks the label (or the address) fails == and passes !=.
+// ParseConstraint parses KEY==VALUE or KEY!=VALUE, and is the inverse of String. Spaces around the
+// key and the value are ignored.
 //
-// Errors: CodeInvalid for an unknown key, another operator, an empty or unprintable value, a value that the key can never
-// have, and for more than ConstraintMax bytes. Inverse of String. Pure.
+// Host names, roles, operating systems and architectures are case-insensitive. x86_64 is the same
+// as amd64, and aarch64 is the same as arm64. The value of node.ip is an address or a prefix in
+// CIDR notation. Keys and all other values must match exactly. A node that lacks the label or has
+// no address fails == and passes !=.
+//
+// The error is CodeInvalid if the key or the operator is unknown, if the value is empty,
+// unprintable or impossible for the key, or if s is longer than warden.ConstraintMax bytes.
 func ParseConstraint(s string) (Constraint, error) {
 	c, err := parseConstraint(s)
 	if err != nil {
@@ -63,7 +68,7 @@ func parseConstraint(s string) (c Constraint, err error) {
 	return c, c.check(s)
 }
 
-// check holds the value against what the key can have, and brings it into its one spelling.
+// check validates the value for the constraint's key and converts the value to its canonical form.
 func (c *Constraint) check(s string) error {
 	switch c.key {
 	case "node.id":
@@ -113,7 +118,7 @@ func (c *Constraint) checkIP(s string) error {
 	return nil
 }
 
-// String returns the one spelling of the constraint. Inverse of ParseConstraint.
+// String returns the canonical form of the constraint. It is the inverse of ParseConstraint.
 func (c Constraint) String() string {
 	if c.not {
 		return c.key + "!=" + c.value
@@ -121,7 +126,13 @@ func (c Constraint) String() string {
 	return c.key + "==" + c.value
 }
 
-// Matches reports whether the node meets the constraint. Pure.
+// Equal reports whether c and other are the same condition. Unlike ==, it ignores the letter case
+// of host names.
+func (c Constraint) Equal(other Constraint) bool {
+	return c.key == other.key && c.not == other.not && c.wanted() == other.wanted()
+}
+
+// Matches reports whether the node meets the constraint.
 func (c Constraint) Matches(n Node) bool { return c.matches(&n) }
 
 func (c *Constraint) matches(n *Node) bool {
@@ -135,15 +146,19 @@ func (c *Constraint) matches(n *Node) bool {
 	return (ok && v == c.wanted()) != c.not
 }
 
-// wanted returns what value returns of the nodes that have the value.
+// wanted returns the constraint's value in the form that the function value returns for a matching
+// node.
 func (c *Constraint) wanted() string {
-	if c.key == "node.hostname" { // spelled as it was typed: leaders of the first release compare letter by letter
+	// c.value keeps the case that the user typed, because a leader that runs Warden's first release
+	// compares host names case-sensitively.
+	if c.key == "node.hostname" {
 		return strings.ToLower(c.value)
 	}
 	return c.value
 }
 
-// value returns what the node has under the key of a constraint, which is not ipKey, in its one spelling; false where it lacks the label.
+// value returns the node's value for a constraint key, in canonical form. The second result is
+// false if the node lacks the label. The key must not be ipKey.
 func value(n *Node, key string) (string, bool) {
 	switch key {
 	case "node.id":
@@ -165,7 +180,8 @@ func value(n *Node, key string) (string, bool) {
 	return v, ok
 }
 
-// address returns the node's address; the zero one, which no prefix contains, where it has none.
+// address returns the node's IP address. If the node has none, it returns the zero Addr, which no
+// prefix contains.
 func address(n *Node) netip.Addr {
 	a, err := netip.ParseAddr(n.IP)
 	if err != nil {
@@ -174,7 +190,7 @@ func address(n *Node) netip.Addr {
 	return a.Unmap().WithZone("")
 }
 
-// arch returns Go's name of an architecture, which is how nodes report theirs.
+// arch returns Go's name for an architecture. Nodes report their architecture under that name.
 func arch(s string) string {
 	s = strings.ToLower(s)
 	switch s {
@@ -186,7 +202,8 @@ func arch(s string) string {
 	return s
 }
 
-// Platform returns the one spelling of an operating system and an architecture: "linux/amd64". Pure.
+// Platform returns the canonical name of an operating system and architecture, such as
+// "linux/amd64".
 func Platform(system, architecture string) string {
 	return strings.ToLower(system) + "/" + arch(architecture)
 }

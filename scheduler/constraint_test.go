@@ -14,7 +14,7 @@ func TestConstraintMatches(t *testing.T) {
 	full := scheduler.Node{ID: nodeID, Hostname: "Db1.example", Role: "worker", Zone: "default", Active: true, Ready: true, IP: "10.1.2.3", OS: "linux", Arch: "amd64",
 		Labels: map[string]string{"disk": "SSD", "rack.row": "a b", "empty": ""}, EngineLabels: map[string]string{"disk": "hdd"}}
 	for _, test := range []struct {
-		in, spelled string // spelled as String does; empty: as in
+		in, spelled string // spelled is the result of String, or empty if that equals in
 		want        bool
 	}{
 		{"node.id==" + nodeID, "", true},
@@ -39,7 +39,7 @@ func TestConstraintMatches(t *testing.T) {
 		{"node.platform.arch==x86_64", "node.platform.arch==amd64", true},
 		{"node.platform.arch==aarch64", "node.platform.arch==arm64", false},
 		{"node.labels.disk==SSD", "", true},
-		{"node.labels.disk==ssd", "", false}, // values compare exactly
+		{"node.labels.disk==ssd", "", false}, // label values are case-sensitive
 		{"node.labels.disk!=ssd", "", true},
 		{"node.labels.Disk==SSD", "", false},
 		{"node.labels.rack.row==a b", "", true},

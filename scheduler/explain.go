@@ -11,20 +11,21 @@ import (
 	"warden"
 )
 
-// refused is a number of nodes that the same filter kept out.
+// refused describes the nodes that one filter rejected.
 type refused struct {
 	by    filter
-	at    int    // which constraint, or of needs
-	say   string // of one of them; unable. Where the volume is; elsewhere
-	zone  string // of the nodes; otherZone and secretZone
-	zones int    // over 1: so many zones were merged into this one
+	at    int    // the index into Constraints, With or Generic of the group, or into needs
+	say   string // for unable, one node's problem; for elsewhere, the volume's location
+	zone  string // for otherZone and secretZone, the zone of the nodes
+	zones int    // if above 1, the number of zones that were merged into this entry
 	nodes int
-	free  int64 // the most that one of them has; noCPU, noMemory and noGeneric
-	total int64 // the largest of them; 0: none of them has reported
+	free  int64 // for noCPU, noMemory and noGeneric, the largest free amount on any node
+	total int64 // the largest capacity of any node, or 0 if no node has reported one
 }
 
-// explain says why no node takes one more task of the group, as things stand now: each node counts under the first filter
-// that it did not pass, in the order of the filters.
+// explain returns the reason why no node can take another task of the group, given the placements
+// so far. Each node is counted under the first filter that rejects it. The reason lists the filters
+// in order.
 func (p *placer) explain(g *Group) warden.Reason {
 	var all []refused
 	for _, zone := range slices.Sorted(maps.Keys(p.zones)) {
@@ -51,7 +52,8 @@ func (p *placer) explain(g *Group) warden.Reason {
 	}
 	reason := Unfit(last.class(), strings.Join(parts, "; "))
 	remedy := p.volumeRemedy(g, last.by, ReasonMax-len(reason.Text))
-	if remedy == "" && last.by == inactive { // so all nodes of the zone are
+	// If inactive is the last filter that rejected a node, the zone has no active node to use.
+	if remedy == "" && last.by == inactive {
 		remedy = ": let one take tasks with `wardenctl node update --availability active " + p.nodes[p.zones[g.Zone].first()].Hostname + "`"
 	}
 	if len(reason.Text)+len(remedy) <= ReasonMax {
@@ -70,10 +72,11 @@ func (r refused) class() string {
 	return classes[r.by]
 }
 
-// UsedUp says why nodes have no addresses for tasks, and what to do.
+// UsedUp is the message for nodes that have no free address for a task. It includes the remedy.
 const UsedUp = "the address pools of the cluster are used up, add one with `wardenctl swarm update --addr-pool-add PREFIX`"
 
-// Unfit returns the reason of a task that no node fits. Its text is cut at ReasonMax.
+// Unfit returns the reason for a task that fits on no node. The text is truncated to ReasonMax
+// bytes.
 func Unfit(class, why string) warden.Reason {
 	text := "no suitable node (" + why + ")"
 	if len(text) > ReasonMax {
@@ -82,7 +85,9 @@ func Unfit(class, why string) warden.Reason {
 	return warden.Reason{Class: class, Text: text}
 }
 
-// refusals adds why those nodes in left do not fit that do not, and drops some of them. All are in the group's zone.
+// refusals runs the filters on the nodes in the set left. For each filter that rejects a node, it
+// appends an entry to the slice all. All nodes in left must be in the group's zone. refusals
+// modifies left.
 func (p *placer) refusals(g *Group, left set, all []refused) []refused {
 	before := left.size()
 	count := func(by filter, at int) {
@@ -99,17 +104,21 @@ func (p *placer) refusals(g *Group, left set, all []refused) []refused {
 		if bound != nil {
 			all = append(all, refused{by: elsewhere, say: p.whereabouts(need.Name, bound), nodes: before - after})
 		} else if after < before {
-			all = append(all, refused{by: elsewhere, say: fmt.Sprintf("volume %q is being removed, or has data of another zone", need.Name), nodes: before - after})
+			all = append(all, refused{by: elsewhere, say: fmt.Sprintf("volume %q is being removed or holds data of another zone", need.Name), nodes: before - after})
 		}
 		before = after
 	}
 	left.keep(p.staying)
 	count(moving, 0)
-	left.keep(p.active) // first: whether it is up is beside the point for a node that is to take nothing
+	// Availability is checked before readiness, because it does not matter whether a paused or
+	// drained node is up.
+	left.keep(p.active)
 	count(inactive, 0)
 	left.keep(p.ready)
 	count(down, 0)
-	for i := range g.Constraints { // before what nodes can do: of one that the task is bound to, that matters
+	// Constraints are checked before abilities, so that the reason names a missing ability only for
+	// nodes on which the constraints allow the task.
+	for i := range g.Constraints {
 		p.restrict(left, &g.Constraints[i])
 		count(constraint, i)
 	}
@@ -174,19 +183,22 @@ func (p *placer) refusals(g *Group, left set, all []refused) []refused {
 	return all
 }
 
-// trouble returns what the first of the nodes that is not among the able ones, and says something, says.
+// trouble returns the first problem that is reported by a node which is in nodes but not in able.
+// The function says extracts a node's problem.
 func (p *placer) trouble(nodes, able set, says func(*Node) string) string {
 	for w, word := range nodes {
 		for word &^= able[w]; word != 0; word &= word - 1 {
 			if s := says(p.nodes[w<<6|bits.TrailingZeros64(word)].Node); s != "" {
-				return strings.ReplaceAll(s, ";", ",") // which separates the parts of a reason
+				// Semicolons are reserved for separating the parts of a reason.
+				return strings.ReplaceAll(s, ";", ",")
 			}
 		}
 	}
 	return ""
 }
 
-// mergeZones makes one line of the nodes in other zones where it would be more than zonesMax lines.
+// mergeZones merges the entries for nodes in other zones into one entry if there are more than
+// zonesMax of them.
 func mergeZones(all []refused) []refused {
 	const zonesMax = 3
 	n := 0
@@ -203,7 +215,7 @@ func mergeZones(all []refused) []refused {
 	return append(all[:1], all[n:]...)
 }
 
-// text says how many nodes it is, and what is wrong with them.
+// text returns the number of rejected nodes and the reason, such as "2 nodes down".
 func (r refused) text(g *Group) string {
 	if r.by == elsewhere {
 		return r.say
@@ -214,7 +226,8 @@ func (r refused) text(g *Group) string {
 	return strconv.Itoa(r.nodes) + " nodes " + r.fault(g)
 }
 
-// fault says what is wrong with the nodes, as in "its node is …".
+// fault returns why the nodes were rejected, as a phrase that can follow "2 nodes" or "its node
+// is".
 func (r refused) fault(g *Group) string {
 	most := ""
 	if r.nodes != 1 {
@@ -246,15 +259,15 @@ func (r refused) fault(g *Group) string {
 	case constraint:
 		return "without " + g.Constraints[r.at].String()
 	case platform:
-		return "for which the image is not made: it is for " + strings.Join(g.Platforms, ", ")
+		return "on a platform that the image does not support: the image is built for " + strings.Join(g.Platforms, ", ")
 	case lonely:
-		return "without a task of " + g.With[r.at].String()
+		return "without a task that matches " + g.With[r.at].String()
 	case barred:
-		return "with a task that an anti-affinity keeps apart from it"
+		return "with a task that an anti-affinity forbids on the same node"
 	case enough:
-		return fmt.Sprintf("with %d of its tasks, which is the most for one node", g.MaxPerNode)
+		return fmt.Sprintf("with %d of the service's tasks, which is the limit per node", g.MaxPerNode)
 	case portTaken:
-		return "where another task has " + ports(g.Ports)
+		return "where another task uses " + ports(g.Ports)
 	case full:
 		return fmt.Sprintf("with %d tasks, which is the limit", warden.AssignTasksMax)
 	case noAddress:
@@ -274,7 +287,7 @@ func (r refused) fault(g *Group) string {
 	}
 }
 
-// ports writes "port 80/tcp", or "one of the ports 80/tcp, 443/tcp".
+// ports formats a list of ports as "port 80/tcp" or "one of the ports 80/tcp, 443/tcp".
 func ports(all []Port) string {
 	texts := make([]string, len(all))
 	for i, p := range all {
@@ -286,7 +299,7 @@ func ports(all []Port) string {
 	return "one of the ports " + strings.Join(texts, ", ")
 }
 
-// cpus writes a billion as "1 CPU".
+// cpus formats a number of nano-CPUs. For example, 1e9 becomes "1 CPU".
 func cpus(nano int64) string {
 	s := strconv.FormatFloat(float64(nano)/1e9, 'f', -1, 64)
 	if s == "1" {
@@ -295,7 +308,8 @@ func cpus(nano int64) string {
 	return s + " CPUs"
 }
 
-// size writes bytes in the largest binary unit that leaves at least 1, with one decimal where it is not whole.
+// size formats a number of bytes in the largest binary unit in which the value is at least 1. The
+// result has one decimal place, unless that digit is 0.
 func size(bytes int64) string {
 	v, unit := float64(bytes), "B"
 	for _, u := range []string{"KiB", "MiB", "GiB", "TiB"} {

@@ -6,24 +6,25 @@ import (
 	"warden"
 )
 
-// filter is the first one that a node did not pass, in the order of the filters.
+// filter identifies the check that rejected a node. The constants are in the order in which the
+// checks are applied.
 type filter int
 
 const (
 	fits filter = iota
 	otherZone
 	secretZone
-	elsewhere // it has not the volume that the task is bound to
+	elsewhere // the node lacks the volume that the task is bound to
 	moving
 	inactive
 	down
 	constraint
 	unable
 	platform
-	lonely    // it lacks a task that this one is to be with
-	barred    // it has one that this one must not be with, or that must not be with this one
-	enough    // it has as many tasks of the service as that wants on one node
-	portTaken // the first of those that room returns
+	lonely    // the node lacks a task that an affinity requires
+	barred    // an anti-affinity of this task, or of a task on the node, forbids the node
+	enough    // the node already has Group.MaxPerNode tasks of the service
+	portTaken // this filter and all that follow are the results of host.room
 	full
 	noAddress
 	noCPU
@@ -31,8 +32,10 @@ const (
 	noGeneric
 )
 
-// Belongs reports whether the node may hold a task of the group for good: zone, zones of the secrets and constraints. Whether
-// it is ready, active and has room does not matter here. If not, why completes a sentence about the node: `in zone "a", not "b"`. Pure.
+// Belongs reports whether a task of the group may stay on the node in the long term. It checks the
+// zone, the zones of the secrets, and the constraints. It ignores whether the node is ready, is
+// active or has room. If ok is false, why is a phrase about the node, such as `in zone "a", not
+// "b"`.
 func Belongs(n Node, g Group) (ok bool, why string) {
 	f, at := lasting(&n, &g)
 	if f == fits {
@@ -41,7 +44,8 @@ func Belongs(n Node, g Group) (ok bool, why string) {
 	return false, refused{by: f, at: at, zone: n.Zone, nodes: 1}.fault(&g)
 }
 
-// lasting goes through the filters that do not depend on the moment.
+// lasting applies the filters that do not depend on the node's current load or availability. It
+// returns the first filter that fails and, for a constraint, the index of the constraint.
 func lasting(n *Node, g *Group) (filter, int) {
 	switch {
 	case n.Zone != g.Zone:
@@ -57,7 +61,8 @@ func lasting(n *Node, g *Group) (filter, int) {
 	return fits, 0
 }
 
-// room says what the node has too little of for a task of the group. How many of the service it may have, the placer knows.
+// room returns the first resource that the node lacks for another task of the group, or fits if it
+// lacks none. room does not check MaxPerNode, because the placer counts the tasks of each service.
 func (n *host) room(g *Group) filter {
 	switch {
 	case len(g.Ports) > 0 && slices.ContainsFunc(g.Ports, n.taken):
@@ -76,13 +81,14 @@ func (n *host) room(g *Group) filter {
 	return fits
 }
 
-// lacks reports whether fewer are free.
+// lacks reports whether the node has fewer free units of the generic resource than want.Count.
 func (n *host) lacks(want Generic) bool { return n.left(want.Kind) < want.Count }
 
 // left returns how many generic resources of the kind are free.
 func (n *host) left(kind string) int64 { return max(0, *n.stock(kind)) }
 
-// stock returns the counter of the free generic resources of the kind. It is valid until the next call.
+// stock returns a pointer to the number of free generic resources of the kind. The pointer is valid
+// until the next call.
 func (n *host) stock(kind string) *int64 {
 	for i := range n.generic {
 		if n.generic[i].Kind == kind {
@@ -93,10 +99,10 @@ func (n *host) stock(kind string) *int64 {
 	return &n.generic[len(n.generic)-1].Count
 }
 
-// taken reports whether a task of the node has the port.
+// taken reports whether a task on the node already uses the port.
 func (n *host) taken(p Port) bool { return n.Ports[p] || n.ports[p] }
 
-// secretsMayEnter reports whether each secret of the group may enter its zone.
+// secretsMayEnter reports whether all secrets of the group are allowed in the group's zone.
 func secretsMayEnter(g *Group) bool {
 	for _, zones := range g.SecretZones {
 		if len(zones) > 0 && !slices.Contains(zones, g.Zone) {

@@ -9,16 +9,25 @@ import (
 	"warden"
 )
 
-// Place gives as many tasks as it can a node, group after group, and for each other task the reason. Of the nodes that fit, those come first whose
-// value of the label that the group spreads over first has the fewest tasks of the service, then the same for its further labels. Among these the
-// strategy chooses. Spread takes the node with the fewest tasks of the service, then one with fewer recent failures of it where they are FailuresMax
-// or more, then one with fewer tasks at all, then the lower ID. Binpack takes the one with the most tasks. Nodes that are unfit for the service come
-// last: other failures say more of the service than of the node, and do not keep its tasks together. What it placed counts for what it places next,
-// and a task that is to be with another waits until all others are placed; its arguments are not changed.
+// Place assigns a node to as many tasks as possible, one group after another, and returns a reason
+// for each remaining task. Each placement counts against the node in later decisions. A task whose
+// affinity is not satisfied yet is retried after all other tasks. Place does not modify its
+// arguments.
 //
-// Cost: for a group a 64th of the number of nodes in the zone for each constraint and each number of tasks that nodes hold; for a
-// task little more, but where the service has tasks on all nodes that fit already: then one look at each and a logarithm of their
-// number. Pure.
+// Among the nodes that fit, Place first looks at the labels in Group.Spreads, in order, and prefers
+// the label value with the fewest tasks of the service. The strategy then chooses among the
+// remaining nodes. Binpack takes the node with the most tasks. Spread compares, in this order:
+//   - the number of tasks of the service,
+//   - the number of recent failures of the service, if there are at least FailuresMax,
+//   - the total number of tasks,
+//   - the node ID.
+//
+// Nodes that are unfit for the service (see Node.Unfit) come last. Other failures do not override
+// Spread, because they are more likely the fault of the service than of the node.
+//
+// Sets of nodes are bitmaps. With n nodes, a group costs n/64 operations for each constraint and
+// for each distinct number of tasks per node. A task costs little more. If all nodes that fit
+// already run the service, the group also costs O(n), and each task O(log n).
 func Place(nodes []Node, groups []Group) (placed []Placement, unplaced []Unplaced) {
 	p, all := newPlacer(nodes), 0
 	for i := range groups {
@@ -30,9 +39,10 @@ func Place(nodes []Node, groups []Group) (placed []Placement, unplaced []Unplace
 		done[i] = p.group(&groups[i], groups[i].TaskIDs, &placed)
 	}
 	p.join(groups, done, &placed)
-	var last *Group // whose reason it is
+	var last *Group // the group for which reason was computed
 	var reason warden.Reason
-	for i := range groups { // now that all is placed: the reasons hold after the call
+	// The reasons are computed after all placements, so that they describe the final state.
+	for i := range groups {
 		g := &groups[i]
 		if done[i] == len(g.TaskIDs) {
 			continue
@@ -47,56 +57,78 @@ func Place(nodes []Node, groups []Group) (placed []Placement, unplaced []Unplace
 	return placed, unplaced
 }
 
-// host is a node and what is left of it.
+// host is a node together with its remaining capacity.
 type host struct {
 	*Node
-	cpu, memory int64 // free
+	cpu, memory int64 // the amounts that are still free
 	tasks       int
-	addresses   int           // that tasks have taken
-	ports       map[Port]bool // that tasks placed by this call have taken
-	generic     []Generic     // free, of the kinds that were asked for
+	addresses   int           // the number of addresses in use
+	ports       map[Port]bool // the ports that tasks placed by this call have taken
+	generic     []Generic     // the free amounts of the kinds that were requested so far
 }
 
-// placer holds the nodes and what Place has decided so far. Sets of nodes are bits by index.
+// placer holds the nodes and the decisions that Place has made so far. A node is identified by its
+// index in nodes.
 type placer struct {
-	nodes      []host // those that are favoured first, then by ID
-	zones      map[string]set
-	ready      set
-	active     set
-	staying    set     // in their zone
-	levels     []level // by the number of tasks that a node holds; AssignTasksMax or more: the last
-	lowest     int     // no level below has a node
-	services   map[string]*service
-	values     map[string]map[string][]int32 // by the key of a constraint, then by value: which nodes have it
-	addrs      []netip.Addr                  // of the nodes; nil until a constraint asks
-	meet       map[Constraint]set            // the nodes that meet a constraint; at most meetMax
-	able       map[Needs]set                 // the nodes that can do all of it
-	runs       map[string]set                // the nodes with one of the platforms, each with a space behind it
-	partitions map[string]*partition         // by the keys of the labels, joined by zero bytes
-	has        map[Affinity]*company         // the nodes with such a task
-	bars       map[Affinity]set              // the nodes with a task that must not be with such a one
-	volumes    map[string]*volume            // by name
-	waits      map[*Group][]kept             // what is kept for groups that found no node
+	nodes   []host // sorted by descending Favour, then by ID
+	zones   map[string]set
+	ready   set
+	active  set
+	staying set // the nodes that are not moving to another zone
+	// levels groups the nodes by their number of tasks. Nodes with warden.AssignTasksMax tasks or
+	// more share the last level.
+	levels   []level
+	lowest   int // all levels below this index are empty
+	services map[string]*service
+	// values lists the nodes that have each value, by constraint key and then by value.
+	values map[string]map[string][]int32
+	// addrs holds the nodes' IP addresses. It is nil until a constraint needs them.
+	addrs []netip.Addr
+	// meet caches the nodes that meet a constraint, for at most meetMax constraints.
+	meet map[Constraint]set
+	// able caches the results of ableTo.
+	able map[Needs]set
+	// runs caches the results of made. The key is the list of platforms, each followed by a space.
+	runs map[string]set
+	// partitions caches the results of partition. The key is the list of label keys, joined by zero
+	// bytes.
+	partitions map[string]*partition
+	// has holds the nodes that run a task which matches the affinity.
+	has map[Affinity]*company
+	// bars holds the nodes that run a task which has the affinity as an anti-affinity.
+	bars    map[Affinity]set
+	volumes map[string]*volume // by volume name
+	// waits holds the free volumes that are reserved for groups that found no node.
+	waits map[*Group][]kept
 
-	fit    set    // scratch of group and explain: the nodes that a task of the group at hand may still go to
-	known  set    // of the group at hand: nodes with tasks or many failures of its service. Empty between groups
-	copies []int  // of the group at hand: the tasks of its service, by node. Zero between groups
-	round  round  // memory of begin
-	ranked []rank // scratch of group
-	open   set    // scratch of prefer, between its calls of itself
-	best   set    // the same
-	free   set    // scratch of fewest
-	key    []byte // scratch of made and partition
+	// fit holds the nodes that are still candidates for the current group. The methods group and
+	// explain use it as scratch space.
+	fit set
+	// known holds the nodes that have tasks, or at least FailuresMax failures, of the current
+	// group's service. It is empty between groups.
+	known set
+	// copies holds the number of tasks of the current group's service on each node. All entries are
+	// zero between groups.
+	copies []int
+	round  round  // reused by begin, to avoid allocations
+	ranked []rank // scratch space for round.rank
+	open   set    // scratch space for prefer, not preserved across its recursive calls
+	best   set    // scratch space for prefer, like open
+	free   set    // scratch space for fewest
+	key    []byte // scratch space for made and partition
 }
 
-// service is what the nodes have of one service. A map without entries may be nil: most services have no failures.
+// service holds the tasks and failures of one service, by node. The maps are nil until needed,
+// because most services have no failures.
 type service struct {
-	tasks    []share        // each node once. During a round, placer.copies has the numbers
-	failures map[int32]int  // how many failures, FailuresMax or more
-	unfit    map[int32]bool // of those with failures
+	// tasks has one entry for each node that runs the service. During a round, the current counts
+	// are in placer.copies instead.
+	tasks    []share
+	failures map[int32]int  // the number of failures, for nodes with at least FailuresMax
+	unfit    map[int32]bool // the nodes in failures that are unfit for the service
 }
 
-// share is how many tasks of a service a node has.
+// share is the number of tasks that one service has on one node.
 type share struct{ node, tasks int32 }
 
 func newPlacer(nodes []Node) *placer {
@@ -132,7 +164,8 @@ func newPlacer(nodes []Node) *placer {
 		for name, use := range n.Volumes {
 			p.volume(name).put(i, use)
 		}
-		for id, count := range n.ServiceTasks { // each entry is set once: the order does not matter
+		// The map's iteration order does not matter, because each service is visited once.
+		for id, count := range n.ServiceTasks {
 			if count > 0 {
 				s := p.service(id)
 				s.tasks = append(s.tasks, share{int32(i), int32(count)})
@@ -156,7 +189,8 @@ func (p *placer) service(id string) *service {
 	return s
 }
 
-// failed notes so many failures on a node, and whether they make it unfit.
+// failed records the number of failures on a node, and whether they make the node unfit for the
+// service.
 func (s *service) failed(node int32, count int, unfit bool) {
 	if s.failures == nil {
 		s.failures, s.unfit = make(map[int32]int), make(map[int32]bool)
@@ -167,13 +201,14 @@ func (s *service) failed(node int32, count int, unfit bool) {
 	}
 }
 
-// level has the nodes that hold one number of tasks.
+// level is the set of nodes that have the same number of tasks.
 type level struct {
-	nodes set // nil: none ever did
+	nodes set // nil until the first node is added
 	size  int
 }
 
-// put adds the node to those that hold so many tasks, or removes it with sign -1.
+// put adds node i to the level for the given number of tasks if sign is 1, and removes the node
+// from that level if sign is -1.
 func (p *placer) put(i, tasks, sign int) {
 	tasks = max(0, min(tasks, warden.AssignTasksMax))
 	for len(p.levels) <= tasks {
@@ -190,7 +225,8 @@ func (p *placer) put(i, tasks, sign int) {
 	}
 }
 
-// group places the tasks of g with the IDs, from the first on, and returns how many found a node.
+// group places the tasks with the given IDs, which belong to g, in order. It returns the number of
+// tasks that got a node.
 func (p *placer) group(g *Group, ids []string, placed *[]Placement) int {
 	if len(ids) == 0 || p.zones[g.Zone] == nil || !secretsMayEnter(g) {
 		return 0
@@ -216,7 +252,7 @@ func (p *placer) group(g *Group, ids []string, placed *[]Placement) int {
 	begins := p.accompany(p.fit, g)
 	p.apart(p.fit, g)
 	done := 0
-	if begins { // the first task decides where the others go
+	if begins { // the first task's node determines where the others can go
 		if done = x.prefer(0, p.fit, ids[:1]); done > 0 {
 			p.accompany(p.fit, g)
 		}
@@ -231,7 +267,7 @@ func (p *placer) group(g *Group, ids []string, placed *[]Placement) int {
 	return done
 }
 
-// take gives the node one task of the group.
+// take assigns one task of the group to node i, and subtracts the task's resources from the node.
 func (p *placer) take(i int, g *Group, id string, placed *[]Placement) {
 	n := &p.nodes[i]
 	*placed = append(*placed, Placement{TaskID: id, NodeID: n.ID})
@@ -257,7 +293,7 @@ func (p *placer) take(i int, g *Group, id string, placed *[]Placement) {
 	p.put(i, n.tasks, 1)
 }
 
-// ableTo returns the nodes that can do all of it.
+// ableTo returns the nodes that satisfy all the given needs.
 func (p *placer) ableTo(all Needs) set {
 	s := p.able[all]
 	if s == nil {
@@ -272,7 +308,7 @@ func (p *placer) ableTo(all Needs) set {
 	return s
 }
 
-// made returns the nodes that one of the platforms is for.
+// made returns the nodes whose platform is in platforms.
 func (p *placer) made(platforms []string) set {
 	p.key = p.key[:0]
 	for _, platform := range platforms {
@@ -291,7 +327,7 @@ func (p *placer) made(platforms []string) set {
 	return s
 }
 
-// restrict leaves the nodes in s that meet the constraint.
+// restrict removes from s the nodes that do not meet the constraint.
 func (p *placer) restrict(s set, c *Constraint) {
 	meet := p.meet[*c]
 	if meet == nil {
@@ -303,7 +339,7 @@ func (p *placer) restrict(s set, c *Constraint) {
 	s.keep(meet)
 }
 
-// meetMax bounds the constraints whose nodes are remembered.
+// meetMax is the maximum number of constraints whose matching nodes are cached.
 const meetMax = 4096
 
 // meeting returns the nodes that meet the constraint.
@@ -331,13 +367,15 @@ func (p *placer) meeting(c *Constraint) set {
 	}
 	if c.not {
 		for w := range s {
-			s[w] = ^s[w] // bits behind the last node are in no zone
+			// This also sets the bits beyond the last node. They are harmless, because callers
+			// intersect the result with a zone.
+			s[w] = ^s[w]
 		}
 	}
 	return s
 }
 
-// having returns which nodes have which value under the key.
+// having returns the nodes grouped by their value for a constraint key.
 func (p *placer) having(key string) map[string][]int32 {
 	all := p.values[key]
 	if all == nil {
@@ -352,7 +390,8 @@ func (p *placer) having(key string) map[string][]int32 {
 	return all
 }
 
-// sameNeeds reports whether both groups ask the same of a node, so that they are refused for the same reason.
+// sameNeeds reports whether two groups have the same requirements, so that nodes reject both for
+// the same reason.
 func sameNeeds(a, b *Group) bool {
 	return a.Zone == b.Zone && a.NanoCPUs == b.NanoCPUs && a.MemoryBytes == b.MemoryBytes && a.Needs == b.Needs && slices.Equal(a.Constraints, b.Constraints) && slices.Equal(a.Volumes, b.Volumes) && slices.Equal(a.Ports, b.Ports) && a.Remedy == b.Remedy &&
 		a.MaxPerNode == b.MaxPerNode && (a.MaxPerNode == 0 || a.ServiceID == b.ServiceID) && slices.Equal(a.Platforms, b.Platforms) && slices.Equal(a.Generic, b.Generic) &&

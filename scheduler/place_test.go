@@ -46,7 +46,7 @@ func TestPlace(t *testing.T) {
 		name   string
 		nodes  []scheduler.Node
 		groups []scheduler.Group
-		want   string // TASK@NODE…, then TASK: REASON lines
+		want   string // the placements as TASK@NODE, then one line "TASK: REASON" per unplaced task
 	}{
 		{"ties go to the lower ID",
 			[]scheduler.Node{node("c"), node("a"), node("b")},
@@ -151,7 +151,7 @@ func TestPlace(t *testing.T) {
 			[]scheduler.Node{node("a", func(n *scheduler.Node) { n.NanoCPUs, n.MemoryBytes = 0, 0 })},
 			[]scheduler.Group{{ServiceID: "s", Zone: "default", MemoryBytes: 1, TaskIDs: ids("t", 1)}, {ServiceID: "s", Zone: "default", TaskIDs: ids("u", 1)}},
 			"u0@a\nt0: no suitable node (1 node that did not report its memory)"},
-		{"more used than there is", // the node shrank
+		{"more used than there is", // the node's capacity has shrunk
 			[]scheduler.Node{node("a", func(n *scheduler.Node) { n.UsedMemoryBytes = 1 << 62 })},
 			[]scheduler.Group{{ServiceID: "s", Zone: "default", MemoryBytes: 1536, TaskIDs: ids("t", 1)}},
 			"t0: no suitable node (1 node with 0 B of memory free, 1.5 KiB needed)"},
@@ -235,8 +235,9 @@ func TestBelongs(t *testing.T) {
 	}
 }
 
-// A drawn cluster: whatever it is, each task is answered once, the limits hold, no placement breaks a filter, the spread is
-// as even as the filters allow, and the order of the nodes changes nothing.
+// TestPlaceLaws checks properties of Place on random clusters. Each task gets exactly one answer,
+// no node is overcommitted, no placement violates a filter, and the order of the nodes does not
+// affect the result.
 func TestPlaceLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		zones := rapid.SampledFrom([]string{"default", "pci"})

@@ -8,33 +8,36 @@ import (
 	"warden"
 )
 
-// CheckSpread refuses what is no label of nodes that tasks can be spread over: its key is node.labels.NAME or engine.labels.NAME. Errors: CodeInvalid. Pure.
+// CheckSpread returns a CodeInvalid error unless key is a node label over which tasks can be
+// spread. Valid keys are node.labels.NAME and engine.labels.NAME.
 func CheckSpread(key string) error {
 	name, ok := strings.CutPrefix(key, nodeLabel)
 	if !ok {
 		name, ok = strings.CutPrefix(key, engineLabel)
 	}
 	if !ok || name == "" || len(name) > warden.LabelKeyMax || strings.Contains(name, " ") || !warden.Printable(name) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "parsing placement preference", "%q is not a label of nodes", warden.Clip(key)),
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "parsing placement preference", "%q is not a node label", warden.Clip(key)),
 			"write spread=node.labels.NAME or spread=engine.labels.NAME")
 	}
 	return nil
 }
 
-// partition has the nodes by their values of some labels. A node without a label has the value "".
+// partition groups the nodes by their values for a list of labels. A node that lacks a label has
+// the value "" for it.
 type partition struct {
-	all  []branch // by the first node of each
-	of   []int32  // by node: its place in all
-	used []int32  // those of all with tasks of the service at hand
+	all  []branch // ordered by the first node of each branch
+	of   []int32  // for each node, the index of its branch in all
+	used []int32  // the indexes of the branches that have tasks of the current service
 }
 
-// branch is the nodes with the same values, and the tasks of the service at hand that they have.
+// branch is a set of nodes with the same label values. tasks is the number of tasks that the
+// current service has on these nodes.
 type branch struct {
 	nodes set
 	tasks int
 }
 
-// partition returns the nodes by the values of the labels.
+// partition returns the nodes grouped by their values for the given labels. The result is cached.
 func (p *placer) partition(keys []string) *partition {
 	id := strings.Join(keys, "\x00")
 	if part := p.partitions[id]; part != nil {
@@ -61,7 +64,7 @@ func (p *placer) partition(keys []string) *partition {
 	return part
 }
 
-// count notes that the node has so many more tasks of the service.
+// count adds tasks to the task count of the branch that contains node i.
 func (p *partition) count(i, tasks int) {
 	b := &p.all[p.of[i]]
 	if b.tasks == 0 {
@@ -77,7 +80,8 @@ func (p *partition) reset() {
 	p.used = p.used[:0]
 }
 
-// divide finds the partitions that the group spreads over, and what they have of its service.
+// divide looks up one partition for each label that the group spreads over, and counts the
+// service's existing tasks in each branch.
 func (x *round) divide() {
 	for i := range x.g.Spreads {
 		part := x.partition(x.g.Spreads[:i+1])
@@ -90,8 +94,11 @@ func (x *round) divide() {
 	}
 }
 
-// prefer gives tasks to the nodes in among so that the values of the group's labels, from the given one on, get the same number, and returns how many it
-// placed. Each task goes where it would go alone: to the value with the fewest tasks, and where several have as few, to the best node.
+// prefer places tasks on the nodes in the set among and spreads them evenly over the values of the
+// labels in g.Spreads[depth:]. It returns the number of tasks placed.
+//
+// The result is the same as if the tasks were placed one at a time. Each task goes to the label
+// value with the fewest tasks, and the strategy breaks ties by choosing the best node.
 func (x *round) prefer(depth int, among set, ids []string) int {
 	if depth == len(x.parts) {
 		return x.choose(among, ids)
@@ -109,7 +116,7 @@ func (x *round) prefer(depth int, among set, ids []string) int {
 			p.fewest(best, x.free)
 		}
 		if x.choose(best, ids[done:done+1]) == 0 {
-			open.without(best) // they have no room
+			open.without(best) // these nodes have no room
 			continue
 		}
 		done++
@@ -118,7 +125,8 @@ func (x *round) prefer(depth int, among set, ids []string) int {
 	return done
 }
 
-// fewest leaves the nodes in s whose values have the fewest tasks. It writes to free.
+// fewest narrows s to the nodes of the branches with the fewest tasks. It uses free as scratch
+// space.
 func (p *partition) fewest(s, free set) {
 	if len(p.used) == 0 {
 		return
@@ -144,11 +152,12 @@ func (p *partition) fewest(s, free set) {
 	}
 }
 
-// level brings the values to the highest number of tasks that all with room can have, and returns how many tasks that took. Of the others each value
-// gets one at most.
+// level places tasks in bulk, so that each label value with room gets the same number of tasks, as
+// far as there are enough tasks. It returns the number of tasks placed. The tasks that remain are
+// so few that each value gets at most one more.
 func (x *round) level(depth int, among set, ids []string) int {
 	inside := newSet(len(x.nodes))
-	open := make([]*branch, 0, len(x.parts[depth].all)) // with room, as far as known
+	open := make([]*branch, 0, len(x.parts[depth].all)) // the branches that may have room
 	for i := range x.parts[depth].all {
 		if b := &x.parts[depth].all[i]; b.nodes.meets(among) {
 			open = append(open, b)
@@ -174,7 +183,8 @@ func (x *round) level(depth int, among set, ids []string) int {
 	return done
 }
 
-// height returns how many tasks all branches have that have fewer, once they share so many more. They are in the order of their tasks.
+// height returns the number of tasks to which the emptiest branches can be raised evenly with the
+// given number of additional tasks. The branches must be sorted by ascending number of tasks.
 func height(all []*branch, more int) int {
 	sum := more
 	for i, b := range all {

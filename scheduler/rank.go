@@ -2,13 +2,13 @@ package scheduler
 
 import "cmp"
 
-// rank is where a node stands for the tasks of one group.
+// rank holds the values by which nodes are compared when the tasks of one group are placed.
 type rank struct {
 	unfit    bool
 	service  int
-	failures int // 0 below FailuresMax
+	failures int // 0 if the node has fewer than FailuresMax failures
 	tasks    int
-	index    int // in the placer's order
+	index    int // the node's index in placer.nodes
 }
 
 func (a *rank) less(b *rank) bool {
@@ -25,7 +25,8 @@ func (a *rank) less(b *rank) bool {
 	return a.index < b.index
 }
 
-// compare orders nodes as the strategy takes them. Random takes them in no order but that those come last where the service failed.
+// compare orders nodes by the strategy's preference, best first. Random has no preference, except
+// that nodes on which the service failed come last.
 func (s Strategy) compare(a, b *rank) int {
 	switch {
 	case s == Spread && a.less(b), a.unfit != b.unfit && b.unfit:
@@ -38,7 +39,8 @@ func (s Strategy) compare(a, b *rank) int {
 	return cmp.Or(cmp.Compare(a.failures, b.failures), cmp.Compare(b.tasks, a.tasks), cmp.Compare(a.index, b.index))
 }
 
-// sink brings the heap in order, the best node first, where only r[i] may stand too high.
+// sink moves r[i] down until r is a valid heap again, with the best node first. All other elements
+// must already be in heap order.
 func sink(r []rank, i int) {
 	for {
 		child := 2*i + 1

@@ -13,7 +13,8 @@ import (
 	"warden/scheduler"
 )
 
-// drawNodes returns nodes of all kinds, often more than a set has in one word.
+// drawNodes returns a random list of nodes, up to the given number. There are often more than 64,
+// so that a set of nodes needs several words.
 func drawNodes(t *rapid.T, most int) []scheduler.Node {
 	var nodes []scheduler.Node
 	for i := range rapid.IntRange(0, most).Draw(t, "nodes") {
@@ -92,7 +93,8 @@ func drawGroup(t *rapid.T, i, tasks int) scheduler.Group {
 	return g
 }
 
-// A drawn cluster, and what each task should get by the plainest reading of the rules: of the nodes that fit, the best.
+// TestPlaceIsWhatTheRulesSay compares Place on random clusters with plainly, a naive implementation
+// that gives each task the best node that fits.
 func TestPlaceIsWhatTheRulesSay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := drawNodes(t, 150)
@@ -102,7 +104,9 @@ func TestPlaceIsWhatTheRulesSay(t *testing.T) {
 			if g.Strategy == scheduler.Random {
 				g.Strategy = scheduler.Binpack
 			}
-			g.With = nil // such tasks may come later: see TestPlaceKeepsItsPromises
+			// Tasks with affinities may be placed out of order. TestPlaceKeepsItsPromises covers
+			// them.
+			g.With = nil
 			groups = append(groups, g)
 		}
 		placed, unplaced := scheduler.Place(nodes, groups)
@@ -125,7 +129,8 @@ func TestPlaceIsWhatTheRulesSay(t *testing.T) {
 	})
 }
 
-// perNode counts the tasks that the nodes get of each group: which of them a node gets says no rule.
+// perNode counts the tasks of each group on each node. The test compares only these counts, because
+// the rules do not say which task of a group goes to which node.
 func perNode(placed []scheduler.Placement) map[string]int {
 	all := map[string]int{}
 	for _, p := range placed {
@@ -134,7 +139,8 @@ func perNode(placed []scheduler.Placement) map[string]int {
 	return all
 }
 
-// plainly places one task after the other by looking at every node.
+// plainly is the reference implementation of Place. It places one task at a time and examines every
+// node for each task.
 func plainly(nodes []scheduler.Node, groups []scheduler.Group) (placed []scheduler.Placement, left []string) {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
@@ -163,7 +169,7 @@ func plainly(nodes []scheduler.Node, groups []scheduler.Group) (placed []schedul
 	return placed, left
 }
 
-// give counts a task of the group with the node.
+// give adds one task of the group to the node's counts.
 func give(n *scheduler.Node, g scheduler.Group) {
 	n.Tasks++
 	n.ServiceTasks[g.ServiceID]++
@@ -180,7 +186,8 @@ func give(n *scheduler.Node, g scheduler.Group) {
 	}
 }
 
-// broken returns a rule that the node would break with one more task of the group, affinities to others aside; "": none.
+// broken returns a rule that another task of the group would violate on the node, or "" if there is
+// none. It does not check the affinities in g.With.
 func broken(n scheduler.Node, g scheduler.Group) string {
 	if ok, why := scheduler.Belongs(n, g); !ok {
 		return why
@@ -217,7 +224,8 @@ func broken(n scheduler.Node, g scheduler.Group) string {
 	return ""
 }
 
-// standing orders nodes of ascending IDs.
+// standing returns the sort key of node n for the group; the lowest key wins. The key omits the ID,
+// because the caller visits the nodes in the order of their IDs.
 func standing(nodes []scheduler.Node, n scheduler.Node, g scheduler.Group) (at []int) {
 	for depth := range g.Spreads {
 		tasks := 0
@@ -245,7 +253,8 @@ func standing(nodes []scheduler.Node, n scheduler.Node, g scheduler.Group) (at [
 	return append(at, unfit, n.ServiceTasks[g.ServiceID], failures, n.Tasks)
 }
 
-// Whatever is asked, no placement breaks a rule, in the order in which they were made; and a task without a node has none that would take it.
+// TestPlaceKeepsItsPromises replays the placements for random groups in order, and checks that none
+// violates a rule. It also checks that no node could have taken an unplaced task.
 func TestPlaceKeepsItsPromises(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := drawNodes(t, 70)
@@ -293,12 +302,14 @@ func TestPlaceKeepsItsPromises(t *testing.T) {
 	})
 }
 
-// What Explain says of a node is what Place does: the first that fits gets the task, and a node takes it alone if and only if it fits.
+// TestExplainAgreesWithPlace checks that Place chooses the first node that Explain lists as
+// fitting. It also checks that a task which is constrained to one node is placed exactly if Explain
+// says that the node fits.
 func TestExplainAgreesWithPlace(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := drawNodes(t, 70)
 		for i := range nodes {
-			nodes[i].ID = fmt.Sprintf("%025d", i) // as constraints have it
+			nodes[i].ID = fmt.Sprintf("%025d", i) // a node.id constraint needs a well-formed ID
 			if use := rapid.IntRange(0, 6).Draw(t, "volume"); use <= 2 {
 				nodes[i].Volumes = map[string]scheduler.VolumeUse{"v": scheduler.VolumeUse(use)}
 			}
@@ -323,7 +334,8 @@ func TestExplainAgreesWithPlace(t *testing.T) {
 			if len(placed) > 0 && placed[0].NodeID == v.NodeID && !v.Fits {
 				t.Fatalf("Place() = %v, but Explain() = %+v", placed, v)
 			}
-			if len(g.Volumes) > 0 { // which bind a task only where it may ever run
+			// The constraint below would change which volumes tie the task to a node.
+			if len(g.Volumes) > 0 {
 				continue
 			}
 			alone := g

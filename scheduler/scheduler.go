@@ -1,42 +1,53 @@
-// Package scheduler decides which node runs which task: nodes and groups of equal tasks in, placements and reasons out.
+// Package scheduler decides which node runs which task. Its input is a list of nodes and groups of
+// identical tasks. Its output is a placement for each task, or the reason why no node fits.
 //
-// It is pure: no clock, no randomness, no I/O, and the same input gives the same output whatever the order of the nodes. It
-// does not know of services, slots, restarts or commits. A placement is a proposal: whoever commits it has zone, availability
-// and resources checked again there, because the view that it was made from may be old.
+// The package is pure. It uses no clock, randomness or I/O, and the same input gives the same
+// output regardless of the order of the nodes. It knows nothing about service records, slots,
+// restarts or commits. A placement is only a proposal, because the input may be stale. The store
+// checks the zone, the availability and the resources again when the placement is committed.
 //
-// Invariants: a task is only ever placed in its own zone, and only where each of its secrets may enter; the zone is looked
-// at before anything else. A task whose volume is on a node of its zone goes there or nowhere, see Volume. A node is never given more CPU, memory or generic resources
-// than it has free, more tasks of a service than that wants on one, or a task that an affinity keeps away from it, counting what this call placed.
-// What cannot be read (a constraint that does not parse, a node that did not report its size) never fits.
+// These invariants hold, and they take the placements of the same call into account:
+//   - A task is placed only in its own zone, and only if all its secrets are allowed there. The
+//     zone is checked before anything else.
+//   - A task whose volume is on a node in its zone goes to that node or nowhere; see Volume.
+//   - A node never gets more CPU, memory or generic resources than it has free.
+//   - A node never gets more tasks of a service than Group.MaxPerNode, or a task that an affinity
+//     forbids there.
+//   - Missing information never fits. Examples are a constraint that does not parse, and a
+//     reservation on a node that has not reported its capacity.
 //
-// Labels with the prefix engine.labels, and os and arch, are what nodes say of themselves: good for convenience, not for
-// security. Reference: the filters and the spread of SwarmKit (manager/scheduler), whose ties are broken by chance.
+// Nodes report their engine.labels, operating system and architecture themselves. These values are
+// convenient for placement, but security must not depend on them.
+//
+// The filters and the spread strategy follow SwarmKit (manager/scheduler), except that SwarmKit
+// breaks ties at random.
 package scheduler
 
 import "warden"
 
-// Needs are things that a task needs its node to be able to do, as bits.
+// Needs is a bit set of the abilities that a task requires of its node.
 type Needs uint16
 
-// What a task may need.
+// These are the abilities that a task can require.
 const (
-	RunHost Needs = 1 << iota // run the node's own programs
+	RunHost Needs = 1 << iota // run programs that are installed on the node
 	RunImage
-	LimitHostCPU // hold such a task to its limit
+	LimitHostCPU // enforce the CPU limit of such a program
 	LimitImageCPU
 	LimitHostMemory
 	LimitImageMemory
-	Grant // give an image's tasks capabilities over the node
+	Grant // grant an image's tasks capabilities that affect the whole node
 
-	AllNeeds Needs = 1<<iota - 1 // of what executors do
+	AllNeeds Needs = 1<<iota - 1 // all of the above, which depend on the node's executors
 
-	Connect   Needs = 1 << (iota - 1) // give a task a network of its own
-	ShareHost Needs = 1 << (iota - 1) // let a task share its own
-	Contain   Needs = 1 << (iota - 1) // honour what a spec says of the task's container
-	NameNode  Needs = 1 << (iota - 1) // put its own address into the task's /etc/hosts
+	Connect   Needs = 1 << (iota - 1) // give a task its own network
+	ShareHost Needs = 1 << (iota - 1) // let a task use the node's network
+	Contain   Needs = 1 << (iota - 1) // apply the container settings in a task's spec
+	NameNode  Needs = 1 << (iota - 1) // add the node's address to a task's /etc/hosts
 )
 
-// needs are the single ones in the order in which nodes are refused for them, each with what follows "cannot".
+// needs lists each single ability, in the order in which nodes are checked for them. In a reason,
+// text follows the words "that cannot".
 var needs = []struct {
 	need        Needs
 	text, class string
@@ -50,89 +61,124 @@ var needs = []struct {
 	{NameNode, "resolve host-gateway: its warden is older", ClassAbility},
 }
 
-// Port is a port of a node that a task takes for itself.
+// Port is a port on a node that a task uses exclusively.
 type Port struct {
 	Protocol string
 	Number   uint32
 }
 
-// Node is what placement needs to know of a node.
+// Node holds the facts about a node that the scheduler needs.
 type Node struct {
 	ID, Hostname, Role, Zone string
-	IP                       string // as a manager saw it
+	IP                       string // as seen by a manager
 	OS, Arch                 string
 	Labels                   map[string]string // set by operators
 	EngineLabels             map[string]string // reported by the node
-	Active                   bool              // may get new tasks: neither paused nor drained
-	Moving                   bool              // gets no tasks before it has moved to another zone
-	Ready                    bool              // has a session
-	Can                      Needs
-	Trouble                  string // why it cannot run images at present; "": it can, or has nothing that would
-	NetworkTrouble           string // why it cannot connect tasks, where it says so
-	NanoCPUs, MemoryBytes    int64  // total; 0: unknown, so that only tasks without a reservation fit
-	UsedNanoCPUs             int64  // reserved by the tasks it holds
-	UsedMemoryBytes          int64
-	Tasks                    int                  // that it holds
-	ServiceTasks             map[string]int       // the same by service ID
-	RecentFailures           map[string]int       // tasks that failed there lately, by service ID
-	Unfit                    map[string]bool      // by service ID: FailuresMax of these did while others like them ran
-	Ports                    map[Port]bool        // that its tasks have taken
-	Addresses                int                  // that its tasks can have; 0: it gets more as it needs them
-	UsedAddresses            int                  // that they have
-	Volumes                  map[string]VolumeUse // that it has, by name
-	Generic, UsedGeneric     map[string]int64     // generic resources, by kind: all, and those reserved by its tasks
-	Has                      map[Affinity]bool    // what its tasks are; false: all that are so are being stopped
-	Bars                     map[Affinity]bool    // what a task that it holds must not be with
-	Favour                   int                  // of nodes that suit a task equally, the one with the highest number takes it, then the lowest ID
+	Active                   bool              // the node is neither paused nor drained
+	// Moving is true while the node moves to another zone. Such a node gets no tasks.
+	Moving bool
+	Ready  bool // the node has a session with a manager
+	Can    Needs
+	// Trouble says why the node cannot run images at the moment. It is empty if the node can run
+	// them, or has no executor for images.
+	Trouble string
+	// NetworkTrouble says why the node cannot connect tasks to networks, if it reported a reason.
+	NetworkTrouble string
+	// NanoCPUs and MemoryBytes are the node's total capacity. 0 means unknown, and then only tasks
+	// without a reservation fit.
+	NanoCPUs, MemoryBytes int64
+	UsedNanoCPUs          int64 // reserved by the node's tasks
+	UsedMemoryBytes       int64
+	Tasks                 int            // the number of tasks on the node
+	ServiceTasks          map[string]int // the number of tasks on the node, by service ID
+	// RecentFailures is the number of tasks that recently failed on the node, by service ID.
+	RecentFailures map[string]int
+	// Unfit marks, by service ID, the services that failed on this node at least FailuresMax times
+	// while identical tasks were running. The node is then the likely cause.
+	Unfit map[string]bool
+	Ports map[Port]bool // the ports that the node's tasks use
+	// Addresses is the number of IP addresses that the node has for tasks, or 0 if the node can get
+	// more on demand.
+	Addresses     int
+	UsedAddresses int                  // the number of addresses that tasks use
+	Volumes       map[string]VolumeUse // the node's volumes, by name
+	// Generic and UsedGeneric are the node's total and reserved generic resources, by kind.
+	Generic, UsedGeneric map[string]int64
+	// Has contains the affinities that the node's tasks match. The value is false if all matching
+	// tasks are being stopped.
+	Has  map[Affinity]bool
+	Bars map[Affinity]bool // the anti-affinities of the node's tasks
+	// Favour breaks ties between equally suitable nodes. The highest Favour wins, then the lowest
+	// ID.
+	Favour int
 }
 
-// Group is a number of equal tasks of one service.
+// Group is a batch of identical tasks of one service.
 type Group struct {
 	ServiceID             string
 	Zone                  string
 	Needs                 Needs
-	Constraints           []Constraint // all must match
+	Constraints           []Constraint // a node must meet all constraints
 	NanoCPUs, MemoryBytes int64        // reserved by each task
-	SecretZones           [][]string   // for each secret the zones that it may enter; empty: any
-	Ports                 []Port       // that each task takes of its node: no other task there may have one of them
-	Remedy                string       // what to do where nodes cannot connect its tasks as they ask for; "": nothing that helps
-	Volumes               []Volume     // that its tasks need; such a group has one task
-	Platforms             []string     // that its image has, as Platform returns them; none: unknown, so that all nodes fit
-	Generic               []Generic    // reserved by each task
-	MaxPerNode            int          // tasks of the service on one node; 0: not limited
-	Spreads               []string     // keys of labels, which pass CheckSpread: over their values tasks are spread before anything else
-	Strategy              Strategy
-	Is                    []Affinity // what its tasks are, of what others may want to be with or not
-	With, Without         []Affinity // what a node must have a task of, and must not
-	TaskIDs               []string   // placed in this order
+	// SecretZones lists, for each secret, the zones in which the secret is allowed. An empty list
+	// allows any zone.
+	SecretZones [][]string
+	// Ports are the ports that each task uses on its node. No other task on that node may use them.
+	Ports []Port
+	// Remedy is the advice that is added to the reason if nodes cannot provide the network that the
+	// tasks request. It is empty if there is no advice.
+	Remedy string
+	// Volumes are the named volumes that the task needs. A group with volumes has only one task.
+	Volumes []Volume
+	// Platforms lists the platforms of the image, in the form that Platform returns. If the list is
+	// empty, the platforms are unknown and every node fits.
+	Platforms []string
+	Generic   []Generic // reserved by each task
+	// MaxPerNode is the maximum number of the service's tasks on one node, or 0 for no limit.
+	MaxPerNode int
+	// Spreads lists the label keys over whose values the tasks are spread. Spreading takes
+	// precedence over Strategy. Each key must pass CheckSpread.
+	Spreads  []string
+	Strategy Strategy
+	// Is lists the affinities that select the group's own tasks.
+	Is []Affinity
+	// With and Without are the group's affinities and anti-affinities. A node must run a matching
+	// task for each entry of With, and no task that matches an entry of Without.
+	With, Without []Affinity
+	TaskIDs       []string // the tasks are placed in this order
 }
 
-// Generic is a number of things of one kind that a node has and tasks take for themselves, such as graphics cards.
+// Generic is an amount of a countable resource that tasks reserve on a node, such as GPUs.
 type Generic struct {
 	Kind  string
 	Count int64
 }
 
-// Strategy says which of the nodes that fit a task gets.
+// Strategy says how to choose among the nodes that fit a task.
 type Strategy int
 
-// The strategies.
+// These are the placement strategies.
 const (
-	Spread  Strategy = iota // the one with the fewest tasks of the service, then with the fewest at all
-	Binpack                 // the one with the most tasks, so that others stay empty
-	Random                  // any, which the task's ID decides
+	// Spread prefers the node with the fewest tasks of the service, then the node with the fewest
+	// tasks in total.
+	Spread Strategy = iota
+	// Binpack prefers the node with the most tasks, so that other nodes stay empty.
+	Binpack
+	// Random picks a node by a hash of the task's ID.
+	Random
 )
 
-// Placement gives a task its node.
+// Placement assigns a task to a node.
 type Placement struct{ TaskID, NodeID string }
 
-// Unplaced says why a task fits nowhere now.
+// Unplaced gives the reason why no node currently fits a task.
 type Unplaced struct {
 	TaskID string
 	Reason warden.Reason
 }
 
-// Classes of the reasons why no node takes a task. Where several filters kept nodes out it is that of the last one: those nodes came nearest.
+// These classes summarise why no node fits a task. If several filters rejected nodes, the reason
+// has the class of the last filter, because its nodes came closest to fitting.
 const (
 	ClassNoNodes    = "no-nodes"
 	ClassZone       = "zone"
@@ -142,25 +188,30 @@ const (
 	ClassAbility    = "ability"
 	ClassNetwork    = "network"
 	ClassConstraint = "constraint"
-	ClassVolume     = "volume"   // the volumes that it needs are on different nodes, or being removed
-	ClassPlatform   = "platform" // the image is not made for the node's
-	ClassAffinity   = "affinity" // to other tasks, or theirs
+	// The task's volumes are on different nodes, or are being removed.
+	ClassVolume   = "volume"
+	ClassPlatform = "platform" // the image was not built for the node's platform
+	// An affinity or anti-affinity of this task, or of another task, rules the node out.
+	ClassAffinity   = "affinity"
 	ClassMaxPerNode = "max-per-node"
 	ClassPort       = "port"
 	ClassFull       = "full"
-	ClassAddress    = "address" // the cluster has none left
+	ClassAddress    = "address" // the cluster has no free addresses
 	ClassCPU        = "cpu"
 	ClassMemory     = "memory"
 	ClassGeneric    = "generic-resource"
-	ClassRefused    = "refused" // by the apply, again and again, though a node seemed to fit
-	ClassOther      = "other"
+	// A node seemed to fit, but the store refused the placement repeatedly.
+	ClassRefused = "refused"
+	ClassOther   = "other"
 )
 
-// Classes are all of them, in the order of the filters.
+// Classes lists all classes, in roughly the order of the filters.
 var Classes = []string{ClassNoNodes, ClassZone, ClassSecretZone, ClassInactive, ClassDown, ClassVolume, ClassAbility, ClassNetwork, ClassConstraint, ClassPlatform, ClassAffinity, ClassMaxPerNode, ClassPort, ClassFull, ClassAddress, ClassCPU, ClassMemory, ClassGeneric, ClassRefused, ClassOther}
 
-// FailuresMax is how many recent failures of a service make a node less attractive for tasks of that service.
+// FailuresMax is a threshold. Once a service has recently failed this often on a node, the
+// scheduler prefers other nodes for that service.
 const FailuresMax = 5
 
-// ReasonMax bounds the text of such a reason, in bytes: the longest status message that the state keeps.
+// ReasonMax is the maximum length of a reason's text, in bytes. It equals the length of the longest
+// status message that the store keeps.
 const ReasonMax = 1 << 10

@@ -4,7 +4,7 @@ import (
 	"math/bits"
 )
 
-// set is a set of nodes: bits by index.
+// set is a bitmap of nodes. Bit i stands for the node with index i.
 type set []uint64
 
 func newSet(nodes int) set { return make(set, (nodes+63)/64) }
@@ -14,7 +14,7 @@ func (s set) drop(i int) { s[i>>6] &^= 1 << (i & 63) }
 
 func (s set) has(i int) bool { return s[i>>6]&(1<<(i&63)) != 0 }
 
-// without drops what is in other.
+// without removes from s the nodes that are in other.
 func (s set) without(other set) {
 	for w := range s {
 		s[w] &^= other[w]
@@ -31,7 +31,7 @@ func (s set) meets(other set) bool {
 	return false
 }
 
-// nth returns the node before which the set has n others; it has more.
+// nth returns the n-th node of the set, counting from 0. The set must have more than n nodes.
 func (s set) nth(n int) int {
 	for w, word := range s {
 		size := bits.OnesCount64(word)
@@ -47,7 +47,7 @@ func (s set) nth(n int) int {
 	return -1
 }
 
-// keep drops what is not in other.
+// keep removes from s the nodes that are not in other.
 func (s set) keep(other set) {
 	for w := range s {
 		s[w] &= other[w]
@@ -63,7 +63,7 @@ func (s set) empty() bool {
 	return true
 }
 
-// first returns the lowest node of a set that has one.
+// first returns the lowest node index in the set, or -1 if the set is empty.
 func (s set) first() int {
 	for w, word := range s {
 		if word != 0 {

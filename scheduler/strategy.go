@@ -6,19 +6,21 @@ import (
 	"slices"
 )
 
-// round places tasks of one group.
+// round holds the state for placing the tasks of one group.
 type round struct {
 	*placer
 	g      *Group
 	s      *service
 	placed *[]Placement
-	parts  []*partition // by the labels that the group spreads over
-	is     []*company   // by g.Is
-	barred []set        // by g.Without
-	most   int          // tasks of the service at which a node takes no more; 0: not limited
+	parts  []*partition // one for each entry of g.Spreads
+	is     []*company   // one for each entry of g.Is
+	barred []set        // one for each entry of g.Without
+	most   int          // the limit of the service's tasks per node, or 0 for no limit
 }
 
-// begin marks what the nodes have of the group's service, and looks up what all its tasks need. There is one round at a time.
+// begin starts a round for the group. It fills known and copies with the service's existing tasks
+// and failures, and looks up the sets that all tasks of the group need. Only one round can be
+// active at a time.
 func (p *placer) begin(g *Group, placed *[]Placement) *round {
 	x := &p.round
 	*x = round{placer: p, g: g, s: p.service(g.ServiceID), placed: placed, parts: x.parts[:0], is: x.is[:0], barred: x.barred[:0], most: g.MaxPerNode}
@@ -42,7 +44,8 @@ func (p *placer) begin(g *Group, placed *[]Placement) *round {
 	return x
 }
 
-// end notes what the nodes have of the service, and removes the marks.
+// end finishes the round. It saves the service's new task counts, and clears known, copies and the
+// counts in the partitions.
 func (x *round) end() {
 	for i, on := range x.s.tasks {
 		x.s.tasks[i].tasks, x.copies[on.node] = int32(x.copies[on.node]), 0
@@ -53,7 +56,7 @@ func (x *round) end() {
 	}
 }
 
-// dropFull leaves the nodes in among that have fewer tasks of the service than the group wants on one.
+// dropFull removes each node that already has g.MaxPerNode tasks of the service from the set among.
 func (s *service) dropFull(among set, g *Group) {
 	if g.MaxPerNode > 0 {
 		for _, on := range s.tasks {
@@ -64,7 +67,7 @@ func (s *service) dropFull(among set, g *Group) {
 	}
 }
 
-// give gives the node a task, and reports whether it would take one more.
+// give assigns a task to node i, and reports whether the node can take another task of the group.
 func (x *round) give(i int, id string) bool {
 	x.take(i, x.g, id, x.placed)
 	for _, c := range x.is {
@@ -87,7 +90,8 @@ func (x *round) give(i int, id string) bool {
 	return x.nodes[i].room(x.g) == fits
 }
 
-// choose gives tasks to the nodes in among, as the strategy says, and returns how many it placed.
+// choose places tasks on the nodes in the set among according to the group's strategy. It returns
+// the number of tasks placed.
 func (x *round) choose(among set, ids []string) int {
 	switch x.g.Strategy {
 	case Binpack:
@@ -102,8 +106,9 @@ func (x *round) choose(among set, ids []string) int {
 	return done
 }
 
-// spread gives one task each to nodes that have none of the service: those with fewest tasks first, then by ID. It returns how many
-// it placed.
+// spread places one task on each node that has neither tasks nor repeated failures of the service.
+// It starts with the nodes that have the fewest tasks, and breaks ties by ID. It returns the number
+// of tasks placed.
 func (x *round) spread(among set, ids []string) int {
 	for x.lowest < len(x.levels) && x.levels[x.lowest].size == 0 {
 		x.lowest++
@@ -113,7 +118,9 @@ func (x *round) spread(among set, ids []string) int {
 		if x.levels[level].size == 0 {
 			continue
 		}
-		for w, word := range x.levels[level].nodes { // what is placed moves to the next level, and is known from here on
+		// A node that gets a task moves up to the next level. The node is not picked again there,
+		// because give adds it to known.
+		for w, word := range x.levels[level].nodes {
 			for word &= x.fit[w] & among[w] &^ x.known[w]; word != 0; word &= word - 1 {
 				i := w<<6 | bits.TrailingZeros64(word)
 				if x.nodes[i].room(x.g) != fits {
@@ -129,7 +136,8 @@ func (x *round) spread(among set, ids []string) int {
 	return done
 }
 
-// stack gives the tasks to nodes that have some of the service already, or failed it. It returns how many it placed.
+// stack places tasks on the nodes that spread skips, which already have tasks or repeated failures
+// of the service. It returns the number of tasks placed.
 func (x *round) stack(among set, ids []string) int {
 	r := x.rank(among, func(w int) uint64 { return x.known[w] })
 	for i := len(r)/2 - 1; i >= 0; i-- {
@@ -151,7 +159,8 @@ func (x *round) stack(among set, ids []string) int {
 	return len(ids)
 }
 
-// rank returns where those nodes in among stand that have room and are in the words that only gives, in the order of their IDs.
+// rank returns the rank of each node that fits, has room, is in the set among, and is selected by a
+// mask. The call only(w) returns word w of the mask. The result is in the order of placer.nodes.
 func (x *round) rank(among set, only func(w int) uint64) []rank {
 	x.ranked = x.ranked[:0]
 	for w, word := range x.fit {
@@ -165,7 +174,8 @@ func (x *round) rank(among set, only func(w int) uint64) []rank {
 	return x.ranked
 }
 
-// pack fills one node after the other: those with the most tasks first, then by ID. It returns how many tasks it placed.
+// pack fills one node after another. It starts with the nodes that have the most tasks, and breaks
+// ties by ID. It returns the number of tasks placed.
 func (x *round) pack(among set, ids []string) int {
 	done := 0
 	for level := len(x.levels) - 1; level >= 0 && done < len(ids); level-- {
@@ -183,7 +193,7 @@ func (x *round) pack(among set, ids []string) int {
 	return done + x.failed(among, ids[done:])
 }
 
-// fill gives the node as many of the tasks as it takes.
+// fill places as many of the tasks on node i as fit, and returns their number.
 func (x *round) fill(i int, ids []string) int {
 	if x.nodes[i].room(x.g) != fits {
 		return 0
@@ -196,7 +206,8 @@ func (x *round) fill(i int, ids []string) int {
 	return len(ids)
 }
 
-// scatter gives each task a node that its ID chooses, and returns how many it placed.
+// scatter places each task on a node that is chosen by a hash of the task's ID. It returns the
+// number of tasks placed.
 func (x *round) scatter(among set, ids []string) int {
 	left := slices.Clone(among)
 	left.keep(x.fit)
@@ -223,14 +234,15 @@ func (x *round) scatter(among set, ids []string) int {
 	return len(ids)
 }
 
-// number returns a number that the ID decides alone.
+// number returns a deterministic hash of the ID.
 func number(id string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(id))
 	return h.Sum64()
 }
 
-// failed fills the nodes where the service failed lately: the least bad first.
+// failed places tasks on the nodes where the service recently failed, starting with the best-ranked
+// node. It returns the number of tasks placed.
 func (x *round) failed(among set, ids []string) int {
 	if len(ids) == 0 || len(x.s.failures) == 0 {
 		return 0

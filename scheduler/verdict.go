@@ -7,29 +7,37 @@ import (
 	"warden"
 )
 
-// Verdict says whether a node would take a task.
+// Verdict says whether a node would accept a task.
 type Verdict struct {
 	NodeID string
 	Fits   bool
-	Why    warden.Reason // the first filter that keeps the node out; its text completes a sentence about the node. Zero where it fits
+	// Why describes the first filter that rejects the node. Its text is a phrase about the node,
+	// such as "paused or drained". Why is zero if the node fits.
+	Why warden.Reason
 }
 
-// judged is a verdict with what orders it.
+// judged is a Verdict together with its sort keys.
 type judged struct {
 	Verdict
-	by       filter
-	sharing  int   // 1: it would have to share a volume, although others need not
-	branches []int // the tasks that the service has on the nodes with the same labels
+	by filter
+	// sharing is 1 if the task would have to share a volume on this node but not on some other
+	// node.
+	sharing int
+	// branches holds, for each label in Group.Spreads, the number of the service's tasks in this
+	// node's branch.
+	branches []int
 	rank
 }
 
-// Explain says of each node whether it would take one more task of the group, in the order in which Place would take them, and then those that do not fit:
-// those that come nearest first. Random has no order that holds before a task has its ID. Pure.
+// Explain reports for each node whether the node would accept one more task of the group. The nodes
+// that fit come first, in the order in which Place would choose them. The other nodes follow,
+// starting with those that passed the most filters. With the Random strategy, the order does not
+// predict the choice, because the choice depends on the task's ID.
 func Explain(nodes []Node, g Group) []Verdict {
 	p := newPlacer(nodes)
 	x := p.begin(&g, nil)
 	all := make([]judged, len(p.nodes))
-	free, one := newSet(len(nodes)), newSet(len(nodes)) // free: the nodes that fit
+	free, one := newSet(len(nodes)), newSet(len(nodes)) // free collects the nodes that fit
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		j := &all[i]

@@ -10,28 +10,34 @@ import (
 	"warden"
 )
 
-// Volume is a named one that a task needs. Each node has its own of a name, with data of its own. The task goes to the node of its home; else to one
-// whose volume is free, if there is one in its zone that meets its constraints, whether it fits there at present or not; else to any, where that makes a
-// further volume. It shares one that another task has only if no other node fits.
+// Volume is a named volume that a task needs. Volumes of the same name on different nodes hold
+// separate data. The task's node is chosen as follows:
+//   - If the volume has a Home, the task goes to that node.
+//   - Otherwise, if nodes in the zone meet the task's constraints and have a free volume of the
+//     name, the task goes to one of them. The task waits if none of them currently fits.
+//   - Otherwise the task can go to any node, which creates a new volume.
+//
+// The task shares a volume with another task only if no other node fits.
 type Volume struct {
 	Name string
-	Home string // ID of the node whose volume the task comes back to; "": none
+	// Home is the ID of the node that holds the task's existing data, or "" if there is none.
+	Home string
 }
 
-// VolumeUse says who has a volume of a node.
+// VolumeUse says whether a volume on a node is available to a task.
 type VolumeUse int
 
-// The uses of a volume.
+// These are the states of a volume.
 const (
-	VolumeFree   VolumeUse = iota // nobody
-	VolumeTaken                   // a task, or one that waits comes back to it
-	VolumeClosed                  // no task gets it: it is being removed, or has data of another zone
+	VolumeFree   VolumeUse = iota // no task uses the volume
+	VolumeTaken                   // a task uses the volume, or a pending task will return to it
+	VolumeClosed                  // the volume is being removed, or holds data of another zone
 )
 
-// volume has the nodes with a volume of one name, by its use.
+// volume holds, for each VolumeUse, the nodes whose volume of one name is in that state.
 type volume [VolumeClosed + 1]set
 
-// volume returns where the volumes of the name are.
+// volume returns the nodes that have a volume of the given name, and creates the entry if needed.
 func (p *placer) volume(name string) *volume {
 	v := p.volumes[name]
 	if v == nil {
@@ -44,7 +50,7 @@ func (p *placer) volume(name string) *volume {
 	return v
 }
 
-// put says that the node has such a volume.
+// put records the state of the volume on a node.
 func (v *volume) put(node int, use VolumeUse) {
 	for _, s := range v {
 		s.drop(node)
@@ -52,7 +58,8 @@ func (v *volume) put(node int, use VolumeUse) {
 	v[use].add(node)
 }
 
-// bind leaves the nodes in s where the group's task may have the volume, and returns those that it is bound to because the data is there; nil: none.
+// bind removes from s the nodes on which the group's task cannot use the volume. If existing data
+// ties the task to certain nodes, bind returns those nodes. Otherwise it returns nil.
 func (p *placer) bind(s set, g *Group, need *Volume) (bound set) {
 	v := p.volumes[need.Name]
 	if v != nil {
@@ -61,13 +68,16 @@ func (p *placer) bind(s set, g *Group, need *Volume) (bound set) {
 		}
 	}
 	if bound = p.home(need); bound != nil {
-		s.keep(bound) // none while its volume is being removed: until that is done, the task gets no other
+		// If the home volume is being removed, s becomes empty. The task gets no other volume until
+		// the removal has finished.
+		s.keep(bound)
 		return bound
 	}
 	if v == nil {
 		return nil
 	}
-	// A volume that others have left binds a task only if the task may ever run there.
+	// A free volume ties the task to a node only if the task's zone, constraints and other volumes
+	// allow that node.
 	bound = slices.Clone(v[VolumeFree])
 	bound.keep(p.zones[g.Zone])
 	for i := range g.Constraints {
@@ -85,7 +95,7 @@ func (p *placer) bind(s set, g *Group, need *Volume) (bound set) {
 	return bound
 }
 
-// home returns the node of the volume's home alone; nil where there is none.
+// home returns a set that contains only the volume's home node, or nil if there is no such node.
 func (p *placer) home(need *Volume) set {
 	i, found := slices.BinarySearchFunc(p.nodes, need.Home, func(n host, id string) int { return cmp.Compare(n.ID, id) })
 	if !found {
@@ -96,13 +106,14 @@ func (p *placer) home(need *Volume) set {
 	return s
 }
 
-// kept is a free volume that a waiting task is bound to.
+// kept is a free volume that is reserved for a pending task.
 type kept struct {
 	volume *volume
 	node   int
 }
 
-// keep keeps one free volume of each name for the group's task, which waits for it: the next task does not.
+// keep reserves one free volume of each name for the group's unplaced task, so that the next task
+// does not wait for the same volume.
 func (p *placer) keep(g *Group) {
 	for i := range g.Volumes {
 		need := &g.Volumes[i]
@@ -120,7 +131,7 @@ func (p *placer) keep(g *Group) {
 	}
 }
 
-// release gives back what is kept for the group.
+// release frees the volumes that keep reserved for the group.
 func (p *placer) release(g *Group) {
 	for _, k := range p.waits[g] {
 		k.volume.put(k.node, VolumeFree)
@@ -128,7 +139,7 @@ func (p *placer) release(g *Group) {
 	delete(p.waits, g)
 }
 
-// explainKept is explain for a group that free volumes are kept for.
+// explainKept calls explain while the volumes that are reserved for the group count as free.
 func (p *placer) explainKept(g *Group) warden.Reason {
 	for _, k := range p.waits[g] {
 		k.volume.put(k.node, VolumeFree)
@@ -140,7 +151,8 @@ func (p *placer) explainKept(g *Group) warden.Reason {
 	return reason
 }
 
-// apart leaves those nodes in s that have room for the group's task and none of the volumes that others have, if there are any.
+// apart avoids sharing volumes. It narrows s to the nodes on which no other task uses the group's
+// volumes, provided that one of those nodes has room for the task.
 func (p *placer) apart(s set, g *Group) {
 	if len(g.Volumes) == 0 {
 		return
@@ -163,7 +175,7 @@ func (p *placer) apart(s set, g *Group) {
 	}
 }
 
-// whereabouts says on which nodes the volume is that binds a task.
+// whereabouts returns a message that names the nodes in bound as the location of the volume.
 func (p *placer) whereabouts(name string, bound set) string {
 	const shown = 3
 	hosts := p.hostnames(bound)
@@ -183,10 +195,11 @@ func (p *placer) hostnames(s set) (all []string) {
 	return all
 }
 
-// volumeRemedy says what to do about a task that is bound to volumes, whose nodes the filter kept out last, in at most room bytes; "" where it is bound to
-// none. It names each volume that has to be given up for the task to run elsewhere, as far as there is room.
+// volumeRemedy returns advice for an unplaced task that volumes tie to certain nodes, or "" if no
+// volume ties the task. last is the last filter that rejected a node. The advice names each volume
+// that must be removed before the task can run elsewhere, as far as the names fit into room bytes.
 func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
-	do := "make it fit there"
+	do := "make the task fit on that node"
 	switch last {
 	case moving:
 		do = "keep that node in its zone"
@@ -195,8 +208,8 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 	case down:
 		do = "start that node"
 	case elsewhere:
-		if do = "its volumes have to be on one node"; len(g.Volumes) == 1 {
-			do = "it is being removed"
+		if do = "the task's volumes must be on one node"; len(g.Volumes) == 1 {
+			do = "the volume is being removed"
 		}
 	}
 	if p.zones[g.Zone] == nil {
@@ -209,14 +222,16 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 			common.keep(binds[i])
 		}
 	}
-	text, joint, left := ": "+do+", or give the data up with ", "", 0
+	text, joint, named, left := ": "+do+", or give the data up with ", "", 0, 0
 	for i, bound := range binds {
 		if bound == nil {
 			continue
 		}
-		if last != elsewhere { // what other nodes have does not hold the task up
+		if last != elsewhere { // copies on other nodes do not block the task
 			bound.keep(common)
-		} else if joint != "" { // without one of its volumes, it goes to the other
+		} else if joint != "" {
+			// The volumes are on different nodes. Removing one volume lets the task run on the node
+			// of the other.
 			joint = ", or "
 		}
 		for _, host := range p.hostnames(bound) {
@@ -227,10 +242,11 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 				continue
 			}
 			text += command
+			named++
 		}
 	}
 	switch {
-	case joint == "" || left > 0 && !strings.Contains(text, "`"):
+	case named == 0:
 		return ""
 	case left > 0:
 		return fmt.Sprintf("%s and %d more", text, left)

@@ -10,13 +10,14 @@ import (
 	"warden/scheduler"
 )
 
-// Each task of one call, in their order, goes where its volume is; what one takes is no longer free for the next.
+// TestVolumes checks that each task goes to the node that has its volume, and that a volume which
+// one task takes is not free for later tasks in the same call.
 func TestVolumes(t *testing.T) {
 	const free, taken, closed = scheduler.VolumeFree, scheduler.VolumeTaken, scheduler.VolumeClosed
 	for name, test := range map[string]struct {
-		uses  map[string]scheduler.VolumeUse // of the volume data, by node
-		homes []string                       // of the tasks
-		want  string                         // nodes of the tasks
+		uses  map[string]scheduler.VolumeUse // the state of the volume "data", by node
+		homes []string                       // the home node of each task
+		want  string                         // the expected node of each task
 	}{
 		"none":                           {nil, []string{"", "", ""}, "[a b c]"},
 		"home":                           {map[string]scheduler.VolumeUse{"c": taken}, []string{"c"}, "[c]"},
@@ -62,7 +63,8 @@ func TestVolumes(t *testing.T) {
 	}
 }
 
-// A volume that somebody has left does not keep a task from running where it has to: at the node of its constraint, or of its own data.
+// TestLeftVolumes checks that an unused volume on another node does not keep a task from the node
+// that its constraint or its own data requires.
 func TestLeftVolumes(t *testing.T) {
 	var nodes []scheduler.Node
 	for _, id := range []string{"a", "b", "c"} {
@@ -91,14 +93,15 @@ func TestLeftVolumes(t *testing.T) {
 	}
 }
 
-// A task that waits for volumes is told each one that would have to be given up, as far as a reason has room.
+// TestVolumesToGiveUp checks that the reason for a task that waits for volumes names each volume
+// that would have to be removed, as far as the names fit into the reason.
 func TestVolumesToGiveUp(t *testing.T) {
 	const free = scheduler.VolumeFree
 	rm := func(node, volume string) string {
 		return "`wardenctl volume rm --force --node host-" + node + " " + volume + "`"
 	}
 	for _, test := range []struct {
-		on   map[string][]string // nodes of the volumes, by their names
+		on   map[string][]string // the nodes that have each volume, by volume name
 		down bool
 		want string
 	}{

@@ -8,15 +8,16 @@ import (
 	"warden/internal/sensitive"
 )
 
-// First words of the purposes of a version's two layers.
+// The first words of the purposes under which a version's value and its data key are sealed.
 const (
 	purposeValue = "warden secret value 1"
 	purposeKey   = "warden secret data key 1"
 )
 
-// SealVersion seals a secret version's value under a fresh data key, and wraps that under the primary of ks. Both layers are
-// bound to cluster, secret and version. It does not keep value. OpenVersion is its inverse. Errors: CodeTooLarge above
-// SecretBytesMax; CodeInternal.
+// SealVersion seals the value of a secret version under a fresh data key, and wraps the data key
+// under the primary key of ks. Both results are bound to the cluster, secret and version. It does
+// not retain value. OpenVersion is its inverse. Errors: CodeTooLarge above SecretBytesMax;
+// CodeInternal.
 func SealVersion(ks *Keyset, clusterID, secretID string, version uint64, value []byte) (ciphertext, wrappedKey []byte, err error) {
 	op := opOf("sealing", secretID, version)
 	if len(value) > warden.SecretBytesMax {
@@ -40,8 +41,9 @@ func SealVersion(ks *Keyset, clusterID, secretID string, version uint64, value [
 	return ciphertext, wrappedKey, nil
 }
 
-// OpenVersion returns the value of a secret version; the caller wipes it. Errors: CodeCorrupt if either part was not made by
-// SealVersion for this cluster, secret and version under a key of ks, or they do not belong together.
+// OpenVersion returns the value of a secret version; the caller wipes it. Errors: CodeCorrupt if
+// either part was not made by SealVersion for this cluster, secret and version under a key of ks,
+// or they do not belong together.
 func OpenVersion(ks *Keyset, clusterID, secretID string, version uint64, ciphertext, wrappedKey []byte) (sensitive.Bytes, error) {
 	op := opOf("opening", secretID, version)
 	clearKey, err := ks.Open(wrappedKey, words(purposeKey, clusterID, secretID, version)...)
@@ -60,8 +62,9 @@ func OpenVersion(ks *Keyset, clusterID, secretID string, version uint64, ciphert
 	return sensitive.New(value), nil
 }
 
-// Rewrap returns the wrapped key sealed again under the primary of ks; the ciphertext stays as it is. Who had the data key
-// still has it: only a new version of the secret changes that. Errors: CodeCorrupt as for OpenVersion; CodeInternal.
+// Rewrap reseals a wrapped data key under the primary key of ks. The data key and the ciphertext do
+// not change, so anyone who knew the data key can still decrypt the value. Only a new version of
+// the secret gets a new data key. Errors: CodeCorrupt as for OpenVersion; CodeInternal.
 func Rewrap(ks *Keyset, clusterID, secretID string, version uint64, wrappedKey []byte) ([]byte, error) {
 	op := opOf("wrapping the data key again of", secretID, version)
 	purpose := words(purposeKey, clusterID, secretID, version)

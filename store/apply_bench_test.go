@@ -18,13 +18,13 @@ import (
 	"warden/store/storetest"
 )
 
-// world10k is a state with a service of 10,000 tasks on 1,000 nodes, and 1,000 secrets of a KiB.
+// world10k is a state with 1,000 nodes, 1,000 secrets of 1 KiB, and a service with 10,000 tasks.
 type world10k struct {
 	cluster, manager string
 	nodes            []*api.Node
 	blocks           []*api.AddressBlock // one for each node
 	service          *api.Service
-	connected        *api.Service // whose tasks have addresses; it has none yet
+	connected        *api.Service // a service whose tasks get addresses; it starts without tasks
 	tasks            []*api.Task
 	secrets          []*api.Secret
 }
@@ -57,7 +57,9 @@ func newWorld10k() *world10k {
 	for i := range 10_000 {
 		t := storetest.Placed(storetest.Task(b.service, uint64(i+1)), b.nodes[i%1000].Id)
 		t.Status.State = api.TaskState_TASK_RUNNING
-		for j, state := range []api.TaskState{20, 30, 40, 50, 60, 70} { // made by 500, reported by 100
+		// Tasks share their state times as in a real cluster, where they are created in batches of
+		// 500 and reported in batches of 100.
+		for j, state := range []api.TaskState{20, 30, 40, 50, 60, 70} {
 			at := i / 500
 			if j > 1 {
 				at = 100*j + i%100
@@ -69,7 +71,7 @@ func newWorld10k() *world10k {
 	return b
 }
 
-// objects returns all but the tasks.
+// objects returns all records except the tasks.
 func (b *world10k) objects() (out []*api.Object) {
 	put := func(r store.Record) { out = append(out, store.Wrap(r)) }
 	put(storetest.Cluster(b.cluster))
@@ -205,7 +207,8 @@ func BenchmarkView(b *testing.B) {
 	}
 }
 
-// BenchmarkSnapshot writes and reads a state of 10,000 tasks, 1,000 nodes and 1,000 secrets; heap-MiB is what it takes in memory.
+// BenchmarkSnapshot writes and reads a state of 10,000 tasks, 1,000 nodes and 1,000 secrets. The
+// metric heap-MiB is the memory that the restored state uses.
 func BenchmarkSnapshot(b *testing.B) {
 	big := newWorld10k()
 	var data bytes.Buffer
@@ -236,7 +239,8 @@ func BenchmarkSnapshot(b *testing.B) {
 	})
 }
 
-// cpu is what this process has used of processors, in all threads: elapsed time says little on a machine that is shared.
+// cpu returns the CPU time that all threads of this process have used. On a shared machine it is
+// more meaningful than elapsed time.
 func cpu() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

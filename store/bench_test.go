@@ -17,7 +17,8 @@ import (
 	"warden/store/storetest"
 )
 
-// benchClients has that many callers make b.N calls together, each waiting for its own, and reports unit.
+// benchClients spreads b.N calls over concurrent clients and reports the rate under the name unit.
+// Each client waits for its call to return before it makes the next.
 func benchClients(b *testing.B, clients int, unit string, call func() error) {
 	b.Helper()
 	var left atomic.Int64
@@ -39,8 +40,9 @@ func benchClients(b *testing.B, clients int, unit string, call func() error) {
 	b.ReportMetric(float64(b.N)/time.Since(start).Seconds(), unit)
 }
 
-// BenchmarkWrites commits commands of 1 KiB on three managers with real files and TLS over loopback, all in this process. store is all of it;
-// sealed is raft on the sealed log, bare is raft on bbolt without sealing, each with a state machine that does nothing.
+// BenchmarkWrites commits commands of 1 KiB on three managers in this process, with real files and
+// TLS over loopback. The case "store" uses the whole store. The case "sealed" is raft on the sealed
+// log, and "bare" is raft on bbolt without encryption; both use a no-op state machine.
 func BenchmarkWrites(b *testing.B) {
 	clients := []int{1, 16, 128, 1024}
 	for _, n := range clients {
@@ -64,7 +66,8 @@ func BenchmarkWrites(b *testing.B) {
 	}
 }
 
-// BenchmarkReads asks a majority for the right to read, on three managers as BenchmarkWrites has them; idle, or beside 16 clients that write.
+// BenchmarkReads measures the proof of leadership that a read needs, on the same three managers as
+// BenchmarkWrites. The cluster is either idle or serves 16 writing clients.
 func BenchmarkReads(b *testing.B) {
 	for _, beside := range []string{"idle", "writes"} {
 		for _, n := range []int{1, 16, 128} {
@@ -89,7 +92,7 @@ func BenchmarkReads(b *testing.B) {
 	}
 }
 
-// newRafts starts three managers' raft without the store and returns the leader's.
+// newRafts starts three raft instances without a store and returns the leader.
 func newRafts(b *testing.B, sealed bool) *raft.Raft {
 	b.Helper()
 	p := newPeers(b, 3)

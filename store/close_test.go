@@ -12,8 +12,9 @@ import (
 	"warden/store/storetest"
 )
 
-// TestCloseAnswersProposals: raft forgets those that are committed but not applied when it stops. Who waits for one is told that nobody
-// knows, since the next start applies it.
+// TestCloseAnswersProposals checks that no proposal hangs after Close. A stopping raft never
+// answers for entries that are committed but not applied. Their callers must learn that the outcome
+// is unknown, because the next start applies those entries.
 func TestCloseAnswersProposals(t *testing.T) {
 	s := storetest.New(t)
 	release := sync.OnceFunc(store.HoldApply(s))
@@ -30,7 +31,7 @@ func TestCloseAnswersProposals(t *testing.T) {
 	}
 	closed := make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // nothing is waited for
+	cancel() // makes Close skip all waiting
 	go func() { closed <- s.Close(ctx) }()
 	until(t, func() bool { return !s.IsLeader() })
 	release()
@@ -53,10 +54,11 @@ func TestCloseAnswersProposals(t *testing.T) {
 	}
 }
 
-// TestCloseLeavesNothingBehind: no goroutine waits on, for what was asked of raft and given up before its answer.
+// TestCloseLeavesNothingBehind checks that no goroutine leaks when callers give up before raft has
+// answered them.
 func TestCloseLeavesNothingBehind(t *testing.T) {
 	for range 30 {
-		synctest.Test(t, func(t *testing.T) { // fails where a goroutine is left
+		synctest.Test(t, func(t *testing.T) { // synctest fails if a goroutine is left
 			s := storetest.New(t)
 			ctx, cancel := context.WithCancel(t.Context())
 			var wg sync.WaitGroup

@@ -21,7 +21,8 @@ import (
 	"warden/store/storetest"
 )
 
-// cluster is managers in one process. Their clock is synctest's, so that elections take no time.
+// cluster is a set of managers in one process. They use synctest's fake clock, so elections take no
+// real time.
 type cluster struct {
 	t        *testing.T
 	id       string
@@ -29,15 +30,17 @@ type cluster struct {
 	configs  map[string]store.Config
 	up       map[string]*store.Store
 	networks map[string]*raft.InmemTransport
-	between  func(id string, tr *raft.InmemTransport) store.Transport // nil: nothing is between a manager and its network
+	// between wraps the transport of each manager. If it is nil, the transport is used directly.
+	between func(id string, tr *raft.InmemTransport) store.Transport
 }
 
-// newCluster bootstraps n managers with a vote each. change may alter each configuration.
+// newCluster bootstraps a cluster of n voters. If change is not nil, it can modify each manager's
+// configuration.
 func newCluster(t *testing.T, n int, change func(*store.Config)) *cluster {
 	return newClusterOver(t, n, change, nil)
 }
 
-// newClusterOver is newCluster with something between managers and their network.
+// newClusterOver is like newCluster, but wraps each manager's transport with between.
 func newClusterOver(t *testing.T, n int, change func(*store.Config), between func(id string, tr *raft.InmemTransport) store.Transport) *cluster {
 	c := &cluster{t: t, id: warden.NewID(), configs: map[string]store.Config{}, up: map[string]*store.Store{}, networks: map[string]*raft.InmemTransport{}, between: between}
 	for range n {
@@ -57,7 +60,9 @@ func newClusterOver(t *testing.T, n int, change func(*store.Config), between fun
 		for _, s := range c.up {
 			s.Close(context.Background())
 		}
-		time.Sleep(time.Minute) // raft does not wait for its calls to those that are gone
+		// raft's shutdown does not wait for its calls to stopped managers, so let those calls time
+		// out.
+		time.Sleep(time.Minute)
 	})
 	first := c.ids[0]
 	s, err := store.Bootstrap(c.config(first), storetest.Command(storetest.Genesis(c.id, first)...))
@@ -74,7 +79,8 @@ func newClusterOver(t *testing.T, n int, change func(*store.Config), between fun
 	return c
 }
 
-// config returns the configuration with a new transport, connected to those that are up.
+// config returns the manager's configuration with a new transport that is connected to the running
+// managers.
 func (c *cluster) config(id string) store.Config {
 	cfg := c.configs[id]
 	_, tr := raft.NewInmemTransportWithTimeout(raft.ServerAddress(id), 5*time.Second)
@@ -115,7 +121,7 @@ func (c *cluster) start(id string) *store.Store {
 	return s
 }
 
-// kill stops a manager that is cut off first, so that it hands nothing over.
+// kill disconnects a manager and then stops it, so that it cannot hand leadership over.
 func (c *cluster) kill(id string) {
 	c.disconnect(id)
 	c.must(c.up[id].Close(c.t.Context()))
@@ -123,7 +129,7 @@ func (c *cluster) kill(id string) {
 	delete(c.networks, id)
 }
 
-// leader waits until one of those that are up leads, and returns it.
+// leader waits until one of the running managers leads, and returns its store.
 func (c *cluster) leader() *store.Store {
 	for range 2000 {
 		for _, s := range c.up {
@@ -131,13 +137,14 @@ func (c *cluster) leader() *store.Store {
 				return s
 			}
 		}
-		time.Sleep(10 * time.Millisecond) // in synctest's time
+		time.Sleep(10 * time.Millisecond) // on synctest's fake clock
 	}
 	c.t.Fatal("no leader")
 	return nil
 }
 
-// same waits until all have applied what the leader has, and checks that their states are equal to the byte.
+// same waits until all managers have caught up with the leader, and checks that their snapshots are
+// byte for byte equal.
 func (c *cluster) same() []byte {
 	c.t.Helper()
 	leader := c.leader()
@@ -176,7 +183,7 @@ func (c *cluster) idOf(s *store.Store) string {
 	return ""
 }
 
-// gcm seals with AES-GCM, in place of a manager's keyring.
+// gcm is a Sealer that uses AES-GCM and stands in for a manager's keyring.
 type gcm struct{ cipher.AEAD }
 
 func newSealer(t *testing.T) gcm {
@@ -273,7 +280,7 @@ func TestRestartFromSnapshot(t *testing.T) {
 		before := c.same()
 		for _, s := range c.up {
 			c.must(s.Snapshot())
-			c.must(s.Snapshot()) // nothing new
+			c.must(s.Snapshot()) // a no-op, because no entry is new
 		}
 		for _, id := range c.ids {
 			c.kill(id)
@@ -374,7 +381,7 @@ func TestCloseHandsLeadershipOver(t *testing.T) {
 		id := c.idOf(old)
 		start := time.Now()
 		c.must(old.Close(t.Context()))
-		c.must(old.Close(t.Context())) // again does nothing
+		c.must(old.Close(t.Context())) // a second Close is a no-op
 		delete(c.up, id)
 		delete(c.networks, id)
 		c.leader()
@@ -476,7 +483,9 @@ func TestAppliedReachesCommitWithoutCommands(t *testing.T) {
 	})
 }
 
-// raft says that an entry is applied as soon as it has handed it over; a lease must not count that.
+// TestAppliedNeverPrecedesTheView checks that AppliedIndex never runs ahead of the view. raft
+// counts an entry as applied as soon as it has queued the entry for the state, and a lease must not
+// rely on that count.
 func TestAppliedNeverPrecedesTheView(t *testing.T) {
 	s := storetest.New(t)
 	web := storetest.Service("web", "default")
@@ -486,7 +495,7 @@ func TestAppliedNeverPrecedesTheView(t *testing.T) {
 	for worker := range uint64(8) {
 		wg.Go(func() {
 			var ops []*api.Operation
-			for i := range uint64(500) { // takes its time to apply
+			for i := range uint64(500) { // a large command, which is slow to apply
 				ops = append(ops, store.Put(storetest.Task(web, 1+worker*500+i), 0))
 			}
 			if _, err := s.Propose(t.Context(), storetest.Command(ops...)); err != nil {
@@ -497,7 +506,7 @@ func TestAppliedNeverPrecedesTheView(t *testing.T) {
 	defer wg.Wait()
 	go func() { wg.Wait(); close(done) }()
 	for {
-		applied := s.AppliedIndex() // from r.Index on all entries are commands
+		applied := s.AppliedIndex() // all entries from r.Index on are commands
 		if seen := s.View().Index(); applied >= r.Index && seen < applied {
 			t.Fatalf("applied is %d, the view is of %d", applied, seen)
 		}
@@ -565,6 +574,26 @@ func TestBootstrapOfABadCommand(t *testing.T) {
 			storetest.Command(store.Put(storetest.Zone("NO"), 0)))
 		if warden.CodeOf(err) != warden.CodeInvalid {
 			t.Fatalf("Bootstrap = %v, want [invalid]", err)
+		}
+	})
+}
+
+func TestProposeEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		leader := c.leader()
+		for id, s := range c.up {
+			if s != leader {
+				c.disconnect(id)
+			}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if _, err := leader.Propose(ctx, storetest.Command()); warden.CodeOf(err) != warden.CodeTimeout {
+			t.Fatalf("Propose = %v, want [timeout]", err)
+		}
+		if leader.Term() == 0 {
+			t.Fatal("no term")
 		}
 	})
 }

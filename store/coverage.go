@@ -10,14 +10,14 @@ import (
 	"warden/store/sealedlog"
 )
 
-// keySnapshotIndex names a stable value: the index of the last snapshot that was completed. A log
-// that is empty has no other trace of the snapshot that replaced its entries. Older versions keep
-// the value without raising it, so the value is only a lower bound.
+// keySnapshotIndex is the key of the stable value that holds the index of the last completed
+// snapshot. An empty log has no other trace of the snapshot that replaced its entries. Older
+// versions of Warden keep the value but do not raise it, so the value is only a lower bound.
 var keySnapshotIndex = []byte("WardenSnapshotIndex")
 
 // checkCoverage returns CodeCorrupt unless the newest snapshot and the log together hold every
-// entry that this manager has stored. Each file authenticates by itself, so only this check
-// notices that a whole snapshot is gone.
+// entry that this manager has stored. Each file is authenticated separately, so only this check
+// notices that a whole snapshot is missing.
 func checkCoverage(dir string, log *sealedlog.Log, snapshots *sealedlog.Snapshots) error {
 	list, err := snapshots.List()
 	if err != nil {
@@ -35,7 +35,8 @@ func checkCoverage(dir string, log *sealedlog.Log, snapshots *sealedlog.Snapshot
 	if err != nil {
 		return err
 	}
-	needed, _ := log.GetUint64(keySnapshotIndex) // It is 0 if never set. Open has authenticated it.
+	// The value is 0 if it was never set. sealedlog.Open has already authenticated it.
+	needed, _ := log.GetUint64(keySnapshotIndex)
 	switch {
 	case first > covered+1:
 		needed = first - 1
@@ -46,7 +47,8 @@ func checkCoverage(dir string, log *sealedlog.Log, snapshots *sealedlog.Snapshot
 		"a snapshot is missing: neither the log nor a snapshot has the entries %d to %d", covered+1, needed)
 }
 
-// notedSnapshots is a snapshot store that notes each completed snapshot in the log file.
+// notedSnapshots is a snapshot store that records the index of each completed snapshot in the log
+// file.
 type notedSnapshots struct {
 	raft.SnapshotStore
 	log    *sealedlog.Log
@@ -68,8 +70,9 @@ type notedSink struct {
 	index uint64
 }
 
-// Close completes the snapshot and then stores its index. If the index cannot be stored, Close still
-// succeeds: raft compacts the log only after a successful snapshot, and a full disk needs the room.
+// Close completes the snapshot and then stores its index. If the index cannot be stored, Close
+// still succeeds: raft compacts the log only after a successful snapshot, and a full disk needs the
+// room.
 func (s notedSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err

@@ -15,8 +15,9 @@ import (
 	"warden/store/storetest"
 )
 
-// TestSnapshotOfAnEmptyLogIsMissed: a recovery leaves a snapshot and an empty log, as the
-// installation of a leader's snapshot does. No entry of the log shows that the snapshot is needed.
+// TestSnapshotOfAnEmptyLogIsMissed checks that Open notices a deleted snapshot even if the log is
+// empty. A recovery leaves a snapshot and an empty log, and so does installing a leader's snapshot.
+// No log entry then shows that the snapshot is needed.
 func TestSnapshotOfAnEmptyLogIsMissed(t *testing.T) {
 	cfg := store.Config{ClusterID: warden.NewID(), NodeID: warden.NewID(), Dir: t.TempDir(), Sealer: storetest.NewKeyring(t), Logger: slog.New(slog.DiscardHandler)}
 	connected := func() store.Config {

@@ -32,7 +32,7 @@ import (
 	"warden/store/storetest"
 )
 
-// peer is one manager on disk, with a port that outlives its restarts.
+// peer is one manager with files on disk and a listening port that survives its restarts.
 type peer struct {
 	id     string
 	dir    string
@@ -41,20 +41,20 @@ type peer struct {
 	server *tls.Config
 	client *tls.Config
 
-	mu    sync.Mutex // guards the rest
+	mu    sync.Mutex // guards the fields below
 	tr    *rafttransport.Transport
 	conns map[net.Conn]bool
 	store *store.Store
 }
 
-// peers is managers of real files, real time and TLS over loopback.
+// peers is a set of managers that use real files, the real clock and TLS over loopback.
 type peers struct {
 	t   testing.TB
 	id  string
 	all []*peer
 }
 
-// newPeers makes n managers, none of which runs.
+// newPeers creates n managers without starting them.
 func newPeers(t testing.TB, n int) *peers {
 	t.Helper()
 	p := &peers{t: t, id: warden.NewID()}
@@ -93,7 +93,8 @@ func newPeers(t testing.TB, n int) *peers {
 	return p
 }
 
-// accept is the door. It ends when the listener is closed.
+// accept hands incoming connections to the manager's transport. It ends when the listener is
+// closed.
 func (m *peer) accept() {
 	for {
 		conn, err := m.listen.Accept()
@@ -122,7 +123,7 @@ func (m *peer) accept() {
 	}
 }
 
-// transport makes the manager's transport anew.
+// transport creates a new transport for the manager.
 func (p *peers) transport(m *peer) *rafttransport.Transport {
 	var tr *rafttransport.Transport
 	tr = rafttransport.New(m.id, func(ctx context.Context, id string) (net.Conn, error) {
@@ -162,7 +163,7 @@ func (p *peers) config(m *peer) store.Config {
 	return store.Config{ClusterID: p.id, NodeID: m.id, Dir: m.dir, Sealer: m.sealer, Transport: p.transport(m), Logger: slog.New(slog.DiscardHandler)}
 }
 
-// bootstrap starts all as a cluster and returns the leader.
+// bootstrap starts all managers as one cluster and returns the leader.
 func (p *peers) bootstrap(change func(*store.Config)) *peer {
 	p.t.Helper()
 	first := p.all[0]
@@ -189,7 +190,8 @@ func (p *peers) bootstrap(change func(*store.Config)) *peer {
 	return p.leader()
 }
 
-// led makes a call of the leader, and of the next one where an election came between, as a loaded machine makes it necessary.
+// led runs call on the leader. It retries on the next leader if an election intervenes, which
+// happens on a loaded machine.
 func (p *peers) led(call func(*store.Store) error) error {
 	for {
 		for _, m := range p.all {
@@ -204,7 +206,7 @@ func (p *peers) led(call func(*store.Store) error) error {
 	}
 }
 
-// propose commits the operations, once.
+// propose commits the operations exactly once, because all retries use the same request ID.
 func (p *peers) propose(operations ...*api.Operation) (res *api.Result, err error) {
 	cmd := storetest.Command(operations...)
 	err = p.led(func(s *store.Store) (err error) {
@@ -229,7 +231,7 @@ func (p *peers) start(m *peer) {
 	m.store = s
 }
 
-// leader waits until one of those that run leads.
+// leader waits until one of the running managers leads, and returns that manager.
 func (p *peers) leader() *peer {
 	p.t.Helper()
 	for {
@@ -242,10 +244,12 @@ func (p *peers) leader() *peer {
 	}
 }
 
-// kill cuts the manager off, as the end of its process does, and then tidies up: nothing is handed over.
+// kill simulates the death of the manager's process and then frees its resources. Leadership is not
+// handed over.
 func (m *peer) kill() { m.cut()() }
 
-// cut ends the manager's connections as the end of its process does. What it returns tidies up the rest.
+// cut closes the manager's connections, as the death of its process would. The returned function
+// frees the remaining resources.
 func (m *peer) cut() (tidy func()) {
 	m.mu.Lock()
 	tr, s := m.tr, m.store
@@ -266,7 +270,7 @@ func (m *peer) cut() (tidy func()) {
 	}
 }
 
-// stop stops the manager in order.
+// stop shuts the manager down gracefully.
 func (m *peer) stop() error {
 	s := m.store
 	err := s.Close(context.Background())
@@ -276,7 +280,7 @@ func (m *peer) stop() error {
 	return err
 }
 
-// bareLog is a log on bbolt as it is without sealing: the store that figures are compared with.
+// bareLog is an unencrypted log on bbolt. It is the baseline for the benchmarks.
 type bareLog struct{ db *bbolt.DB }
 
 func openBare(t testing.TB, dir string) *bareLog {
@@ -370,7 +374,7 @@ func (nothing) Restore(r io.ReadCloser) error       { return r.Close() }
 func (nothing) Persist(s raft.SnapshotSink) error   { return s.Close() }
 func (nothing) Release()                            {}
 
-// describe returns an operation of about a KiB: what the node says of itself.
+// describe returns an operation of about 1 KiB that updates the node's description.
 func describe(nodeID, text string) *api.Operation {
 	return &api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: nodeID, Description: &api.NodeDescription{
 		Hostname: "m", EngineLabels: map[string]string{"text": text, "a": strings.Repeat("a", 460), "b": strings.Repeat("b", 400)}}}}}

@@ -8,11 +8,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// hastenElections has raft stand for election as soon as its own rule allows. raft looks for a silent leader only every one to two heartbeat timeouts, and a
-// follower that has not looked yet refuses its vote. Started by Open, ended by Close.
+// hastenElections makes this follower start an election as soon as the heartbeat timeout has
+// passed. On its own, raft checks for a silent leader only every one to two timeouts, and a
+// follower that has not checked yet refuses to vote. Open starts the loop and Close ends it.
 func (s *Store) hastenElections() {
 	timeout := s.raft.ReloadableConfig().HeartbeatTimeout
-	if members, _ := s.Configuration(); len(members) == 1 && members[0].ID == s.cfg.NodeID { // it has nobody to hear from
+	// The only manager of a cluster has no leader to wait for.
+	if members, _ := s.Configuration(); len(members) == 1 && members[0].ID == s.cfg.NodeID {
 		s.checkLeader()
 	}
 	for wait := timeout; s.sleep(wait); {
@@ -25,7 +27,9 @@ func (s *Store) hastenElections() {
 		if leader == "" || s.raft.State() != raft.Follower {
 			continue
 		}
-		// Followers stand one after the other, so that they do not split the vote. The first waits, too: if this process stood still, heartbeats are yet to be read.
+		// Followers start their elections one after another, so that they do not split the vote.
+		// Even the first follower waits briefly, because unread heartbeats may be queued if this
+		// process was paused.
 		members, _ := s.Configuration()
 		before := slices.DeleteFunc(members, func(m Member) bool { return !m.Voter || m.ID == leader || m.ID >= s.cfg.NodeID })
 		if s.sleep(time.Duration(1+len(before))*timeout/16) && s.raft.LastContact().Equal(heard) {
@@ -34,7 +38,9 @@ func (s *Store) hastenElections() {
 	}
 }
 
-// checkLeader has a follower look at once whether its leader has been silent for too long. raft does that when its timeout gets shorter.
+// checkLeader makes a follower check at once whether its leader has been silent for too long. raft
+// runs that check whenever its timeout is shortened, so checkLeader raises the timeout and restores
+// it.
 func (s *Store) checkLeader() {
 	usual := s.raft.ReloadableConfig()
 	longer := usual
@@ -45,8 +51,10 @@ func (s *Store) checkLeader() {
 	}
 }
 
-// RequestPreVote implements raft.WithPreVote. After a refusal it asks once more, when all followers have looked for their leader: the first to stand may be
-// the only one with the last entry, and raft would wait for another election timeout. A pre-vote changes nothing.
+// RequestPreVote implements raft.WithPreVote. It repeats a refused request once, after all
+// followers have had time to notice the silent leader. The first candidate may be the only manager
+// with the last entry, and without the retry raft would wait for another election timeout. The
+// retry is safe because a pre-vote changes no state.
 func (w *witness) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	err := w.Transport.RequestPreVote(id, addr, req, resp)
 	r := w.raft.Load()
@@ -60,7 +68,7 @@ func (w *witness) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req 
 	return w.Transport.RequestPreVote(id, addr, req, resp)
 }
 
-// sleep reports false if the store is closed before d is over.
+// sleep waits for d. It returns false if the store is closed first.
 func (s *Store) sleep(d time.Duration) bool {
 	select {
 	case <-time.After(d):

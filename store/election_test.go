@@ -35,13 +35,16 @@ func (c *cluster) failOver(id string) time.Duration {
 	return time.Since(began)
 }
 
-// TestElectionFollowsSilence: no election comes while the leader speaks, and most come right after its heartbeat timeout. raft's own timers may still split a vote.
+// TestElectionFollowsSilence checks that there is no election while the leader sends heartbeats,
+// and that most elections follow right after the heartbeat timeout. Some take longer, because
+// raft's own timers can still split a vote.
 func TestElectionFollowsSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		var took []time.Duration
 		for range 21 {
-			time.Sleep(15 * time.Second) // in synctest's time: the leader has found the one that came back
+			// Advance the fake clock until the leader has reached the manager that came back.
+			time.Sleep(15 * time.Second)
 			leader := c.leader()
 			id, term := c.idOf(leader), leader.Term()
 			if time.Sleep(5 * time.Second); leader.Term() != term {
@@ -56,7 +59,8 @@ func TestElectionFollowsSilence(t *testing.T) {
 	})
 }
 
-// TestBurstHasNoBarriers: writes in a row cost one entry each, and followers learn of the last one without waiting for a heartbeat.
+// TestBurstHasNoBarriers checks that consecutive writes cost one log entry each, and that followers
+// learn of the last commit without waiting for a heartbeat.
 func TestBurstHasNoBarriers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const writes = 50
@@ -65,7 +69,7 @@ func TestBurstHasNoBarriers(t *testing.T) {
 		before := leader.CommitIndex()
 		for range writes {
 			storetest.Propose(t, leader, store.Put(storetest.Zone("z"+warden.NewID()), 0))
-			time.Sleep(time.Millisecond) // in synctest's time
+			time.Sleep(time.Millisecond) // on synctest's fake clock
 		}
 		time.Sleep(10 * time.Millisecond)
 		if n := leader.CommitIndex() - before; n > writes+2 {
@@ -79,7 +83,8 @@ func TestBurstHasNoBarriers(t *testing.T) {
 	})
 }
 
-// TestElectionAmidWrites: the leader is lost when only one follower has its last entry. That one leads soon, though it stands first, and is refused then.
+// TestElectionAmidWrites loses the leader when only one follower has its last entry. That follower
+// must soon lead, even though it is the first candidate and its first pre-vote is refused.
 func TestElectionAmidWrites(t *testing.T) {
 	var took []time.Duration
 	for range 21 {

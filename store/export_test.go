@@ -2,17 +2,17 @@ package store
 
 import "github.com/hashicorp/raft"
 
-// RaftConfig is how a store sets raft up.
+// RaftConfig returns the raft configuration that a store uses.
 var RaftConfig = raftConfig
 
-// Cached is how a store reads its log.
+// Cached wraps logs in the log cache that a store uses.
 func Cached(logs raft.LogStore) raft.LogStore { return newLogCache(logs) }
 
-// HoldApply holds the apply up, in the command that comes next, until release is called.
+// HoldApply blocks the state machine in the next command until release is called.
 func HoldApply(s *Store) (release func()) {
 	s.machine.hub.mu.Lock()
 	return s.machine.hub.mu.Unlock
 }
 
-// Handed returns the index up to which raft has handed commands to the apply.
+// Handed returns the index up to which raft has queued commands for the state machine.
 func Handed(s *Store) uint64 { return s.raft.AppliedIndex() }

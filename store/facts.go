@@ -15,18 +15,18 @@ import (
 	"warden/internal/tally"
 )
 
-// counts is what a store counts for its facts.
+// counts holds the statistics that Facts reports.
 type counts struct {
 	appends, commits tally.Histogram
 	leaderChanges    atomic.Uint64
 
-	mu         sync.Mutex // guards the rest; held across reading the list of snapshots
-	leader     string     // last known
-	snapshot   uint64     // index that snapshotNS is of
+	mu         sync.Mutex // guards the fields below; held while snapshots are listed
+	leader     string     // ID of the last known leader
+	snapshot   uint64     // index of the snapshot that was taken at snapshotNS
 	snapshotNS int64
 }
 
-// sawLeader notes who leads; "" while nobody is known to.
+// sawLeader counts a change of the leader. id is empty while no leader is known.
 func (c *counts) sawLeader(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -36,7 +36,7 @@ func (c *counts) sawLeader(id string) {
 	}
 }
 
-// timedLogs counts how long writes of entries take.
+// timedLogs measures how long each write of log entries takes.
 type timedLogs struct {
 	raft.LogStore
 	took *tally.Histogram
@@ -48,14 +48,15 @@ func (l *timedLogs) StoreLogs(logs []*raft.Log) error {
 	return l.LogStore.StoreLogs(logs)
 }
 
-// IsMonotonic implements raft.MonotonicLogStore for what is below.
+// IsMonotonic implements raft.MonotonicLogStore by asking the wrapped store.
 func (l *timedLogs) IsMonotonic() bool {
 	m, ok := l.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
 }
 
-// Facts returns how raft is here. It reads a few numbers, the sizes of the files, and after a snapshot once the list of them; no
-// lock that applying or proposing needs is held.
+// Facts returns raft's statistics on this manager. It reads some counters and the sizes of the
+// files. It lists the snapshots only once after each new snapshot. It holds no lock that applying
+// or proposing needs.
 func (s *Store) Facts() *api.RaftFacts {
 	leader := s.Leader()
 	f := &api.RaftFacts{
@@ -90,7 +91,7 @@ func (s *Store) lastSnapshot() (index uint64, ns int64) {
 	if err != nil || len(all) == 0 {
 		return index, 0
 	}
-	parts := strings.Split(all[0].ID, "-") // TERM-INDEX-MILLISECONDS
+	parts := strings.Split(all[0].ID, "-") // the ID is TERM-INDEX-MILLISECONDS
 	ms, err := strconv.ParseInt(parts[len(parts)-1], 10, 64)
 	if err != nil {
 		return index, 0
@@ -99,7 +100,8 @@ func (s *Store) lastSnapshot() (index uint64, ns int64) {
 	return index, c.snapshotNS
 }
 
-// diskBytes adds up the sizes of the files below dir, "" being none; what goes away meanwhile is not counted.
+// diskBytes returns the total size of the files below dir, or 0 if dir is empty. It skips files
+// that disappear during the walk.
 func diskBytes(dir string) (sum uint64) {
 	if dir == "" {
 		return 0

@@ -10,7 +10,8 @@ import (
 	"warden/store/storetest"
 )
 
-// What is counted is what happened: commits and appends, changes of leader, the log, its files and its snapshot.
+// TestFacts checks the reported statistics: commits, appends, changes of leader, and the log with
+// its files and snapshot.
 func TestFacts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		change := onDisk(t)

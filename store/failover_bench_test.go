@@ -17,7 +17,8 @@ import (
 	"warden/store/storetest"
 )
 
-// accepted tries at all that run until one takes a write, and returns it.
+// accepted tries a write on the running managers until one of them commits it, and returns that
+// manager.
 func (p *peers) accepted() *peer {
 	for {
 		for _, m := range p.all {
@@ -35,14 +36,16 @@ func (p *peers) accepted() *peer {
 	}
 }
 
-// restarted starts a manager again, outside the measured time, and waits until it follows.
+// restarted starts a manager again and waits until it has caught up. Callers stop the benchmark's
+// timer first.
 func (p *peers) restarted(m *peer) {
 	p.start(m)
 	index := p.leader().store.CommitIndex()
 	p.must(m.store.WaitApplied(context.Background(), index))
 }
 
-// BenchmarkFailover kills the leader of three, as kill -9 does, and measures until another has committed a write.
+// BenchmarkFailover kills the leader of three managers, like kill -9, and measures the time until a
+// new leader has committed a write.
 func BenchmarkFailover(b *testing.B) {
 	p := newPeers(b, 3)
 	p.bootstrap(nil)
@@ -61,7 +64,8 @@ func BenchmarkFailover(b *testing.B) {
 	b.ReportMetric(float64(worst.Milliseconds()), "worst-ms")
 }
 
-// BenchmarkHandover stops the leader of three in order and measures until another has committed a write.
+// BenchmarkHandover gracefully stops the leader of three managers and measures the time until a new
+// leader has committed a write.
 func BenchmarkHandover(b *testing.B) {
 	p := newPeers(b, 3)
 	p.bootstrap(nil)
@@ -83,9 +87,11 @@ func BenchmarkHandover(b *testing.B) {
 	b.ReportMetric(float64(worst.Microseconds())/1000, "worst-ms")
 }
 
-// BenchmarkRestart starts one of three managers again, which have 10,000 tasks, 1,000 nodes and 1,000 secrets in a snapshot and 10,000
-// entries of a KiB in the log, and measures until it has applied all that the leader has. One that was stopped has a snapshot of nearly
-// all; one that was killed applies again what came after its last. open-ms is the part before it has its snapshot and its log.
+// BenchmarkRestart restarts one of three managers and measures the time until it has caught up with
+// the leader. The snapshot holds 10,000 tasks, 1,000 nodes and 1,000 secrets, and the log holds
+// 10,000 entries of 1 KiB. A manager that was stopped gracefully has a snapshot of nearly
+// everything. A killed manager must replay the entries after its last snapshot. The metric open-ms
+// is the time for loading the snapshot and the log.
 func BenchmarkRestart(b *testing.B) {
 	for _, c := range []struct {
 		name   string
@@ -128,7 +134,8 @@ func BenchmarkRestart(b *testing.B) {
 	}
 }
 
-// seed writes the files of managers that have run for long, and starts them.
+// seed starts the managers with the snapshots and logs of a long-running cluster. The parameter
+// replay is the number of log entries after the newest snapshot.
 func (p *peers) seed(b *testing.B, replay int) {
 	b.Helper()
 	w := newWorld10k()
@@ -172,8 +179,9 @@ func (p *peers) seed(b *testing.B, replay int) {
 	commit(replay)
 }
 
-// BenchmarkLoad keeps three managers under full load, mixed of small commands and of large ones, for as long as -benchtime says, and fails
-// where leadership changes: an election under load is a bug. Run it with -benchtime 10m.
+// BenchmarkLoad keeps three managers under full load with a mix of small and large commands. It
+// fails if the leader changes, because load alone must not cause an election. Run it with
+// -benchtime 10m.
 func BenchmarkLoad(b *testing.B) {
 	p := newPeers(b, 3)
 	leader := p.bootstrap(nil)
@@ -222,7 +230,7 @@ func BenchmarkLoad(b *testing.B) {
 			}
 		})
 	}
-	wg.Go(func() { // compactions, as often as a test build has them
+	wg.Go(func() { // takes snapshots as often as a test build does
 		tick := time.NewTicker(5 * time.Second)
 		defer tick.Stop()
 		for {

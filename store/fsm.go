@@ -6,15 +6,15 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/hashicorp/go-memdb"
 	"github.com/hashicorp/raft"
 
 	"warden"
 	"warden/api"
 )
 
-// machine is the raft.FSM: it feeds the state, publishes views, then tells the watchers. raft calls its methods from one
-// goroutine; only view may be read from others.
+// machine implements raft.FSM. For each command it updates the state, publishes a new view, and
+// then notifies the watchers. raft calls its methods from one goroutine. Other goroutines must not
+// touch the field state and read view instead.
 type machine struct {
 	state   *State
 	hub     *hub
@@ -29,22 +29,30 @@ func newMachine(require func(version uint32) error, logger *slog.Logger) *machin
 	return m
 }
 
-// Apply implements raft.FSM. It returns an *api.Result.
+// outcome is what the proposer of a command learns from its own replica.
+type outcome struct {
+	result *api.Result
+	cause  error // See [state.State.ApplyWithCause].
+}
+
+// Apply implements raft.FSM. It returns an outcome.
 func (m *machine) Apply(l *raft.Log) any {
-	before := m.state.time
-	result, keys := m.state.Apply(l.Index, l.Data)
-	m.view.Store(m.state.View())
+	before := m.view.Load()
+	result, keys, cause := m.state.ApplyWithCause(l.Index, l.Data)
+	after := m.state.View()
+	m.view.Store(after)
 	if slices.ContainsFunc(keys, func(k Key) bool { return k.Kind == api.Kind_KIND_CLUSTER }) {
 		m.mark()
 	}
-	m.hub.publish(l.Index, keys, m.state.time < before) // after a reset of the time, every timer is wrong
-	return result
+	// A reset of the time invalidates every timer, so the watchers must then resync.
+	m.hub.publish(l.Index, keys, after.Time() < before.Time())
+	return outcome{result, cause}
 }
 
-// Snapshot implements raft.FSM. It costs nothing: the view is immutable.
+// Snapshot implements raft.FSM. It copies nothing, because a view is immutable.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return &snapshot{m.state.View()}, nil }
 
-// Restore implements raft.FSM. The old state stays where the snapshot is refused.
+// Restore implements raft.FSM. If the snapshot is invalid, the old state stays in place.
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	s, err := ReadState(r)
@@ -54,16 +62,18 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	m.state = s
 	m.view.Store(s.View())
 	m.mark()
-	m.hub.publish(s.index, nil, true)
+	m.hub.publish(m.view.Load().Index(), nil, true)
 	return nil
 }
 
-// mark keeps builds that do not know the rules in force from opening the log.
+// mark records the cluster's apply version in the log, so that builds that do not know this version
+// refuse to open the log.
 func (m *machine) mark() {
 	if m.require == nil {
 		return
 	}
-	if err := m.require(m.view.Load().ApplyVersion()); err != nil { // the next start, or change of the cluster's record, does it
+	// After a failure, the next start or the next change of the cluster record tries again.
+	if err := m.require(m.view.Load().ApplyVersion()); err != nil {
 		m.logger.Warn("failed to mark the log with the apply version", "error", err)
 	}
 }
@@ -82,40 +92,3 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 
 // Release implements raft.FSMSnapshot.
 func (s *snapshot) Release() {}
-
-// restorer inserts records into an empty state as they are. It keeps the IDs itself: a look into the database between writes costs more
-// than a write.
-type restorer struct {
-	s       *State
-	txn     *memdb.Txn
-	seen    map[Key]struct{}
-	moments moments
-}
-
-func newRestorer(s *State) *restorer {
-	return &restorer{s: s, txn: s.db.Txn(true), seen: map[Key]struct{}{}, moments: moments{}}
-}
-
-// object inserts one record. Errors: CodeCorrupt for one that lacks its ID or is there already.
-func (r *restorer) object(o *api.Object) error {
-	const op = "restoring an object"
-	kind, rec := Unwrap(o)
-	if rec == nil || rec.GetId() == "" {
-		return warden.Errorf(warden.CodeCorrupt, op, "a %s without an ID", Noun(kind))
-	}
-	key := Key{kind, rec.GetId()}
-	if _, twice := r.seen[key]; twice {
-		return warden.Errorf(warden.CodeCorrupt, op, "there are two records for %s %s", Noun(kind), warden.Clip(rec.GetId()))
-	}
-	r.seen[key] = struct{}{}
-	if rec.GetMeta() == nil {
-		setMeta(rec, &api.Meta{Version: 1, Index: 1})
-	}
-	if t, ok := rec.(*api.Task); ok {
-		r.s.specs.share(nil, t)
-		r.moments.share(t)
-	}
-	r.s.counts[kind]++
-	must(r.txn.Insert(table(kind), rec))
-	return nil
-}

@@ -9,10 +9,11 @@ import (
 	"warden"
 )
 
-// IsLeader reports whether this manager leads, as far as it knows: see VerifyLeader.
+// IsLeader reports whether this manager believes that it is the leader. VerifyLeader confirms the
+// belief with a majority.
 func (s *Store) IsLeader() bool { return s.raft.State() == raft.Leader }
 
-// Leader returns the node ID of the leader, or "" where none is known.
+// Leader returns the node ID of the leader, or "" if no leader is known.
 func (s *Store) Leader() string {
 	_, id := s.raft.LeaderWithID()
 	return string(id)
@@ -21,8 +22,9 @@ func (s *Store) Leader() string {
 // Term returns raft's current term.
 func (s *Store) Term() uint64 { return s.raft.CurrentTerm() }
 
-// LeaderChanges returns a channel that gets a signal after this manager begins or ceases to lead, and after it learns of
-// another leader. Signals coalesce; each call makes a channel of its own, which is never closed.
+// LeaderChanges returns a channel that receives a signal when this manager gains or loses
+// leadership, or learns of a new leader. Signals are coalesced. Each call returns a new channel,
+// which is never closed.
 func (s *Store) LeaderChanges() <-chan struct{} {
 	ch := make(chan struct{}, 1)
 	s.leaderMu.Lock()
@@ -31,9 +33,10 @@ func (s *Store) LeaderChanges() <-chan struct{} {
 	return ch
 }
 
-// WaitLeader returns once this manager leads and has applied all that was committed before. Errors: those of ctx.
+// WaitLeader blocks until this manager is the leader and has applied all earlier committed entries.
+// It returns the error of ctx if ctx ends first, and CodeUnavailable after Close.
 func (s *Store) WaitLeader(ctx context.Context) error {
-	const op = "waiting to lead"
+	const op = "waiting to become the leader"
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -50,7 +53,8 @@ func (s *Store) WaitLeader(ctx context.Context) error {
 	}
 }
 
-// observe registers with raft and returns the loop that passes changes of leadership on. Close ends it.
+// observe registers an observer with raft. It returns a loop that forwards changes of leadership to
+// the channels of LeaderChanges. Close ends the loop.
 func (s *Store) observe() func() {
 	seen := make(chan raft.Observation, 16)
 	observer := raft.NewObserver(seen, false, func(o *raft.Observation) bool {
@@ -82,9 +86,10 @@ func (s *Store) observe() func() {
 	}
 }
 
-// VerifyLeader returns once a majority has answered this manager as its leader, on calls that it made after VerifyLeader began (Raft,
-// section 8): nobody can have led in a newer term before. Calls that overlap share round trips, and none waits for a disk. Errors:
-// CodeNotLeader; CodeTimeout where ctx ends.
+// VerifyLeader blocks until a majority has accepted this manager as the leader in calls that
+// started after VerifyLeader did (Raft paper, section 8). This proves that no manager led a newer
+// term before the call. Concurrent calls share round trips, and no call waits for a disk.
+// VerifyLeader returns CodeNotLeader, or CodeTimeout if ctx ends.
 func (s *Store) VerifyLeader(ctx context.Context) error {
 	const op = "verifying leadership"
 	for since := s.witness.now(); ; {
@@ -97,11 +102,11 @@ func (s *Store) VerifyLeader(ctx context.Context) error {
 		}
 		select {
 		case s.beats <- struct{}{}:
-		default: // there will be one
+		default: // heartbeats are already requested
 		}
 		select {
 		case <-woken:
-		case <-time.After(beatMax): // whose vote was missing may be no voter any more
+		case <-time.After(beatMax): // count again: a silent manager may have lost its vote
 		case <-s.done:
 			return warden.Errorf(warden.CodeUnavailable, op, "the store is closed")
 		case <-ctx.Done():
@@ -110,7 +115,8 @@ func (s *Store) VerifyLeader(ctx context.Context) error {
 	}
 }
 
-// beatLoop has raft make heartbeats at once, whenever VerifyLeader asks. Without it, it would be the next regular ones that prove it.
+// beatLoop makes raft send heartbeats as soon as VerifyLeader asks for them. Otherwise VerifyLeader
+// would have to wait for the next regular heartbeats.
 func (s *Store) beatLoop() {
 	for {
 		select {
@@ -119,15 +125,19 @@ func (s *Store) beatLoop() {
 		case <-s.beats:
 		}
 		before := s.witness.now()
-		ctx, cancel := context.WithTimeout(context.Background(), beatMax) // raft forgets those that wait for a manager which is removed
+		// The timeout is needed because raft never answers a request that waits for a removed
+		// manager.
+		ctx, cancel := context.WithTimeout(context.Background(), beatMax)
 		_ = s.ask(ctx, func() raft.Future { return s.raft.VerifyLeader() })
 		cancel()
-		s.witness.wake() // it may have found that it does not lead
+		s.witness.wake() // raft may have found that this manager is not the leader
 		s.awaitFollowed(before, time.Millisecond)
 	}
 }
 
-// awaitFollowed waits for a proof that raft did not wait for: it takes other answers for one, and would at once be asked again.
+// awaitFollowed waits until followedSince confirms leadership, but no longer than limit. raft
+// accepts older answers as proof and can therefore finish too early. Without this wait,
+// VerifyLeader would immediately ask for more heartbeats.
 func (s *Store) awaitFollowed(since uint64, limit time.Duration) {
 	end := time.After(limit)
 	for {
@@ -145,12 +155,14 @@ func (s *Store) awaitFollowed(since uint64, limit time.Duration) {
 	}
 }
 
-// Fresh returns once this leader's View has all that was acknowledged before the call, by whichever leader (Ongaro, Consensus: Bridging
-// Theory and Practice, section 6.4). Errors: CodeNotLeader; those of Barrier and VerifyLeader.
+// Fresh blocks until this leader's View contains every write that any leader acknowledged before
+// the call (Ongaro, "Consensus: Bridging Theory and Practice", section 6.4). It returns
+// CodeNotLeader, or an error of Barrier or VerifyLeader.
 func (s *Store) Fresh(ctx context.Context) error { return s.freshIn(ctx, s.Term()) }
 
 func (s *Store) freshIn(ctx context.Context, term uint64) error {
-	if s.ledTerm.Load() != term { // a new leader may not have what its predecessor committed
+	// A new leader may not yet have applied the entries that its predecessor committed.
+	if s.ledTerm.Load() != term {
 		if err := s.Barrier(ctx); err != nil {
 			return err
 		}
@@ -164,15 +176,20 @@ func (s *Store) freshIn(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// proof has the term and the time at which this manager proposed a command. That command is committed and applied.
+// proof records the term and the time at which this manager proposed a command that has since been
+// committed and applied.
 type proof struct {
 	term uint64
 	at   time.Time
 }
 
-// Draft returns a view to plan a command from. It is fresh once that command is committed in this term, or confirm has returned nil: whoever answers from it without
-// a command calls confirm first. Within a burst of writes this saves a round trip. Otherwise the proof comes first, so that a leader that is cut off
-// refuses the write, and does not leave its outcome unknown. Errors, also of confirm: those of Fresh.
+// Draft returns a view from which the caller can plan a command. The view is known to be fresh once
+// that command commits in this term, or once confirm returns nil. A caller that answers from the
+// view without proposing a command must call confirm first.
+//
+// During a burst of writes, Draft defers the proof of leadership, which saves a round trip.
+// Otherwise it proves leadership first, so that an isolated leader refuses the write instead of
+// leaving its outcome unknown. Draft and confirm return the errors of Fresh.
 func (s *Store) Draft(ctx context.Context) (v *View, confirm func() error, err error) {
 	term := s.Term()
 	if p := s.proved.Load(); p != nil && p.term == term && time.Since(p.at) < burstTime && s.IsLeader() {
@@ -184,8 +201,9 @@ func (s *Store) Draft(ctx context.Context) (v *View, confirm func() error, err e
 	return s.View(), func() error { return nil }, nil
 }
 
-// followedSince reports whether a majority has followed this manager in the present term since then, a moment of witness.now. Errors:
-// CodeNotLeader where a voter has named a newer term.
+// followedSince reports whether a majority has answered this manager as followers in the current
+// term, in calls that started after witness.now returned since. It returns CodeNotLeader if a voter
+// has reported a newer term.
 func (s *Store) followedSince(since uint64) (bool, error) {
 	term := s.Term()
 	members, err := s.Configuration()
@@ -205,17 +223,19 @@ func (s *Store) followedSince(since uint64) (bool, error) {
 	return n > voters(members)/2, nil
 }
 
-// Barrier returns once all that was committed before is applied here. Leader only: a new one needs it before it trusts its view.
+// Barrier blocks until this manager has applied all entries that were committed before the call. It
+// works only on the leader. A new leader must call it before it trusts its view.
 func (s *Store) Barrier(ctx context.Context) error {
 	term := s.Term()
-	err := s.do(ctx, "applying all that is committed", func() raft.Future { return s.raft.Barrier(left(ctx)) })
+	err := s.do(ctx, "applying the committed entries", func() raft.Future { return s.raft.Barrier(left(ctx)) })
 	if err == nil && s.Term() == term {
 		s.ledTerm.Store(term)
 	}
 	return err
 }
 
-// Follows reports whether this manager is a follower in that term, and neither leads nor stands for election.
+// Follows reports whether this manager is a follower in the given term, and so neither the leader
+// nor a candidate.
 func (s *Store) Follows(term uint64) bool {
 	return s.raft.State() == raft.Follower && s.raft.CurrentTerm() == term
 }

@@ -6,20 +6,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Bounds of the cache of the log. An entry may have warden.CommandBytes, so that a number alone would bound nothing.
+// The log cache is limited in both entries and bytes, because a single entry can be as large as
+// warden.CommandBytes.
 const (
 	logCacheEntries = 4096
-	logCacheBytes   = 16 << 20 // of data; the newest entry is held whatever it has
+	logCacheBytes   = 16 << 20 // the newest entry is kept even if it is larger
 )
 
-// logCache holds the newest entries that were stored, for those who replicate and apply them a moment later. raft.LogCache bounds
-// their number only, and drops all whenever raft compacts the log. Safe for concurrent use.
+// logCache keeps the newest stored entries in memory, because raft reads them again a moment later
+// to replicate and apply them. It replaces raft.LogCache, which limits only the number of entries
+// and drops all of them whenever raft compacts the log. It is safe for concurrent use.
 type logCache struct {
 	raft.LogStore
 
-	mu          sync.RWMutex // guards the rest; held for moments only
-	ring        []*raft.Log  // the entry of index i is at i % len(ring)
-	first, last uint64       // the indexes that are held; last 0: none
+	mu          sync.RWMutex // guards the fields below; never held during I/O
+	ring        []*raft.Log  // the entry with index i is at i % len(ring)
+	first, last uint64       // range of cached indexes; last is 0 if the cache is empty
 	bytes       int
 }
 
@@ -29,13 +31,13 @@ func newLogCache(below raft.LogStore) *logCache {
 	return &logCache{LogStore: below, ring: make([]*raft.Log, logCacheEntries)}
 }
 
-// IsMonotonic implements raft.MonotonicLogStore for what is below.
+// IsMonotonic implements raft.MonotonicLogStore by asking the wrapped store.
 func (c *logCache) IsMonotonic() bool {
 	m, ok := c.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
 }
 
-// GetLog implements raft.LogStore. What it gives shares its bytes with the cache.
+// GetLog implements raft.LogStore. The returned entry shares its bytes with the cache.
 func (c *logCache) GetLog(index uint64, out *raft.Log) error {
 	c.mu.RLock()
 	var held *raft.Log
@@ -53,8 +55,9 @@ func (c *logCache) GetLog(index uint64, out *raft.Log) error {
 // StoreLog implements raft.LogStore.
 func (c *logCache) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore. What it stores is held as it is, and must not be changed any more, as raft has it. After an
-// error nothing at these indexes is held, since it may have been stored or not.
+// StoreLogs implements raft.LogStore. The cache keeps the entries without copying them, so the
+// caller must not modify them afterwards; raft never does. After an error the cache holds no
+// entries at these indexes, because the write may or may not have succeeded.
 func (c *logCache) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -66,7 +69,8 @@ func (c *logCache) StoreLogs(logs []*raft.Log) error {
 	if err != nil {
 		return err
 	}
-	if c.last > 0 && c.last+1 != logs[0].Index { // a gap: the log below is empty but for these
+	// After a gap in the indexes, the wrapped log holds only the new entries.
+	if c.last > 0 && c.last+1 != logs[0].Index {
 		c.drop(0, ^uint64(0))
 	}
 	for _, l := range logs {
@@ -94,7 +98,8 @@ func (c *logCache) DeleteRange(low, high uint64) error {
 	return c.LogStore.DeleteRange(low, high)
 }
 
-// drop lets go of the entries from low to high, and of more where they lie in the middle. mu is held.
+// drop evicts the entries from low to high. If that range lies in the middle of the cache, drop
+// also evicts all later entries. The caller must hold mu.
 func (c *logCache) drop(low, high uint64) {
 	for c.last > 0 && low <= c.first && high >= c.first {
 		c.dropFirst()
@@ -109,7 +114,7 @@ func (c *logCache) drop(low, high uint64) {
 	}
 }
 
-// dropFirst lets go of the oldest. There is one. mu is held.
+// dropFirst evicts the oldest entry. The cache must not be empty, and the caller must hold mu.
 func (c *logCache) dropFirst() {
 	i := c.first % uint64(len(c.ring))
 	c.bytes -= size(c.ring[i])

@@ -11,7 +11,7 @@ import (
 	"warden/store"
 )
 
-// failing is a log that fails now and then, having stored or not.
+// failing is a log whose writes can be made to fail, either before or after the entries are stored.
 type failing struct {
 	*raft.InmemStore
 	fail, applied bool
@@ -35,7 +35,8 @@ func (f *failing) GetLog(i uint64, l *raft.Log) error {
 	return f.InmemStore.GetLog(i, l)
 }
 
-// TestTheCacheShowsTheLog: whatever raft does with it, what comes out of the cache is what is in the log below.
+// TestTheCacheShowsTheLog checks that the cache returns the same entries as the wrapped log after
+// any sequence of raft's operations.
 func TestTheCacheShowsTheLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		below := &failing{InmemStore: raft.NewInmemStore()}
@@ -56,7 +57,7 @@ func TestTheCacheShowsTheLog(t *testing.T) {
 					t.Fatal(err)
 				}
 				next += uint64(n)
-			case 2: // another leader's entries replace ours
+			case 2: // a new leader's entries replace the end of the log
 				back := min(next-1, uint64(rapid.IntRange(1, 50).Draw(t, "back")))
 				if back == 0 {
 					continue
@@ -78,12 +79,12 @@ func TestTheCacheShowsTheLog(t *testing.T) {
 					t.Fatal("no error")
 				}
 				below.fail = false
-				if below.applied { // raft stores over it
+				if below.applied { // raft would overwrite the entry
 					if err := below.DeleteRange(next, next+1); err != nil {
 						t.Fatal(err)
 					}
 				}
-			case 5: // a snapshot that a leader sent
+			case 5: // the leader sent a snapshot
 				first, _ := below.FirstIndex()
 				if err := c.DeleteRange(first, next); err != nil {
 					t.Fatal(err)
@@ -102,7 +103,8 @@ func TestTheCacheShowsTheLog(t *testing.T) {
 	})
 }
 
-// TestTheCacheIsBounded: in entries and in bytes, and serves what it holds itself.
+// TestTheCacheIsBounded checks the cache's limits on entries and bytes, and that cached entries are
+// served without reading the wrapped log.
 func TestTheCacheIsBounded(t *testing.T) {
 	for _, c := range []struct{ size, held int }{{10, 4096}, {1 << 20, 16}, {17 << 20, 1}} {
 		below := &failing{InmemStore: raft.NewInmemStore()}

@@ -7,6 +7,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// A store that is killed, which is Close with a context that is over, does not wait for raft's answers, and raft forgets some.
+	// Tests simulate a kill by calling Close with a cancelled context. Close then does not wait for
+	// raft's answers, and raft never answers some requests, so their goroutines remain.
 	leaktest.Main(m, "warden/store.(*Store).ask.func1")
 }

@@ -15,7 +15,8 @@ type Member struct {
 	Voter bool
 }
 
-// Configuration returns the members of raft's newest configuration, in its order, also while it is not committed.
+// Configuration returns the members of raft's newest configuration in raft's order, even if that
+// configuration is not yet committed.
 func (s *Store) Configuration() ([]Member, error) {
 	f := s.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
@@ -38,32 +39,37 @@ func voters(members []Member) int {
 	return n
 }
 
-// AddNonvoter makes the node follow the log without a vote. Leader only; done already: nothing happens. A voter stays one.
+// AddNonvoter makes the node follow the log without a vote. It works only on the leader. If the
+// node is already a member, nothing changes, and a voter keeps its vote.
 func (s *Store) AddNonvoter(ctx context.Context, id string) error {
 	return s.do(ctx, "adding manager "+id+" without a vote", func() raft.Future {
 		return s.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), 0, left(ctx))
 	})
 }
 
-// AddVoter gives the node a vote. Leader only. Add it as a non-voter first and wait until it follows.
+// AddVoter gives the node a vote. It works only on the leader. Call AddNonvoter first and wait
+// until the node has caught up.
 func (s *Store) AddVoter(ctx context.Context, id string) error {
 	return s.do(ctx, "giving manager "+id+" a vote", func() raft.Future {
 		return s.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, left(ctx))
 	})
 }
 
-// RemoveServer takes the node out of raft's configuration. Leader only; the leader may remove itself, and steps down then.
+// RemoveServer takes the node out of raft's configuration. It works only on the leader. A leader
+// that removes itself steps down.
 func (s *Store) RemoveServer(ctx context.Context, id string) error {
 	return s.do(ctx, "removing manager "+id+" from raft", func() raft.Future { return s.raft.RemoveServer(raft.ServerID(id), 0, left(ctx)) })
 }
 
-// TransferLeadership hands leadership to the most caught-up other voter, and returns when this manager does not lead any
-// more. Errors: CodeNotLeader; CodeUnavailable where no voter takes over, and this manager leads on.
+// TransferLeadership hands leadership to the other voter with the most complete log, and returns
+// once this manager has stopped leading. It returns CodeNotLeader on a follower. It returns
+// CodeUnavailable if no voter takes over, in which case this manager remains the leader.
 func (s *Store) TransferLeadership(ctx context.Context) error {
 	return s.transfer(ctx, func() raft.Future { return s.raft.LeadershipTransfer() })
 }
 
-// TransferLeadershipTo hands leadership to that voter, as TransferLeadership.
+// TransferLeadershipTo is like TransferLeadership, but hands leadership to the voter with the given
+// ID.
 func (s *Store) TransferLeadershipTo(ctx context.Context, id string) error {
 	return s.transfer(ctx, func() raft.Future {
 		return s.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id))
@@ -72,13 +78,16 @@ func (s *Store) TransferLeadershipTo(ctx context.Context, id string) error {
 
 func (s *Store) transfer(ctx context.Context, f func() raft.Future) error {
 	err := s.do(ctx, "handing leadership over", f)
-	if warden.CodeOf(err) == warden.CodeInternal { // raft has no names for its reasons here
+	// raft has no error values for a failed transfer, so such failures arrive as CodeInternal.
+	if warden.CodeOf(err) == warden.CodeInternal {
 		return warden.Recode(warden.CodeUnavailable, "", err)
 	}
 	return err
 }
 
-// left returns how long raft may keep a question that it has not taken up, 0 for as long as it likes: what ctx gave up is not asked later.
+// left returns the time until the deadline of ctx, or 0 (no limit) if there is no deadline. raft
+// uses it as the timeout for queueing a request, so that raft does not start a request after the
+// caller has given up.
 func left(ctx context.Context) time.Duration {
 	end, ok := ctx.Deadline()
 	if !ok {

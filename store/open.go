@@ -13,21 +13,26 @@ import (
 	"warden/store/sealedlog"
 )
 
-// Bounds of raft.
+// Limits and timeouts for raft.
 const (
 	heartbeatDefault = 500 * time.Millisecond
 	snapshotsKept    = 2
-	appendEntriesMax = 128                  // entries of one append, and of one write to the log, each at most warden.CommandBytes
-	beatMax          = heartbeatDefault / 5 // until a proof of leadership is looked for again; regular heartbeats are no rarer
+	// appendEntriesMax is the most entries in one append, and in one write to the log. Each entry
+	// has at most warden.CommandBytes.
+	appendEntriesMax = 128
+	// beatMax is how long VerifyLeader waits before it checks again for a proof of leadership.
+	// Regular heartbeats are sent at least this often.
+	beatMax          = heartbeatDefault / 5
 	bootstrapTimeout = 15 * time.Second
 	handOverTimeout  = 2 * time.Second
-	lastSnapshotMin  = 1024 // entries since the last snapshot, for one to be taken before stopping
+	lastSnapshotMin  = 1024 // Close takes a snapshot if this many entries are new
 	lastSnapshotMax  = 2 * time.Second
-	answersMax       = 2 * time.Second // for what raft was asked before it is stopped
+	answersMax       = 2 * time.Second // how long Close waits for raft to answer pending requests
 )
 
-// Open starts raft on what is on disk. With nothing there this is a joiner, which waits until a leader adds it. Errors: those
-// of the stores; CodeInternal.
+// Open starts raft from the state on disk. If there is no state, the manager waits until a leader
+// adds it to the cluster. Open returns the errors of opening the log and the snapshots, or
+// CodeInternal.
 func Open(cfg Config) (*Store, error) {
 	stores, err := openStores(cfg)
 	if err != nil {
@@ -36,8 +41,9 @@ func Open(cfg Config) (*Store, error) {
 	return start(cfg, stores)
 }
 
-// Bootstrap makes a new cluster of this one manager, and commits first as its first command. Errors: CodeInitialized where
-// there is a state already; those of Open and Propose. On an error the directory may hold a part of it: remove it.
+// Bootstrap creates a new cluster with this manager as its only member, and commits the command
+// first. It returns CodeInitialized if a state already exists, or an error of Open or Propose.
+// After a failure the directory may hold a partial state, which the caller should remove.
 func Bootstrap(cfg Config, first *api.Command) (*Store, error) {
 	const op = "bootstrapping the replicated state"
 	stores, err := openStores(cfg)
@@ -53,7 +59,7 @@ func Bootstrap(cfg Config, first *api.Command) (*Store, error) {
 		return fail(err)
 	}
 	if exists {
-		return fail(warden.Errorf(warden.CodeInitialized, "creating the state", "there is one already"))
+		return fail(warden.Errorf(warden.CodeInitialized, "creating the state", "a state already exists"))
 	}
 	servers := []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(cfg.NodeID), Address: raft.ServerAddress(cfg.NodeID)}}
 	if err := raft.BootstrapCluster(raftConfig(cfg), stores.Logs, stores.Stable, stores.Snapshots, cfg.Transport,
@@ -77,7 +83,7 @@ func Bootstrap(cfg Config, first *api.Command) (*Store, error) {
 	return s, nil
 }
 
-// start starts raft and the goroutines of the store; it owns the stores from here on.
+// start starts raft and the goroutines of the store. It takes ownership of stores.
 func start(cfg Config, stores *Stores) (*Store, error) {
 	cfg.Logger = orDiscard(cfg.Logger)
 	s := &Store{cfg: cfg, logger: cfg.Logger, machine: newMachine(stores.Require, cfg.Logger), done: make(chan struct{}), stopped: make(chan struct{}), nudge: make(chan struct{}, 1), witness: newWitness(cfg.Transport), beats: make(chan struct{}, 1)}
@@ -107,13 +113,14 @@ func raftConfig(cfg Config) *raft.Config {
 		c.HeartbeatTimeout = cfg.Heartbeat
 	}
 	c.ElectionTimeout = c.HeartbeatTimeout
-	// The lease is raft's own hint to step down, not what makes reads safe (VerifyLeader does). At half of it, a leader on a machine that
-	// was busy for 250 ms stepped down though its followers had not missed it yet.
+	// The lease only tells raft when a leader should step down. Reads rely on VerifyLeader instead.
+	// With a lease of half the timeout, a leader that is stalled for 250 ms would step down before
+	// its followers missed it.
 	c.LeaderLeaseTimeout = c.HeartbeatTimeout
 	c.CommitTimeout = min(c.CommitTimeout, c.HeartbeatTimeout/2)
 	c.MaxAppendEntries = appendEntriesMax
 	c.ShutdownOnRemove = false
-	c.RestoreCommittedLogs = false // after a restart it would lose the configuration
+	c.RestoreCommittedLogs = false // if true, raft loses its configuration after a restart
 	c.NoSnapshotRestoreOnStart = false
 	c.PreVoteDisabled = false
 	c.NoLegacyTelemetry = true
@@ -137,7 +144,7 @@ func orDiscard(l *slog.Logger) *slog.Logger {
 	return l
 }
 
-// openStores opens the sealed files, or takes what the configuration gives.
+// openStores opens the sealed files in cfg.Dir, or returns cfg.Stores if that is set.
 func openStores(cfg Config) (*Stores, error) {
 	if cfg.Stores != nil {
 		return cfg.Stores, nil
@@ -145,7 +152,8 @@ func openStores(cfg Config) (*Stores, error) {
 	logger := orDiscard(cfg.Logger)
 	var snapshots *sealedlog.Snapshots
 	var failed error
-	var both sync.WaitGroup // each reads its files to their end
+	// The log and the snapshots are opened in parallel, because opening reads all of their files.
+	var both sync.WaitGroup
 	both.Go(func() {
 		snapshots, failed = sealedlog.OpenSnapshots(cfg.Dir, cfg.ClusterID, cfg.NodeID, cfg.Sealer, snapshotsKept, logger)
 	})
@@ -190,9 +198,11 @@ func (s *Stores) close() error {
 	return s.Close()
 }
 
-// Close hands leadership over where this manager leads others, takes a snapshot where much came since the last, so that the next start
-// has little to apply again, and waits for the answers to what is under way; then it stops raft and closes the stores. ctx bounds the first
-// three only, each also 2 s. It may be called more than once.
+// Close shuts the store down. First it hands leadership over if this manager leads other voters.
+// Next it takes a snapshot if many entries are new, so that the next start has little to replay.
+// Then it waits for raft to answer pending requests. Each of these three steps ends after 2 s or
+// when ctx ends. Finally Close stops raft and closes the stores, regardless of ctx. It may be
+// called more than once.
 func (s *Store) Close(ctx context.Context) error {
 	var err error
 	s.closing.Do(func() {
@@ -205,7 +215,8 @@ func (s *Store) Close(ctx context.Context) error {
 		}
 		s.lastSnapshotBeforeStop(ctx)
 		close(s.done)
-		s.resealing.Lock() // a resealing ends at s.done, and none begins after it
+		// Closing s.done cancels a running Reseal and prevents a new one.
+		s.resealing.Lock()
 		defer s.resealing.Unlock()
 		s.lastAnswers(ctx)
 		serr := s.raft.Shutdown().Error()
@@ -220,7 +231,7 @@ func (s *Store) Close(ctx context.Context) error {
 	return err
 }
 
-// lastAnswers waits until raft was asked nothing more that it has not answered.
+// lastAnswers waits until raft has answered all pending requests, but no longer than answersMax.
 func (s *Store) lastAnswers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, answersMax)
 	defer cancel()
@@ -235,7 +246,8 @@ func (s *Store) lastAnswers(ctx context.Context) {
 	}
 }
 
-// lastSnapshotBeforeStop takes a snapshot if it is worth it.
+// lastSnapshotBeforeStop takes a snapshot if at least lastSnapshotMin entries were applied since
+// the last snapshot.
 func (s *Store) lastSnapshotBeforeStop(ctx context.Context) {
 	snapshot, _ := s.lastSnapshot()
 	if ctx.Err() != nil || s.raft.AppliedIndex() < snapshot+lastSnapshotMin {

@@ -9,10 +9,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogger passes raft's log to slog: what raft calls informative is debugging to us, and what it calls an error heals
-// itself, so it is a warning. The first election after a start is no trouble: each cluster of one manager begins with it.
+// raftLogger forwards raft's log messages to slog. Messages below raft's warning level become debug
+// messages. Errors become warnings, because raft recovers from them on its own. The warning about
+// the first election after a start becomes a debug message, because every cluster of one manager
+// starts with that election.
 type raftLogger struct {
-	hclog.Logger // answers the rest by doing nothing
+	hclog.Logger // a null logger, which implements the remaining methods
 	to           *slog.Logger
 }
 
@@ -37,7 +39,8 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	l.to.Log(context.Background(), to, "heard from raft", attrs...)
 }
 
-// isFirstElection reports whether raft says that it has heard from no leader since its start, and starts an election.
+// isFirstElection reports whether the message announces an election by a manager that has heard
+// from no leader since it started.
 func isFirstElection(msg string, args []any) bool {
 	i := slices.Index(args, any("last-leader-id"))
 	return msg == "heartbeat timeout reached, starting election" && i >= 0 && i+1 < len(args) && fmt.Sprint(args[i+1]) == ""

@@ -11,18 +11,25 @@ import (
 	"warden/api"
 )
 
-// Found is what a recovery found on the disk.
+// Found describes the end of the log that Recover found on disk.
 type Found struct {
-	Index uint64    // of the last entry, committed or not
-	Time  time.Time // of the last command
+	Index uint64    // index of the last entry, committed or not
+	Time  time.Time // time of the last command
 }
 
-// Recover makes the state on the disk that of a cluster of this manager alone. Nothing may run on it. change is given the state with all
-// entries applied, also those that nobody knows to be committed, and returns the operations that make the records agree; with an error
-// of its own nothing was changed. The new state counts once its snapshot has its name: killed before that, the old one is there
-// whole; killed after it, the rest of the log is dropped by the next start.
+// Recover rewrites the state on disk so that this manager is the only member of the cluster. No
+// Store may have the files open.
 //
-// Errors: CodeUninitialized where there is no state, those of Open and of change, and what the rules refuse.
+// Recover applies all entries of the log, including those that are not known to be committed, and
+// passes the resulting view to change. change returns the operations that adjust the records to the
+// new membership. If change returns an error, nothing is modified.
+//
+// The new state takes effect when its snapshot file gets its final name. If the process is killed
+// before that, the old state is intact. If it is killed afterwards, the next start drops the rest
+// of the log.
+//
+// Recover returns CodeUninitialized if there is no state, an error of Open or change, or the rules'
+// refusal of the operations.
 func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (found Found, err error) {
 	const op = "recovering the replicated state"
 	stores, err := openStores(cfg)
@@ -42,7 +49,8 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 	if err != nil {
 		return found, err
 	}
-	// The change is an entry of its own behind the last: nobody else ever reads this log again, since who could is no member any more.
+	// The change takes the index after the last entry. This cannot conflict with the logs of the
+	// other managers, because they stop being members.
 	index := found.Index + 1
 	data, err := proto.Marshal(&api.Command{
 		Actor: &api.Actor{Kind: "system", Name: "recovery"}, RequestId: warden.NewID(), TimeNs: time.Now().UnixNano(), Operations: ops,
@@ -65,14 +73,14 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 	return found, warden.Wrap(op, emptyLog(stores.Logs))
 }
 
-// replay returns the state with every entry of the log applied, and the term of the last.
+// replay returns the state with every entry of the log applied, and the term of the last entry.
 func replay(stores *Stores) (state *State, term uint64, found Found, err error) {
 	exists, err := raft.HasExistingState(stores.Logs, stores.Stable, stores.Snapshots)
 	if err != nil {
 		return nil, 0, found, err
 	}
 	if !exists {
-		return nil, 0, found, warden.Errorf(warden.CodeUninitialized, "reading the log", "it does not exist")
+		return nil, 0, found, warden.Errorf(warden.CodeUninitialized, "reading the log", "the log does not exist")
 	}
 	state = NewState()
 	snapshots, err := stores.Snapshots.List()

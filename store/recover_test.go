@@ -16,8 +16,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestRecover: a manager whose only peer is gone leads alone after it, with all that it had; also where it was killed before
-// the log was emptied.
+// TestRecover checks that a manager whose only peer is gone leads alone after Recover and keeps all
+// its data. This must also hold if Recover is killed before it empties the log.
 func TestRecover(t *testing.T) {
 	for name, killed := range map[string]bool{"whole": false, "killed before the log is emptied": true} {
 		t.Run(name, func(t *testing.T) {
@@ -35,11 +35,16 @@ func TestRecover(t *testing.T) {
 			s := open(func(cfg store.Config) (*store.Store, error) {
 				return store.Bootstrap(cfg, storetest.Command(store.Put(storetest.Zone("before"), 0)))
 			})
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			if err := s.AddVoter(ctx, warden.NewID()); err != nil { // it is not there: from here on nothing is committed
+			// The new voter does not exist, so nothing can be committed afterwards. The leader may
+			// lose its lease before it answers, and AddVoter then returns CodeTimeout.
+			if err := s.AddVoter(t.Context(), warden.NewID()); err != nil && warden.CodeOf(err) != warden.CodeTimeout {
 				t.Fatal(err)
 			}
+			if members, err := s.Configuration(); err != nil || len(members) != 2 || !members[1].Voter {
+				t.Fatalf("Configuration() = %v, %v, want two voters", members, err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
 			s.Close(ctx)
 
 			if _, err := store.Recover(cfg, func(v *store.View, _ store.Found) ([]*api.Operation, error) {
@@ -74,7 +79,7 @@ func TestRecover(t *testing.T) {
 			if s.View().Zone("recovered") == nil {
 				t.Error("the change is not there before the manager leads")
 			}
-			wait, done := context.WithTimeout(t.Context(), 20*time.Second)
+			wait, done := context.WithTimeout(t.Context(), time.Minute)
 			defer done()
 			if err := s.WaitLeader(wait); err != nil {
 				t.Fatal(err)
@@ -95,7 +100,7 @@ func TestRecover(t *testing.T) {
 	}
 }
 
-// unemptied is a log whose process is killed when it is about to be emptied.
+// unemptied is a log that simulates a kill just before the log is emptied.
 type unemptied struct{ *sealedlog.Log }
 
 func (unemptied) DeleteRange(uint64, uint64) error { return errors.New("killed") }

@@ -14,15 +14,16 @@ import (
 	"warden/store/storetest"
 )
 
-// slow is the transport of a leader whose calls with entries take until released, as with servers that do not answer, and end then
-// with their connection, or well where they are pipelined.
+// slow is a leader's transport that blocks calls with entries until the test releases them, as an
+// unresponsive server would. A released call then fails as if its connection broke, unless it is
+// pipelined, in which case it succeeds.
 type slow struct {
 	*raft.InmemTransport
 	pipelines bool
 
 	mu   sync.Mutex
-	held chan struct{}            // where not nil, calls with entries wait for its end
-	sent map[raft.ServerID]uint64 // the newest entry that each was sent
+	held chan struct{}            // if not nil, calls with entries block until it is closed
+	sent map[raft.ServerID]uint64 // the newest index that was sent to each server
 }
 
 func (s *slow) pass(id raft.ServerID, req *raft.AppendEntriesRequest, call func() error) error {
@@ -35,7 +36,8 @@ func (s *slow) pass(id raft.ServerID, req *raft.AppendEntriesRequest, call func(
 	if held != nil && len(req.Entries) > 0 {
 		<-held
 		if !s.pipelines {
-			return io.ErrUnexpectedEOF // else raft sees at once that it is to stop
+			// After a successful call, raft would notice the stop signal at once.
+			return io.ErrUnexpectedEOF
 		}
 	}
 	return call()
@@ -64,8 +66,9 @@ func (p slowPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.A
 	return f, err
 }
 
-// TestRemovedGetsNoEntry: a manager that is in a call while it is removed, for as long as it likes, is sent nothing that was committed
-// after its removal. raft alone would send it in every second case.
+// TestRemovedGetsNoEntry checks that a removed manager receives no entry that was committed after
+// its removal, however long it delays a call that was in flight. Without witness, raft sends such
+// entries in half of the cases.
 func TestRemovedGetsNoEntry(t *testing.T) {
 	for name, pipelines := range map[string]bool{"calls": false, "pipelines": true} {
 		t.Run(name, func(t *testing.T) {
@@ -91,14 +94,14 @@ func TestRemovedGetsNoEntry(t *testing.T) {
 					c.must(c.up[id].WaitApplied(t.Context(), s.CommitIndex()))
 					removed = append(removed, id)
 				}
-				time.Sleep(time.Second) // all follow
+				time.Sleep(time.Second) // lets all followers catch up
 
 				held := make(chan struct{})
 				tr.mu.Lock()
 				tr.held = held
 				tr.mu.Unlock()
 				storetest.Propose(t, s, store.Put(storetest.Zone("before"), 0))
-				synctest.Wait() // all are in a call
+				synctest.Wait() // every follower's call is blocked
 				for _, id := range removed {
 					c.must(s.RemoveServer(t.Context(), id))
 				}

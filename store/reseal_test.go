@@ -14,12 +14,13 @@ import (
 	"warden/store"
 )
 
-// TestResealingManagersUnderLoad: keys rotate on all managers while commands are committed and snapshots taken; nothing is lost, and
-// afterwards the old keys open nothing and are nowhere on disk.
+// TestResealingManagersUnderLoad rotates the keys of all managers while commands are committed and
+// snapshots are taken. No data may be lost, and afterwards nothing on disk may be sealed with an
+// old key.
 func TestResealingManagersUnderLoad(t *testing.T) {
 	p := newPeers(t, 3)
 	p.bootstrap(func(c *store.Config) { c.SnapshotThreshold, c.TrailingLogs = 50, 60 })
-	node := p.all[0].id // has a record
+	node := p.all[0].id // a node that has a record
 	at, err := p.propose(describe(node, "first"))
 	p.must(err)
 	for _, m := range p.all {
@@ -45,7 +46,8 @@ func TestResealingManagersUnderLoad(t *testing.T) {
 	for range 3 {
 		for _, m := range p.all {
 			err := m.store.Snapshot()
-			for ; api.Transient(err); err = m.store.Snapshot() { // it hands leadership over
+			// retry while leadership is being handed over
+			for ; api.Transient(err); err = m.store.Snapshot() {
 				<-time.After(5 * time.Millisecond)
 			}
 			p.must(err)
@@ -63,7 +65,8 @@ func TestResealingManagersUnderLoad(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 			}
-			_ = filepath.WalkDir(m.dir, func(path string, _ fs.DirEntry, _ error) error { // raft removes snapshots meanwhile
+			// ignores errors, because raft removes snapshots meanwhile
+			_ = filepath.WalkDir(m.dir, func(path string, _ fs.DirEntry, _ error) error {
 				if b, rerr := os.ReadFile(path); rerr == nil && bytes.Contains(b, sealed[:5]) {
 					t.Errorf("%s holds what the old key sealed", path)
 				}
@@ -74,9 +77,10 @@ func TestResealingManagersUnderLoad(t *testing.T) {
 	}
 	close(stop)
 	wg.Wait()
-	last, err := p.propose(describe(node, "last"))
+	_, err = p.propose(describe(node, "last"))
 	p.must(err)
-	index := last.GetIndex()
+	// After an election the log may hold the command twice, and the result names the first entry.
+	index := p.leader().store.View().Index()
 	for _, m := range p.all {
 		p.must(m.store.WaitApplied(t.Context(), index))
 	}

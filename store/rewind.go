@@ -2,13 +2,16 @@ package store
 
 import "warden/store/sealedlog"
 
-// rewindable is the log of a manager that may fail to store entries. raft v1.8 deletes those that another leader's entries replace, and
-// stores these then; where that failed, on a full disk, it took the deleted ones for there ever after, and followed nobody until it was
-// started again (raft.go, appendEntries: "leaving r.getLastLog() in the wrong state"). So the end of the log is not deleted, but replaced by
-// what is stored next, in one write: either both are done or neither.
+// rewindable wraps the log to work around a fault in raft v1.8. When a new leader's entries
+// conflict with the end of the log, raft first deletes the conflicting entries and then stores the
+// new ones. If storing fails, for example on a full disk, raft believes that the deleted entries
+// still exist and follows no leader until it is restarted (raft.go, appendEntries: "leaving
+// r.getLastLog() in the wrong state"). rewindable therefore skips the deletion. The next StoreLogs
+// replaces the end of the log in one atomic write.
 type rewindable struct{ *sealedlog.Log }
 
-// DeleteRange implements raft.LogStore: it deletes at the beginning of the log, or all of it. At the end StoreLogs does.
+// DeleteRange implements raft.LogStore. It deletes the beginning of the log or the whole log. It
+// ignores a request to delete only the end, because the next StoreLogs overwrites those entries.
 func (l rewindable) DeleteRange(low, high uint64) error {
 	first, err := l.FirstIndex()
 	if err != nil {

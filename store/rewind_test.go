@@ -13,7 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// full is the sealer of a manager whose disk has no room for entries at times; smaller writes find some.
+// full is a Sealer that can simulate a full disk. It then refuses log entries but still allows
+// smaller writes.
 type full struct {
 	*storetest.Keyring
 	is      atomic.Bool
@@ -28,8 +29,9 @@ func (f *full) Seal(plaintext, aad []byte) ([]byte, error) {
 	return f.Keyring.Seal(plaintext, aad)
 }
 
-// TestDiskFullWhereTheLogIsRewound: a leader that was cut off comes back with an entry that nobody else has, and has no room for those
-// that replace it. With room it follows again.
+// TestDiskFullWhereTheLogIsRewound reconnects an isolated leader that has an entry which no other
+// manager has. Its disk has no room for the entries that replace this entry. Once there is room
+// again, the manager must follow the new leader.
 func TestDiskFullWhereTheLogIsRewound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := map[string]*full{}

@@ -1,15 +1,14 @@
-// Package store holds the replicated state: commands go in through raft, are applied by deterministic rules, and come out as
-// immutable views and bounded watches.
+// Package store replicates the state of a cluster among its managers. Commands go in through raft,
+// package store/state applies them, and readers get immutable views and bounded watches.
 //
-// It decides nothing about who may ask for a change (policy, control) and nothing about what should run (orchestrator,
-// scheduler): it refuses commands that break the rules of the records, whoever proposed them, since the leader that proposes is
-// trusted no more than it must be. The secret values and keys in its records are sealed by others before they get here, and all of
-// its disk is sealed by store/sealedlog.
+// The package does not decide who may ask for a change (packages policy and control) or what should
+// run (packages orchestrator and scheduler). The rules in store/state refuse an invalid command
+// whoever proposed it. Package store/sealedlog encrypts everything that the store writes to disk.
 //
-// Invariants: applying depends on the command and the state alone (no clock, no randomness, no order of a map); a command
-// applies as a whole or not at all; any committed bytes give a result and never a panic; a request ID is applied once.
-// It trusts the transport to know its peers and the sealer to know its place. Reference: Ongaro, "Consensus: Bridging Theory and
-// Practice" (2014); hashicorp/raft v1.8.
+// The store trusts its Transport to authenticate the other managers, and its Sealer to bind sealed
+// data to the place where the data is stored.
+//
+// References: Ongaro, "Consensus: Bridging Theory and Practice" (2014), and hashicorp/raft v1.8.
 package store
 
 import (
@@ -27,14 +26,17 @@ import (
 	"warden"
 	"warden/api"
 	"warden/store/sealedlog"
+	"warden/store/state"
 )
 
-// Sealer seals what is on disk; *autolock.Keyring is one. Reseal wants a Rotating.
+// Sealer encrypts the data on disk. *autolock.Keyring implements it. Store.Reseal needs a Sealer
+// that is also a Rotating.
 type Sealer = sealedlog.Sealer
 
-// Rotating is a Sealer whose keys rotate. The holder of a keyring is one: to rotate, put the new keyring, which still opens what
-// the old one sealed, in the holder, then call Store.Reseal, and drop the old key when Store.Stale has returned 0. Seal, Open and
-// UnderPrimary each read the present keyring once and may be called at any time.
+// Rotating is a Sealer whose keys can be rotated, such as a value that holds a replaceable keyring.
+// To rotate, first install a new keyring that can still open the data of the old keyring. Then call
+// Store.Reseal, and drop the old key once Store.Stale returns 0. Seal, Open and UnderPrimary each
+// read the current keyring once, so they may be called at any time.
 type Rotating = sealedlog.Rotating
 
 // Stores is where raft keeps its log, its vote and its snapshots.
@@ -42,52 +44,67 @@ type Stores struct {
 	Logs      raft.LogStore
 	Stable    raft.StableStore
 	Snapshots raft.SnapshotStore
-	Close     func() error                // nil: nothing to close
-	Reseal    func(context.Context) error // nil: nothing is sealed
-	Stale     func() (int, error)         // nil as Reseal
-	Require   func(version uint32) error  // has the log refuse builds that do not know this apply version; nil: nothing outlives the process
+	Close     func() error                // nil if there is nothing to close
+	Reseal    func(context.Context) error // nil if nothing is sealed
+	Stale     func() (int, error)         // nil if nothing is sealed
+	// Require marks the log so that a build that does not know the apply version refuses to open
+	// it. Require is nil if the log is only in memory.
+	Require func(version uint32) error
 }
 
-// Config is what a store needs.
+// Config holds the settings of a Store.
 type Config struct {
 	ClusterID, NodeID string
-	Dir               string    // holds the sealed log and snapshots
-	Sealer            Sealer    // of the node
+	Dir               string    // directory of the sealed log and snapshots
+	Sealer            Sealer    // seals with this node's keys
 	Transport         Transport // closed by Close; its address is the node ID
 	Logger            *slog.Logger
-	SnapshotThreshold uint64           // entries after which a snapshot is taken; 0: warden.SnapshotThreshold
-	TrailingLogs      uint64           // entries kept behind a snapshot; 0: warden.SnapshotTrailing
-	Heartbeat         time.Duration    // heartbeat and election timeout, and the leader's lease; 0: 500 ms
-	Now               func() time.Time // nil: time.Now
-	// CommandTime returns the time of the next command, instead of Now, or refuses it. It may wait for ctx. nil: Now
+	// SnapshotThreshold is the number of new entries that triggers a snapshot. 0 means
+	// warden.SnapshotThreshold.
+	SnapshotThreshold uint64
+	// TrailingLogs is the number of entries that stay in the log after a snapshot. 0 means
+	// warden.SnapshotTrailing.
+	TrailingLogs uint64
+	// Heartbeat is the heartbeat timeout, the election timeout and the leader's lease. The default
+	// is 500 ms.
+	Heartbeat time.Duration
+	Now       func() time.Time // nil means time.Now
+	// CommandTime returns the time for the next command, or an error that refuses the command. It
+	// may block until ctx ends. If CommandTime is nil, the store uses Now.
 	CommandTime func(ctx context.Context) (time.Time, error)
-	Stores      *Stores // nil: sealed files in Dir. Tests keep them in memory.
+	// Stores replaces the sealed files in Dir if it is not nil. Tests use it to keep everything in
+	// memory.
+	Stores *Stores
 }
 
-// Store is one manager's replica. Safe for concurrent use.
+// Store is one manager's replica of the state. It is safe for concurrent use.
 type Store struct {
 	cfg     Config
 	logger  *slog.Logger
 	raft    *raft.Raft
 	machine *machine
 	stores  *Stores
-	witness *witness      // carries raft's calls
-	beats   chan struct{} // asks for heartbeats
+	witness *witness      // wraps the transport and observes raft's calls
+	beats   chan struct{} // asks beatLoop to send heartbeats
 	done    chan struct{} // closed by Close; ends the goroutines
-	stopped chan struct{} // closed by Close once raft has stopped: it answers nothing any more
+	stopped chan struct{} // closed by Close once raft has stopped and answers no more requests
 	wg      sync.WaitGroup
 	closing sync.Once
 
 	resealing sync.Mutex // held across Reseal; Close waits for it
 
-	ledTerm  atomic.Uint64         // in which this manager, leading, has applied all that was committed before
-	proved   atomic.Pointer[proof] // by a recent command
+	// ledTerm is the last term in which this manager, as the leader, applied all entries that were
+	// committed before.
+	ledTerm  atomic.Uint64
+	proved   atomic.Pointer[proof] // the latest commit that proved leadership
 	inFlight atomic.Int64          // proposals that wait for their commit
-	asked    atomic.Int64          // what raft was asked and has not answered, also where nobody waits for it any more
-	nudge    chan struct{}         // holds one token while followers wait to learn of a commit
+	// asked counts the requests that raft has not answered, including those whose caller has given
+	// up.
+	asked atomic.Int64
+	nudge chan struct{} // holds one token while followers wait to learn of a commit
 
 	appliedMu sync.Mutex // guards applied; held across reads of the log cache
-	applied   uint64     // all up to here is in the view
+	applied   uint64     // all entries up to this index are in the view
 
 	leaderMu   sync.Mutex // guards leaderSubs
 	leaderSubs []chan struct{}
@@ -99,17 +116,23 @@ type Store struct {
 // applyQueueTimeout bounds how long a proposal waits to get into raft's queue.
 const applyQueueTimeout = 5 * time.Second
 
-// View returns the newest state applied here. It takes no lock. On a follower it may be behind the leader's.
+// View returns the newest state that this manager has applied. It takes no lock. A follower's view
+// may lag behind the leader's.
 func (s *Store) View() *View { return s.machine.view.Load() }
 
-// Watch collects changes of the kinds (none: all) from now on: what View shows after Watch returned, and what the watcher tells
-// later, together miss nothing. Close it.
+// Watch returns a Watcher that collects changes to records of the given kinds, or of all kinds if
+// none is given. A caller that calls View after Watch and then follows the Watcher misses no
+// change. The caller must close the Watcher.
 func (s *Store) Watch(kinds ...api.Kind) *Watcher { return s.machine.hub.watch(kinds) }
 
-// Propose commits the command and returns what applying it gave. Its time is set here; the command is not changed. Calls are
-// pipelined: no lock is held meanwhile. Where the rules refuse it, the result comes with the error that it says, and nothing was
-// changed. Errors beside those: CodeNotLeader, CodeClock, CodeTooLarge, CodeInvalid, CodeUnavailable (nothing was proposed),
-// CodeTimeout (the outcome is unknown, and the same request ID makes trying again safe); those of Config.CommandTime.
+// Propose commits the command and returns the result of applying it. Propose sets the time on a
+// copy and does not modify cmd. It holds no lock while it waits, so concurrent calls are pipelined.
+// If the rules refuse the command, no record changes, and Propose returns both the result and the
+// error in that result.
+//
+// After CodeNotLeader, CodeClock, CodeTooLarge, CodeInvalid or CodeUnavailable without a result,
+// nothing was proposed. After CodeTimeout the outcome is unknown, and a retry with the same request
+// ID is safe. Propose also returns the errors of Config.CommandTime.
 func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, error) {
 	const op = "proposing a command"
 	if s.closed() {
@@ -118,7 +141,7 @@ func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 	if !s.IsLeader() {
 		return nil, s.notLeader(op)
 	}
-	if err := checkCommand(cmd); err != nil {
+	if err := state.CheckCommand(cmd); err != nil {
 		return nil, err
 	}
 	t, err := s.stamp(ctx, cmd)
@@ -147,11 +170,14 @@ func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 	}
 	s.proved.Store(&proof{term, start})
 	s.counts.commits.Observe(time.Since(start))
-	result, ok := f.Response().(*api.Result)
+	out, ok := f.Response().(outcome)
 	if !ok {
-		return nil, warden.Errorf(warden.CodeInternal, op, "the apply gave no result")
+		return nil, warden.Errorf(warden.CodeInternal, op, "applying the command returned no result")
 	}
-	return result, resultError(result)
+	if out.cause != nil {
+		return out.result, warden.Wrap("", out.cause)
+	}
+	return out.result, resultError(out.result)
 }
 
 func (s *Store) now() time.Time {
@@ -161,15 +187,17 @@ func (s *Store) now() time.Time {
 	return time.Now()
 }
 
-// A write that comes within burstTime of a barrier is part of a burst. That ends when there was no write for burstPause.
+// A write that follows a barrier within burstTime is part of a burst. A burst ends when there has
+// been no write for burstPause.
 const (
 	burstTime  = 10 * time.Millisecond
 	burstPause = 3 * time.Millisecond
 )
 
-// nudgeLoop tells followers of commits at once instead of at raft's next idle append: it commits a barrier after a single write, and after a burst.
-// Within a burst, each write tells of the one before, and would have to wait behind a barrier.
-// Started by Open, ended by Close.
+// nudgeLoop tells followers about a commit at once, so that they need not wait for raft's next idle
+// append. It does so by committing a barrier after a single write or at the end of a burst. A burst
+// needs no barriers in between: each write announces the commit of the previous write, and a
+// barrier would only delay it. Open starts the loop and Close ends it.
 func (s *Store) nudgeLoop() {
 	var last time.Time
 	for {
@@ -188,13 +216,16 @@ func (s *Store) nudgeLoop() {
 				burst = s.inFlight.Load() > 0
 			}
 		}
-		_ = s.ask(context.Background(), func() raft.Future { return s.raft.Barrier(0) }) // whoever waits for the followers sees for himself
+		// The error is ignored because a caller that waits for the followers notices a failure
+		// itself.
+		_ = s.ask(context.Background(), func() raft.Future { return s.raft.Barrier(0) })
 		last = time.Now()
 	}
 }
 
-// AppliedIndex returns the index up to which the log is applied and visible in View. raft's own figure counts what it has
-// handed over and may run ahead of the state; entries that are no commands don't reach the state at all.
+// AppliedIndex returns the index up to which the log is applied and visible in View. The
+// AppliedIndex of raft can be too high, because it counts entries that are still queued for the
+// state. View.Index can be too low, because only commands reach the state.
 func (s *Store) AppliedIndex() uint64 {
 	handed := s.raft.AppliedIndex()
 	seen := s.View().Index()
@@ -205,9 +236,11 @@ func (s *Store) AppliedIndex() uint64 {
 		var l raft.Log
 		err := s.stores.Logs.GetLog(s.applied+1, &l)
 		if err == nil && l.Type == raft.LogCommand {
-			break // on its way
+			break // the command is still queued for the state
 		}
-		if err != nil && !errors.Is(err, raft.ErrLogNotFound) { // not found: compacted, so a snapshot has it, so the state has it
+		// An entry that is not found was compacted into a snapshot, so the state already contains
+		// it.
+		if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 			break
 		}
 		s.applied++
@@ -215,13 +248,15 @@ func (s *Store) AppliedIndex() uint64 {
 	return s.applied
 }
 
-// CommitIndex returns the index up to which the log is known here to be committed.
+// CommitIndex returns the highest index that this manager knows to be committed.
 func (s *Store) CommitIndex() uint64 { return s.raft.CommitIndex() }
 
-// WaitApplied returns once AppliedIndex has reached index. Errors: those of ctx; CodeUnavailable after Close.
+// WaitApplied blocks until AppliedIndex has reached index. It returns the error of ctx if ctx ends
+// first, and CodeUnavailable after Close.
 func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
-	const op = "waiting for the state to follow"
-	tick := time.NewTicker(10 * time.Millisecond) // entries that are no commands are not published
+	const op = "waiting for the log to be applied"
+	// Poll as well, because the hub announces only entries that are commands.
+	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		next := s.machine.hub.next()
@@ -239,10 +274,15 @@ func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 	}
 }
 
-// LoggedNode returns the newest record of a node that the log has, applied or not; nil where it has none, ends with the node's removal, or cannot
-// be read. A replica that has just started has applied nothing behind its snapshot, and must reach the others first. This says where they may be, and
-// which keys they may have. It may never have been committed: it is no record to judge by where there is another. Cost: reads the log from its end to
-// there.
+// LoggedNode returns the newest record of a node in the log, whether or not the entry was applied.
+// It returns nil if the log has no such record, if the node's last entry removes it, or if the log
+// cannot be read.
+//
+// A replica that has just started has applied nothing after its snapshot, and it must reach the
+// other managers before it can apply more. The logged record gives their likely addresses and keys.
+// That record may never have been committed, so prefer the record in the view if there is one.
+//
+// LoggedNode reads the log backwards until it finds the node.
 func (s *Store) LoggedNode(id string) *api.Node {
 	first, err1 := s.stores.Logs.FirstIndex()
 	last, err2 := s.stores.Logs.LastIndex()
@@ -251,7 +291,7 @@ func (s *Store) LoggedNode(id string) *api.Node {
 	}
 	for i := last; i >= max(first, 1); i-- {
 		var l raft.Log
-		if s.stores.Logs.GetLog(i, &l) != nil { // it may have been compacted meanwhile
+		if s.stores.Logs.GetLog(i, &l) != nil { // the entry may have been compacted meanwhile
 			return nil
 		}
 		var cmd api.Command
@@ -270,7 +310,7 @@ func (s *Store) LoggedNode(id string) *api.Node {
 	return nil
 }
 
-// Snapshot takes a snapshot now. With nothing new it does nothing.
+// Snapshot takes a snapshot. It does nothing if no entry is newer than the last snapshot.
 func (s *Store) Snapshot() error {
 	if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return s.raftError("taking a snapshot", err)
@@ -278,14 +318,19 @@ func (s *Store) Snapshot() error {
 	return nil
 }
 
-// Reseal puts all that is on disk, log, stable values and the newest snapshot, under the present primary of Config.Sealer, and
-// removes what was under older keys; beside everything else that the store does. Killed at any point, the next Open finds the old state
-// or the new one, under a keyring that has both keys. It returns nil when a scan has found nothing stale; the older key opens no byte
-// on disk then. With nothing stale it does nothing. Errors: CodeUnsupported if the Sealer is no Rotating; CodeConflict if the
-// primary changed meanwhile (call it again); CodeUnavailable after Close; those of ctx and of the disk: what was done then stays, and
-// calling it again goes on.
+// Reseal encrypts the log, the stable values and the newest snapshot with the current primary key
+// of Config.Sealer, and removes the data that was sealed with older keys. The store keeps working
+// meanwhile. If the process is killed at any point, the next Open finds either the old or the new
+// files, and a keyring with both keys opens them.
+//
+// Reseal returns nil once a scan has found no stale data, which means that the older keys can
+// decrypt nothing on disk. If no data is stale, Reseal changes nothing.
+//
+// It returns CodeUnsupported if the Sealer is not a Rotating, CodeConflict if the primary key
+// changed meanwhile, CodeUnavailable after Close, or an error of ctx or of the disk. Finished work
+// is kept after an error, and another call continues from there.
 func (s *Store) Reseal(ctx context.Context) error {
-	const op = "resealing what is on disk"
+	const op = "resealing the log and the snapshots"
 	s.resealing.Lock()
 	defer s.resealing.Unlock()
 	if s.closed() {
@@ -318,8 +363,10 @@ func (s *Store) Reseal(ctx context.Context) error {
 	return warden.Wrap(op, err)
 }
 
-// Stale counts what is on disk under another key than the present primary of Config.Sealer: log entries, stable values and snapshots.
-// 0 means that older keys open no byte on disk. Cost: one pass over the log file. Errors: CodeUnsupported as Reseal; those of reading.
+// Stale counts the log entries, stable values and snapshots on disk that are not sealed with the
+// current primary key of Config.Sealer. 0 means that older keys can decrypt nothing on disk. Stale
+// reads the whole log file. It returns CodeUnsupported if the Sealer is not a Rotating, or the
+// error of a failed read.
 func (s *Store) Stale() (int, error) {
 	if s.stores.Stale == nil {
 		return 0, nil
@@ -336,10 +383,13 @@ func (s *Store) closed() bool {
 	}
 }
 
-// ask asks raft something and waits for its answer, for ctx, or until raft has stopped: what is committed then and not applied, raft forgets
-// to answer. The goroutine ends with the answer.
+// ask sends a request to raft and waits until raft answers, ctx ends or raft has stopped. The last
+// case is needed because a stopping raft never answers for an entry that is committed but not yet
+// applied. The goroutine that ask starts ends when raft answers.
 func (s *Store) ask(ctx context.Context, question func() raft.Future) error {
-	s.asked.Add(1) // before the look at done, so that Close sees it, or it sees Close
+	// Count the request before checking for Close. Then either Close sees the request, or the
+	// request sees that the store is closed.
+	s.asked.Add(1)
 	if s.closed() {
 		s.asked.Add(-1)
 		return raft.ErrRaftShutdown
@@ -349,23 +399,26 @@ func (s *Store) ask(ctx context.Context, question func() raft.Future) error {
 		return warden.Errorf(warden.CodeTimeout, "waiting for the managers", "%w; no request was sent", ctx.Err())
 	}
 	answer := make(chan error, 1)
-	go func() { // raft takes some questions only between two writes to the disk
+	// The call needs a goroutine because raft accepts some requests only between two disk writes.
+	go func() {
 		answer <- question().Error()
 		s.asked.Add(-1)
 	}()
 	select {
 	case err := <-answer:
-		if !errors.Is(err, raft.ErrRaftShutdown) { // which raft says of what is committed, too
+		// ErrRaftShutdown leaves the outcome unknown, because raft also returns it for committed
+		// entries.
+		if !errors.Is(err, raft.ErrRaftShutdown) {
 			return err
 		}
 	case <-s.stopped:
 	case <-ctx.Done():
 		return warden.Errorf(warden.CodeTimeout, "waiting for the managers", "%w; the outcome is unknown", ctx.Err())
 	}
-	return warden.Errorf(warden.CodeTimeout, "waiting for the managers", "the store was closed meanwhile; the outcome is unknown")
+	return warden.Errorf(warden.CodeTimeout, "waiting for the managers", "the store was closed during the request; the outcome is unknown")
 }
 
-// raftError gives raft's errors their codes.
+// raftError converts an error of raft into an error with a warden code.
 func (s *Store) raftError(op string, err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):

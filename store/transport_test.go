@@ -17,7 +17,8 @@ import (
 	"warden/store/storetest"
 )
 
-// The transport that managers really use, over pipes in place of authenticated connections.
+// TestManagersOverTheirTransport runs managers over the real transport, with pipes in place of
+// authenticated connections.
 func TestManagersOverTheirTransport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		logger := slog.New(slog.DiscardHandler)
@@ -78,6 +79,8 @@ func TestManagersOverTheirTransport(t *testing.T) {
 		for _, s := range up[1:] {
 			must(s.Close(t.Context()))
 		}
-		time.Sleep(time.Minute) // raft does not wait for its calls to those that are gone
+		// raft's shutdown does not wait for its calls to stopped managers, so let those calls time
+		// out.
+		time.Sleep(time.Minute)
 	})
 }

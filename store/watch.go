@@ -1,8 +1,8 @@
 package store
 
 import (
-	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 
@@ -10,35 +10,32 @@ import (
 	"warden/api"
 )
 
-// Key names one record.
-type Key struct {
-	Kind api.Kind
-	ID   string
-}
-
-// Changes is what happened since the last Next: coalesced, so a key stands for any number of changes of its record, its
-// creation and its removal. Keys are sorted by kind and ID. With Resync all may have changed and Keys is empty. Index is that of
-// the newest change; Store.View is at least as new.
+// Changes lists the records that changed since the last call of Next or Take. Changes are
+// coalesced: one key stands for any number of changes to its record, including creation and
+// removal. Keys are sorted by kind and ID. If Resync is true, any record may have changed and Keys
+// is empty. Index is the raft index of the newest change, and Store.View is at least that new.
 type Changes struct {
 	Resync bool
 	Keys   []Key
 	Index  uint64
 }
 
-// Watcher collects changes from its making on. It holds at most warden.WatchKeysMax keys, then asks for a resync: a slow
-// reader costs a bounded amount of memory and never holds up the apply.
+// Watcher collects the changes that happen after its creation. If more than warden.WatchKeysMax
+// keys are pending, it drops them and reports a resync. A slow reader therefore uses bounded memory
+// and never delays commands.
 type Watcher struct {
 	hub    *hub
-	kinds  map[api.Kind]bool // nil: all
-	signal chan struct{}     // holds one token while something is pending
+	kinds  map[api.Kind]bool // nil means all kinds
+	signal chan struct{}     // holds one token while changes are pending
 	closed chan struct{}
 
-	pending map[Key]struct{} // guarded by hub.mu, as the two below
+	pending map[Key]struct{} // guarded by hub.mu, like resync and index
 	resync  bool
 	index   uint64
 }
 
-// Next waits for changes. One reader at a time. Errors: those of ctx; CodeUnavailable after Close of the watcher or store.
+// Next waits for changes and returns them. Only one goroutine may call it at a time. It returns the
+// error of ctx if ctx ends, and CodeUnavailable after the watcher or the store is closed.
 func (w *Watcher) Next(ctx context.Context) (Changes, error) {
 	for {
 		if c, ok := w.Take(); ok {
@@ -50,8 +47,9 @@ func (w *Watcher) Next(ctx context.Context) (Changes, error) {
 	}
 }
 
-// Wait returns once something has changed since it last returned, and leaves the changes to Take. It is for a reader that is busy in
-// between: changes gather until it is ready for them. Errors: as Next.
+// Wait blocks until a record has changed since Wait last returned, but does not consume the
+// changes. A busy reader can let further changes accumulate and call Take when it is ready. Wait
+// returns the same errors as Next.
 func (w *Watcher) Wait(ctx context.Context) error {
 	select {
 	case <-w.signal:
@@ -70,7 +68,7 @@ func (w *Watcher) Close() {
 	w.hub.remove(w)
 }
 
-// Take returns the changes that have gathered, without waiting; false if there are none.
+// Take returns the pending changes without waiting. The second result is false if there are none.
 func (w *Watcher) Take() (Changes, bool) {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
@@ -79,17 +77,18 @@ func (w *Watcher) Take() (Changes, bool) {
 	}
 	c := Changes{Resync: w.resync, Index: w.index}
 	if !w.resync {
-		c.Keys = sortedKeys(w.pending)
+		c.Keys = slices.SortedFunc(maps.Keys(w.pending), Key.Compare)
 	}
 	w.resync, w.pending = false, map[Key]struct{}{}
 	return c, true
 }
 
-// hub hands changes to the watchers.
+// hub distributes changes to the watchers.
 type hub struct {
-	mu       sync.Mutex // guards all fields and the watchers' pending changes; held only to copy
+	// mu guards all fields and the pending changes of the watchers. It is held only to copy keys.
+	mu       sync.Mutex
 	watchers map[*Watcher]struct{}
-	tick     chan struct{} // closed and replaced by each publication
+	tick     chan struct{} // closed and replaced by each call of publish
 	closed   bool
 }
 
@@ -113,7 +112,8 @@ func (h *hub) watch(kinds []api.Kind) *Watcher {
 	return w
 }
 
-// publish tells the watchers what the command at index changed. resync: everything may have.
+// publish tells the watchers which records the command at index changed. If resync is true, any
+// record may have changed.
 func (h *hub) publish(index uint64, keys []Key, resync bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -149,7 +149,7 @@ func (h *hub) publish(index uint64, keys []Key, resync bool) {
 	}
 }
 
-// next returns a channel that the next publication closes.
+// next returns a channel that the next call of publish closes.
 func (h *hub) next() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -166,19 +166,10 @@ func (h *hub) close() {
 	}
 }
 
-// remove ends one watch. h.mu is held.
+// remove ends one watch. The caller must hold h.mu.
 func (h *hub) remove(w *Watcher) {
 	if _, ok := h.watchers[w]; ok {
 		delete(h.watchers, w)
 		close(w.closed)
 	}
-}
-
-func sortedKeys[V any](set map[Key]V) []Key {
-	keys := make([]Key, 0, len(set))
-	for k := range set {
-		keys = append(keys, k)
-	}
-	slices.SortFunc(keys, func(a, b Key) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.ID, b.ID)) })
-	return keys
 }

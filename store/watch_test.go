@@ -112,7 +112,8 @@ func TestWatchEndsWithTheStore(t *testing.T) {
 	})
 }
 
-// Whoever reads a view, watches, and re-reads what the watch names, misses nothing, whatever the interleaving.
+// TestWatchMissesNothing checks that a reader misses no concurrent change if it starts a watch,
+// reads a view, and then rereads the records that the watch reports.
 func TestWatchMissesNothing(t *testing.T) {
 	s := storetest.New(t)
 	go func() {

@@ -11,33 +11,37 @@ import (
 	"warden"
 )
 
-// Transport is how a store calls others. It also votes beforehand, and can be closed.
+// Transport carries raft's calls to the other managers. It must support pre-votes and be closable.
 type Transport interface {
 	raft.Transport
 	raft.WithPreVote
 	raft.WithClose
 }
 
-// witness stands between raft and its transport, and does three things that raft v1.8 does not.
+// witness wraps raft's transport and adds three things that raft v1.8 lacks.
 //
-// It remembers which of its calls the others answered as followers of this manager. raft v1.8 takes every answer that it reads
-// after a question for one to it (replication.go, notifyAll): of a leader that was paused also those that had lain there since before
-// the pause, while another led. It also counts those of managers without a vote. Pipelined calls don't count here: a heartbeat is
-// never among them.
+// First, it records which calls the other managers answered as followers of this manager, so that
+// VerifyLeader has a sound proof. raft takes any answer that it reads after a request for
+// verification as proof of leadership (replication.go, notifyAll). After a pause of the leader,
+// this includes answers that were queued before the pause, although another manager may have led
+// since. raft also counts answers from managers without a vote. witness ignores pipelined calls,
+// because heartbeats are never pipelined.
 //
-// It sends no entry to a server that the configuration has not (withhold). And it repeats a refused pre-vote (RequestPreVote).
+// Second, it sends no entries to a server that is not in the configuration (see withhold).
+//
+// Third, it retries a refused pre-vote (see RequestPreVote).
 type witness struct {
 	Transport
-	raft atomic.Pointer[raft.Raft] // nil while that is being started
+	raft atomic.Pointer[raft.Raft] // nil while raft is starting
 
-	mu    sync.Mutex // guards what follows; held for moments only
-	begun uint64     // calls so far
+	mu    sync.Mutex // guards the fields below; never held during a call
+	begun uint64     // number of AppendEntries calls started so far
 	heard map[raft.ServerID]heard
-	terms map[raft.ServerID]uint64 // the newest that each named
+	terms map[raft.ServerID]uint64 // the newest term that each server reported
 	next  chan struct{}            // closed by wake
 }
 
-// heard is the newest call that a follower answered: the term in which it was made, and its number.
+// heard identifies the newest call that a follower answered, by its term and its sequence number.
 type heard struct{ term, call uint64 }
 
 func newWitness(t Transport) *witness {
@@ -74,7 +78,7 @@ func (w *witness) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddres
 	return pipeline{p, w, id}, nil
 }
 
-// pipeline is one to a server.
+// pipeline wraps raft's pipeline to one server, so that withhold also covers pipelined calls.
 type pipeline struct {
 	raft.AppendPipeline
 	w  *witness
@@ -90,29 +94,35 @@ func (p pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appen
 // InstallSnapshot implements raft.Transport.
 func (w *witness) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !w.isMember(id) {
-		return warden.Errorf(warden.CodeUnavailable, "sending a snapshot to manager "+string(id), "it was removed")
+		return warden.Errorf(warden.CodeUnavailable, "sending a snapshot to manager "+string(id), "the manager was removed")
 	}
 	return w.Transport.InstallSnapshot(id, addr, req, resp, data)
 }
 
-// withhold takes the entries out of a call to a server that the configuration has not. raft v1.8 tells the goroutine that replicates to
-// a server to stop when that server is removed, but one that is still in a call, for as long as the server takes to answer, may
-// afterwards take up news of an entry before that (replication.go, replicate), and sends all that the log has by then: for an evicted
-// manager that would be the new keys. What was appended after the removal is read from the log after the configuration changed, so that
-// this sees the change. Without entries the call asks for nothing, and the goroutine comes to its end.
+// withhold strips the entries from a call to a server that is not in the configuration.
+//
+// When a server is removed, raft v1.8 tells the goroutine that replicates to it to stop. That
+// goroutine may be blocked in a call for as long as the server delays its answer. Afterwards it may
+// notice a new entry before it notices the stop signal (replication.go, replicate), and send
+// everything that the log holds by then. An evicted manager would receive the new keys that way.
+//
+// The check is reliable because an entry that follows the removal is read from the log only after
+// the configuration has changed. A call without entries is harmless, and the goroutine then ends.
 func (w *witness) withhold(id raft.ServerID, req *raft.AppendEntriesRequest) {
 	if len(req.Entries) > 0 && !w.isMember(id) {
-		req.Entries, req.LeaderCommitIndex = nil, 0 // raft keeps to the same request: it takes nothing for sent
+		// raft reads this same request after the call, so it does not count the entries as sent.
+		req.Entries, req.LeaderCommitIndex = nil, 0
 	}
 }
 
-// isMember reports whether the newest configuration, committed or not, has the server.
+// isMember reports whether the server is in the newest configuration, committed or not.
 func (w *witness) isMember(id raft.ServerID) bool {
 	r := w.raft.Load()
 	return r != nil && slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
 }
 
-// term returns the newest term that the server named: raft's loop, which takes note of it, may be waiting for the disk.
+// term returns the newest term that the server reported. raft itself may learn of that term later,
+// because its main loop can be waiting for the disk.
 func (w *witness) term(id string) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -137,14 +147,15 @@ func (w *witness) wakeLocked() {
 	w.next = make(chan struct{})
 }
 
-// now returns the number of the last call that was begun.
+// now returns the sequence number of the last call that was started.
 func (w *witness) now() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.begun
 }
 
-// followed reports whether the server has answered, as a follower in that term, a call that was begun after now returned since.
+// followed reports whether the server, as a follower in the given term, has answered a call with a
+// sequence number above since. since is a result of the method now.
 func (w *witness) followed(id string, term, since uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

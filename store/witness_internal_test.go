@@ -8,7 +8,7 @@ import (
 	"warden"
 )
 
-// told answers each call with a term.
+// told is a transport that answers every call with a fixed term.
 type told struct {
 	Transport
 	term uint64
@@ -19,7 +19,8 @@ func (t *told) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, req *raft.Ap
 	return nil
 }
 
-// TestWitness: who followed in which term since when, and who named a newer one, also while raft itself has not noticed.
+// TestWitness checks that witness records which server followed in which term and since which call.
+// It must also record a newer term before raft has noticed that term.
 func TestWitness(t *testing.T) {
 	network := &told{term: 7}
 	w := newWitness(network)
@@ -52,9 +53,10 @@ func TestWitness(t *testing.T) {
 	}
 }
 
-// TestNoSnapshotGoesToWhomTheConfigurationHasNot, and none where raft can't say yet whom it has.
+// TestNoSnapshotGoesToWhomTheConfigurationHasNot checks that witness refuses to send a snapshot
+// while raft is starting, when no server is known to be a member.
 func TestNoSnapshotGoesToWhomTheConfigurationHasNot(t *testing.T) {
-	w := newWitness(&told{}) // which has no method for snapshots
+	w := newWitness(&told{}) // told would panic if it were asked to send a snapshot
 	if err := w.InstallSnapshot("b", "b", &raft.InstallSnapshotRequest{}, new(raft.InstallSnapshotResponse), nil); warden.CodeOf(err) != warden.CodeUnavailable {
 		t.Errorf("InstallSnapshot = %v, want [unavailable]", err)
 	}

@@ -13,12 +13,15 @@ import (
 	"warden/store/storetest"
 )
 
-// stopped is the transport of a manager that SIGSTOP hits, and then SIGCONT: what it had asked is answered, and the answers lie there.
+// stopped is a transport that simulates SIGSTOP and SIGCONT of its manager. Calls that were already
+// sent are answered, but the answers stay unread until the manager continues.
 type stopped struct {
 	*raft.InmemTransport
 
-	mu             sync.Mutex
-	calls, answers chan struct{} // where not nil, calls wait to be made, and answers to be read, until it is closed
+	mu sync.Mutex
+	// If calls or answers is not nil, sending a call or reading an answer blocks until that channel
+	// is closed.
+	calls, answers chan struct{}
 }
 
 func (s *stopped) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
@@ -52,12 +55,15 @@ func (s *stopped) hold(what *chan struct{}) (release func()) {
 	return sync.OnceFunc(func() { set(nil); close(ch) })
 }
 
-// TestAnswersFromBeforeProveNothing: a leader that was stopped, while the others elected another who committed something, finds answers
-// of theirs that are older than all that. They don't make it the leader that its state may be read from.
+// TestAnswersFromBeforeProveNothing pauses a leader while the other managers elect a new leader and
+// commit a command. The old leader then reads answers that were sent before the election. These
+// answers must not count as proof that its state is safe to read.
 func TestAnswersFromBeforeProveNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tr *stopped
-		heartbeat := 6 * time.Second // of the first, whose lease does not end: time stands still in a process that is stopped
+		// The first manager gets a long timeout so that its lease does not expire, because no timer
+		// fires in a stopped process.
+		heartbeat := 6 * time.Second
 		c := newClusterOver(t, 3, func(cfg *store.Config) {
 			cfg.Heartbeat, heartbeat = heartbeat, 500*time.Millisecond
 		}, func(_ string, network *raft.InmemTransport) store.Transport {
@@ -71,10 +77,10 @@ func TestAnswersFromBeforeProveNothing(t *testing.T) {
 		c.must(old.VerifyLeader(t.Context()))
 
 		hear := tr.hold(&tr.answers)
-		time.Sleep(400 * time.Millisecond) // it asks both once more
+		time.Sleep(400 * time.Millisecond) // the leader sends both followers another heartbeat
 		call := tr.hold(&tr.calls)
 		defer func() { hear(); call() }()
-		for _, id := range c.ids[1:] { // nor does it hear anybody
+		for _, id := range c.ids[1:] { // the followers cannot reach the leader either
 			c.networks[id].Disconnect(raft.ServerAddress(c.ids[0]))
 		}
 		var next *store.Store
@@ -111,7 +117,8 @@ func TestAnswersFromBeforeProveNothing(t *testing.T) {
 	})
 }
 
-// Within a burst of writes, a leader plans without asking the others. It answers nothing from that view unless they follow it.
+// TestDraft checks that a leader gets a draft view without a round trip during a burst of writes,
+// and that confirm fails unless a majority still follows that leader.
 func TestDraft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(*store.Config) {})

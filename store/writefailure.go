@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// watchedLogs remembers how the last write of entries ended. raft only logs such a failure: a
-// leader steps down, and a follower falls behind.
+// watchedLogs records the error of the last write of log entries. raft only logs such an error,
+// while a leader steps down and a follower falls behind.
 type watchedLogs struct {
 	*timedLogs
 	failure *atomic.Pointer[error]
@@ -21,7 +21,7 @@ func (l watchedLogs) StoreLogs(logs []*raft.Log) error {
 }
 
 // WriteFailure returns the error of the last write to the log, or nil if that write succeeded. raft
-// keeps trying, so the error goes away by itself when the disk works again.
+// keeps retrying, so the error clears when the disk works again.
 func (s *Store) WriteFailure() error {
 	if err := s.writeFailure.Load(); err != nil {
 		return *err

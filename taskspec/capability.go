@@ -16,12 +16,12 @@ var capabilities = []string{"CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER"
 // CapabilityNumber returns the kernel's number of a capability; -1 for one that does not exist.
 func CapabilityNumber(name string) int { return slices.Index(capabilities, name) }
 
-// CapabilityName returns the one spelling of a capability that people also write as cap_net_admin.
+// CapabilityName returns the canonical name of a capability, such as NET_ADMIN for cap_net_admin.
 func CapabilityName(s string) string {
 	return strings.TrimPrefix(strings.ToUpper(strings.TrimSpace(s)), "CAP_")
 }
 
-// checkCapability refuses one that does not exist. Errors: CodeInvalid.
+// checkCapability refuses an unknown capability. Errors: CodeInvalid.
 func checkCapability(name string) error {
 	if name != allCapabilities && !slices.Contains(capabilities, name) {
 		return warden.Hint(invalid("the capability %q does not exist", warden.Clip(name)), "capabilities(7) lists them: NET_ADMIN, SYS_TIME and others")

@@ -7,11 +7,12 @@ import (
 	"warden"
 )
 
-// configTargetMax is the most bytes of a config's path in a task. A kernel takes 4,096 with what executors put before it.
+// configTargetMax is the maximum length of a config's path in a task, in bytes. The kernel allows
+// 4,096 bytes, including the prefix that executors add.
 const configTargetMax = 2048
 
-// reserved are directories of a task in which no config can be. The kernel's own have no files of others; secrets have theirs to themselves; and
-// in /.warden is what starts the programs of containers.
+// reserved lists the directories of a task that cannot hold a config: the kernel's file systems,
+// the directory of secrets, and /.warden, which holds the launcher of containers.
 var reserved = []string{"/proc", "/sys", "/dev", warden.SecretsDir, "/.warden"}
 
 // CheckConfigs refuses configs that a task cannot have as files. Errors: CodeInvalid, CodeTooLarge.

@@ -10,31 +10,36 @@ import (
 	"warden"
 )
 
-// Container is what a program finds around it, and what it may do there. What is empty is as its image says.
+// Container describes a program's environment and privileges. An empty field takes its value from
+// the image.
 type Container struct {
 	Confinement    string // ConfinementStrict or ConfinementOrdinary; "": strict
-	ReadOnly       bool   // the root; of strict confinement it always is
-	User           string // NAME or UID, with :GROUP or :GID behind it
+	ReadOnly       bool   // the root file system is read-only; always so if strict
+	User           string // NAME or UID, optionally followed by :GROUP or :GID
 	Groups         []string
 	CapabilityAdd  []string // "NET_ADMIN"
-	CapabilityDrop []string // "ALL": each that the confinement allows
+	CapabilityDrop []string // "ALL" drops all that the confinement allows
 	Hostname       string
 	Workdir        string
-	Entrypoint     []string // takes the place of the image's, and of its default command; one empty word: none
-	TTY            bool
-	StopSignal     string // "SIGQUIT"
-	Sysctls        map[string]string
-	Ulimits        []Ulimit
-	DNSServers     []string // asked for names that no service has
-	DNSSearches    []string
-	DNSOptions     []string
-	Hosts          []HostEntry
+	// Entrypoint replaces the image's entrypoint and default command. A single empty word means no
+	// entrypoint.
+	Entrypoint  []string
+	TTY         bool
+	StopSignal  string // "SIGQUIT"
+	Sysctls     map[string]string
+	Ulimits     []Ulimit
+	DNSServers  []string // resolve the names that belong to no service
+	DNSSearches []string
+	DNSOptions  []string
+	Hosts       []HostEntry
 }
 
 // Ways to confine a program.
 const (
-	ConfinementStrict   = "strict"   // a user without any right, and a root that cannot be written
-	ConfinementOrdinary = "ordinary" // its own root, who may change to other users of the image, and a root that can be written
+	ConfinementStrict = "strict" // an unprivileged user and a read-only root file system
+	// ConfinementOrdinary gives the task its own root user, who may switch to other users of the
+	// image, and a writable root file system.
+	ConfinementOrdinary = "ordinary"
 )
 
 // Ulimit is a limit of setrlimit(2), -1 for none.
@@ -65,7 +70,7 @@ func (c Container) NamesNode() bool {
 	return slices.ContainsFunc(c.Hosts, func(h HostEntry) bool { return h.Address == HostGateway })
 }
 
-// Processes and threads that a task may have where its spec does not say.
+// Default limits on the processes and threads of a task.
 const (
 	PidsStrict   = 512
 	PidsOrdinary = 4096
@@ -82,8 +87,9 @@ func (p Program) PidsLimit() int64 {
 	return PidsOrdinary
 }
 
-// CommandLine returns what the task runs, given the entrypoint and the command of its image. As in Docker, an entrypoint of the spec replaces both, and
-// a command replaces the command. An entrypoint of one empty word is none. Pure.
+// CommandLine returns what the task runs, given the entrypoint and the command of its image. As in
+// Docker, an entrypoint of the spec replaces both, and a command replaces the command. An
+// entrypoint of one empty word is none. Pure.
 func (p Program) CommandLine(entrypoint, command []string) []string {
 	own := p.Container.Entrypoint
 	switch {
@@ -100,15 +106,17 @@ func (p Program) CommandLine(entrypoint, command []string) []string {
 // IsStrict reports whether the confinement is the strict one.
 func (c Container) IsStrict() bool { return c.Confinement != ConfinementOrdinary }
 
-// ordinaryCapabilities are what images expect of those that start as root, prepare their data and change to a user of their own. In a
-// network namespace without a port below 1024 that is closed to anybody, NET_BIND_SERVICE gives nothing; entrypoints look for it.
+// ordinaryCapabilities are the capabilities that an image needs to start as root, prepare its data
+// and switch to its own user. NET_BIND_SERVICE grants nothing, because the task's network namespace
+// has no privileged ports, but some entrypoints check for it.
 var ordinaryCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID", "SETPCAP", "NET_BIND_SERVICE"}
 
 // allCapabilities stands for each capability in a list of those to add or to drop.
 const allCapabilities = "ALL"
 
-// Capabilities returns what the program and its children can have at most, sorted: what the confinement allows, less what is dropped, and what
-// is added.
+// Capabilities returns the sorted upper bound of the capabilities of the program and its children.
+// The set consists of those that the confinement allows, minus the dropped ones, plus the added
+// ones.
 func (c Container) Capabilities() []string {
 	var set []string
 	if !c.IsStrict() && !slices.Contains(c.CapabilityDrop, allCapabilities) {
@@ -127,10 +135,12 @@ func (c Container) Capabilities() []string {
 	return slices.Compact(set)
 }
 
-// namespaced are the capabilities that mean something in a user namespace whose network is the host's to set up, and with the filter of system calls.
+// namespaced lists the capabilities that are effective inside a task's user namespace, given that
+// the host manages the network and that system calls are filtered.
 var namespaced = []string{"CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID", "SETPCAP", "NET_BIND_SERVICE", "IPC_OWNER", "SETFCAP"}
 
-// NodeCapability returns a capability of the program that is one over its node, so that only a Docker Engine gives it; "" if there is none.
+// NodeCapability returns one of the program's capabilities that affects the whole node, or "" if
+// there is none. Only a Docker Engine can grant such a capability.
 func (c Container) NodeCapability() string {
 	for _, name := range c.Capabilities() {
 		if !slices.Contains(namespaced, name) {
@@ -148,11 +158,11 @@ const (
 	sysctlsMax = 128
 	dnsMax     = 32 // servers, domains, options
 	hostsMax   = 1024
-	pidsMax    = 1 << 22 // the kernel has no more
+	pidsMax    = 1 << 22 // the kernel's maximum
 )
 
-// checkContainer refuses what no executor of any version runs. Which capabilities, limits and signals exist is for checkAskedContainer, and
-// the executors.
+// checkContainer refuses settings that no executor of any version can run. checkAskedContainer and
+// the executors check the names of capabilities, limits and signals.
 func checkContainer(c Container, network string) error {
 	if c.Confinement != "" && c.Confinement != ConfinementStrict && c.Confinement != ConfinementOrdinary {
 		return invalid("the confinement is neither strict nor ordinary")
@@ -206,11 +216,12 @@ func checkContainer(c Container, network string) error {
 
 var sysctlPattern = regexp.MustCompile(`^[a-z0-9_]+([./-][A-Za-z0-9_-]+)+$`)
 
-// ownSysctls are those that belong to the namespaces of a task, as the kernel has them; one with a dot at its end stands for all below it.
+// ownSysctls lists the sysctls that the kernel keeps per namespace. An entry that ends in a dot is
+// a prefix.
 var ownSysctls = []string{"kernel.msgmax", "kernel.msgmnb", "kernel.msgmni", "kernel.sem", "kernel.shmall", "kernel.shmmax", "kernel.shmmni", "kernel.shm_rmid_forced",
 	"kernel.domainname", "fs.mqueue.", "net."}
 
-// checkSysctl refuses a sysctl that is the node's.
+// checkSysctl refuses a sysctl that would affect the node.
 func checkSysctl(name, network string) error {
 	isOwn := sysctlPattern.MatchString(name) && slices.ContainsFunc(ownSysctls, func(own string) bool {
 		return name == own || strings.HasSuffix(own, ".") && strings.HasPrefix(name, own)
@@ -230,17 +241,19 @@ var ulimits = []string{"cpu", "fsize", "data", "stack", "core", "rss", "nproc", 
 // UlimitNumber returns the kernel's number of a limit; -1 for one that does not exist.
 func UlimitNumber(name string) int { return slices.Index(ulimits, name) }
 
-// userPattern is NAME or UID, with :GROUP or :GID behind it, as the files passwd and group have names.
+// userPattern matches NAME or UID, optionally followed by :GROUP or :GID. Names follow the rules of
+// /etc/passwd and /etc/group.
 var userPattern = regexp.MustCompile(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?(:[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?)?$`)
 
 var groupPattern = regexp.MustCompile(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?$`)
 
-// hostPattern is a host's name: DNS has no underscore there, and people use it.
+// hostPattern matches a host name. It allows underscores, which DNS forbids in host names but
+// people use.
 var hostPattern = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?$`)
 
 const hostnameMax = 63 // the kernel has 64 bytes
 
-// checkAskedContainer refuses what an operator cannot mean.
+// checkAskedContainer refuses container settings that must be an operator's mistake.
 func checkAskedContainer(c Container, image, network string) error {
 	switch {
 	case c.User != "" && !userPattern.MatchString(c.User):

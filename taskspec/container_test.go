@@ -60,7 +60,8 @@ func TestSignals(t *testing.T) {
 	}
 }
 
-// What a task's container may be: refused by the rules of each replica and node, refused when it is asked for, or taken.
+// What a task's container may be: refused by the rules of each replica and node, refused when it is
+// asked for, or taken.
 func TestContainer(t *testing.T) {
 	const refused, notAsked, taken = "refused", "not to be asked for", "taken"
 	many := func(n int) []string { return slices.Repeat([]string{"x"}, n) }

@@ -8,14 +8,17 @@ import (
 	"warden"
 )
 
-// Health says how to find out whether a program works, as Docker's HEALTHCHECK does. What is empty or 0 is as the image says, or else the default.
+// Health describes a health check, like Docker's HEALTHCHECK. An empty or zero field takes the
+// image's value, or else the default.
 type Health struct {
-	Test          []string      // HealthNone alone; HealthCommand and a command; HealthShell and a line for the shell
+	// Test is HealthNone alone, HealthCommand followed by a command, or HealthShell followed by a
+	// shell command line.
+	Test          []string
 	Interval      time.Duration // from the end of a check to the next
 	Timeout       time.Duration // for one check
 	StartPeriod   time.Duration // failures in this time after the start do not count
-	StartInterval time.Duration // as Interval, until the first check succeeds within StartPeriod
-	Retries       uint32        // so many failures in a row say that the program does not work
+	StartInterval time.Duration // replaces Interval during StartPeriod, until a check succeeds
+	Retries       uint32        // consecutive failures that make the task unhealthy
 }
 
 // Kinds of tests.
@@ -41,7 +44,7 @@ const (
 	healthRetriesMax = 1_000_000
 )
 
-// Over returns the health check with what image says where it says nothing itself. Pure.
+// Over returns h with its unset fields taken from image. Pure.
 func (h Health) Over(image Health) Health {
 	if len(h.Test) == 0 {
 		h.Test = image.Test
@@ -52,7 +55,8 @@ func (h Health) Over(image Health) Health {
 	return h
 }
 
-// Command returns what a check runs; nil: there is no check. shell is the image's, empty for the usual one. Pure.
+// Command returns the command that a check runs, or nil if there is no check. shell is the image's
+// shell; empty selects the default shell. Pure.
 func (h Health) Command(shell []string) []string {
 	switch {
 	case len(h.Test) < 2:
@@ -101,12 +105,12 @@ func (h Health) Check() error {
 	return nil
 }
 
-// isEmpty reports whether it says nothing.
+// isEmpty reports whether no field is set.
 func (h Health) isEmpty() bool {
 	return len(h.Test) == 0 && h.Retries == 0 && h.Interval|h.Timeout|h.StartPeriod|h.StartInterval == 0
 }
 
-// checkAskedHealth refuses what an operator cannot mean.
+// checkAskedHealth refuses health check settings that must be an operator's mistake.
 func checkAskedHealth(h Health, image string) error {
 	if image == warden.HostImage && len(h.Test) == 0 && !h.isEmpty() {
 		return warden.Hint(invalid("its health check has no command, and programs of the node have none of their own"), "add --health-cmd")

@@ -7,10 +7,13 @@ import (
 	"warden"
 )
 
-// Which image a reference names, and which images a pattern of a zone's policy allows. Docker Engines and Warden's own code read some references in
-// different ways, or as the ID of an image that a node happens to have. Such a reference has no name here, so that no pattern allows it.
+// This file decides which image a reference names, and which images a pattern in a zone's policy
+// allows. Some references are ambiguous: Docker Engines and Warden read them differently, or as the
+// ID of an image that a node happens to have. Such a reference gets no name here, so no pattern
+// allows it.
 //
-// All managers must judge alike: what these functions return changes only with a higher warden.ApplyVersion.
+// All managers must reach the same result, so these functions may change only with a higher
+// warden.ApplyVersion.
 
 // AnyImage is the pattern that allows each image.
 const AnyImage = "*"
@@ -21,9 +24,11 @@ const (
 	below           = "/*"      // ends a pattern that allows each repository below a folder
 )
 
-// imageName is a reference to an image in its one spelling.
+// imageName is an image reference in canonical form.
 type imageName struct {
-	repository string // "docker.io/library/nginx"; "": it is not in a registry, or nobody can tell in which
+	// repository is, for example, "docker.io/library/nginx". It is "" if the image is in no
+	// registry, or if the registry is ambiguous.
+	repository string
 	digest     string // "sha256:…"; "": none
 }
 
@@ -35,7 +40,7 @@ var (
 	imageIDPattern  = regexp.MustCompile(`^([0-9a-f]+|sha256:.*)$`)
 )
 
-// nameImage returns what a reference names.
+// nameImage returns the canonical form of a reference.
 func nameImage(ref string) (n imageName) {
 	rest, digest, pinned := cutLast(ref, "@")
 	if pinned {
@@ -57,13 +62,15 @@ func nameImage(ref string) (n imageName) {
 	return n
 }
 
-// IsPinned reports whether an image is the same on every node, whenever it gets it: it has a digest, or is a program of the node.
+// IsPinned reports whether an image needs no digest lookup, because it has a digest or is a program
+// of the host.
 func IsPinned(image string) bool {
 	return image == warden.HostImage || digestPattern.MatchString(image) || nameImage(image).digest != ""
 }
 
-// repository returns the one spelling of a repository without a tag, "" where there is none. With official, a single word is an official image of the
-// default registry, else a folder there.
+// repository returns the canonical form of an untagged repository, or "" if s names none. If
+// official is set, a single word is an official image of the default registry. Otherwise it is a
+// folder in that registry.
 func repository(s string, official bool) string {
 	registry, path, found := strings.Cut(s, "/")
 	if !found || !strings.ContainsAny(registry, ".:") {
@@ -76,7 +83,9 @@ func repository(s string, official bool) string {
 	switch {
 	case !registryPattern.MatchString(registry) || !pathPattern.MatchString(path):
 		return ""
-	case first == "localhost" && registry == defaultRegistry && (first != path || !official): // Docker means this host, others a user of the default registry
+	case first == "localhost" && registry == defaultRegistry && (first != path || !official):
+		// Ambiguous: Docker reads this as the local host, and other tools as a user of the default
+		// registry.
 		return ""
 	case official && registry == defaultRegistry && first == path:
 		path = officialImages + "/" + path
@@ -92,8 +101,8 @@ func cutLast(s, sep string) (before, after string, found bool) {
 	return s, "", false
 }
 
-// ImagePattern returns the one spelling of a pattern that people write as "nginx", "registry.example/shop/*", "nginx@sha256:…", "sha256:…", "host" or
-// "*". Errors: CodeInvalid.
+// ImagePattern returns the canonical form of a pattern such as "nginx", "registry.example/shop/*",
+// "nginx@sha256:…", "sha256:…", "host" or "*". Errors: CodeInvalid.
 func ImagePattern(s string) (string, error) {
 	bad := func(format string, args ...any) (string, error) {
 		return "", warden.Hint(invalid(format, args...), `write a repository such as "nginx" or "registry.example/shop/web", all below a folder as "registry.example/shop/*", a digest as "sha256:…", or "host"`)
@@ -105,7 +114,8 @@ func ImagePattern(s string) (string, error) {
 		return s, nil
 	}
 	if folder, ok := strings.CutSuffix(s, below); ok {
-		if strings.ContainsAny(folder, ".:") && !strings.Contains(folder, "/") && registryPattern.MatchString(folder) { // all of a registry
+		// The pattern covers a whole registry.
+		if strings.ContainsAny(folder, ".:") && !strings.Contains(folder, "/") && registryPattern.MatchString(folder) {
 			if folder == "index.docker.io" {
 				folder = defaultRegistry
 			}
@@ -130,7 +140,7 @@ func ImagePattern(s string) (string, error) {
 	return r, nil
 }
 
-// allowedBy reports whether a pattern in its one spelling allows the image.
+// allowedBy reports whether a pattern in canonical form allows the image.
 func (n imageName) allowedBy(pattern string) bool {
 	if folder, ok := strings.CutSuffix(pattern, below); ok {
 		return strings.HasPrefix(n.repository, folder+"/")

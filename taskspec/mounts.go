@@ -8,24 +8,28 @@ import (
 	"warden"
 )
 
-// Mount is a place in a task's file system that is not its image's. Its fields are those of api.Mount.
+// Mount is a volume, bind mount or tmpfs in a task's file system. Its fields mirror api.Mount.
 type Mount struct {
-	Type          string // MountVolume, MountBind or MountTmpfs
-	Source        string // of a volume: its name, or empty for one that ends with the task; of a bind mount: the absolute path on the node
+	Type string // MountVolume, MountBind or MountTmpfs
+	// Source is a volume's name, or a bind mount's absolute path on the node. A volume without a
+	// name is deleted with the task.
+	Source        string
 	Target        string // absolute path in the task
 	ReadOnly      bool
 	Propagation   string // of a bind mount; "": rprivate
 	NonRecursive  bool
-	WritableBelow bool // of a read-only bind mount: what is mounted below its source stays writable
+	WritableBelow bool // submounts of a read-only bind mount stay writable
 	NoCopy        bool
 	Subpath       string
 	Labels        map[string]string
 	TmpfsBytes    int64  // 0: as much as the task may have
 	TmpfsMode     uint32 // 0: 01777
 
-	// Allowed has the paths that the task's zone allows tasks to mount. Its node fills it in for a bind mount: no link may lead out of them.
+	// Allowed lists the paths that the task's zone lets tasks mount. The node fills it in for a
+	// bind mount. No symbolic link may lead outside these paths.
 	Allowed []string
-	// Cluster and Zone say whose data a volume may have, and Node which node that is, for people. It fills them in, too.
+	// Cluster and Zone identify whose data a volume may hold. Node names the node in messages. The
+	// node fills in all three.
 	Cluster, Zone, Node string
 }
 
@@ -42,14 +46,16 @@ const (
 	mountPathMax = 2048
 )
 
-// Propagations are those that a spec can have. With "shared", a task would mount something for its node.
+// Propagations lists the mount propagations that a spec can have. "shared" is absent, because it
+// would let a task create mounts on its node.
 var Propagations = []string{"rprivate", "private", "rslave", "slave"}
 
-// WhyNoSlave says why no task gets the propagations rslave and slave. The kernel gives mounts that come later the options that they have on the node:
-// mount_setattr(2) changes only those that are there.
+// WhyNoSlave explains why tasks cannot have the propagations rslave and slave. mount_setattr(2)
+// changes only existing mounts, so a mount that propagates later keeps the options that it has on
+// the node.
 const WhyNoSlave = "what the node mounts there later would be writable in the task, with its devices and set-uid programs"
 
-// checkAskedMounts refuses what older managers have let in, and nodes refuse.
+// checkAskedMounts refuses mounts that older managers accepted but that nodes refuse.
 func checkAskedMounts(mounts []Mount) error {
 	for _, m := range mounts {
 		if strings.HasSuffix(m.Propagation, "slave") {
@@ -79,7 +85,8 @@ func checkMounts(mounts []Mount, configs []File) error {
 			taken[f.Target] = "the config " + warden.Clip(f.Secret)
 		}
 		for dir, whose := range taken {
-			// Memory may have such a place in it, as /run has: it ends with the task, and nobody else sees it.
+			// A tmpfs, such as one at /run, may contain a reserved directory, because a tmpfs is
+			// private to the task and ends with it.
 			if Within(m.Target, dir) || m.Type != MountTmpfs && Within(dir, m.Target) {
 				return warden.Hint(invalid("a mount cannot have the target %s: %s is for %s", warden.Clip(m.Target), warden.Clip(dir), whose), "choose another target")
 			}
@@ -88,7 +95,7 @@ func checkMounts(mounts []Mount, configs []File) error {
 	return nil
 }
 
-// cleanPath reports whether the text is an absolute path in its one spelling.
+// cleanPath reports whether text is a clean absolute path.
 func cleanPath(text string) bool {
 	return path.IsAbs(text) && path.Clean(text) == text && len(text) <= mountPathMax && !strings.ContainsAny(text, "\x00\n")
 }

@@ -47,7 +47,8 @@ func TestMounts(t *testing.T) {
 	}
 }
 
-// A zone allows paths with all below them; what gives a task the rights of its node has to be named.
+// A zone allows paths with all below them; what gives a task the rights of its node has to be
+// named.
 func TestBindMountPolicy(t *testing.T) {
 	for _, c := range []struct{ source, allowed, want string }{
 		{"/srv/a", "", "--bind-mount-add /srv/a pci"}, {"/srv/a", "/srv", ""}, {"/srv", "/srv", ""}, {"/srvx", "/srv", "--bind-mount-add /srvx pci"}, {"/srv/a", "/", ""}, {"/srv", "/srv/a", "--bind-mount-add /srv pci"},

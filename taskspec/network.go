@@ -10,17 +10,17 @@ import (
 
 // Endpoint has the values that say how a service is reached.
 type Endpoint struct {
-	Network      string // of its tasks: see Program
+	Network      string // the tasks' network mode; see Program.Network
 	Ports        []Port
-	AddressesAll bool // its name gives the addresses of all its tasks, not a virtual IP
-	ModeKnown    bool // the endpoint mode is one of those that exist
+	AddressesAll bool // the name resolves to all task addresses, not to a virtual IP
+	ModeKnown    bool // the endpoint mode is valid
 }
 
 // Port is a port that a service publishes.
 type Port struct {
-	Protocol          string // "tcp" or "udp"; "": none that exists
+	Protocol          string // "tcp" or "udp"; "" if invalid
 	Target, Published uint32 // Published 0: the cluster chooses one
-	Mode              string // PortIngress or PortHost; "": none that exists
+	Mode              string // PortIngress or PortHost; "" if invalid
 	Zones             []string
 }
 
@@ -32,7 +32,7 @@ const (
 
 const portMax = 1<<16 - 1
 
-// CheckEndpoint refuses what no service can be reached by. Errors: CodeInvalid, CodeTooLarge.
+// CheckEndpoint refuses invalid ports and endpoint modes. Errors: CodeInvalid, CodeTooLarge.
 func CheckEndpoint(e Endpoint) error {
 	switch {
 	case !e.ModeKnown:
@@ -79,7 +79,7 @@ func CheckEndpoint(e Endpoint) error {
 	return nil
 }
 
-// aliasPattern is a name as DNS has it. Letter case means nothing there, so there is one spelling.
+// aliasPattern matches a DNS name. Because DNS ignores case, only lower case is allowed.
 var aliasPattern = regexp.MustCompile(`^[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?)*$`)
 
 // TasksPrefix begins the name that gives the addresses of a service's tasks.

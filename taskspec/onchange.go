@@ -6,7 +6,7 @@ import (
 	"warden"
 )
 
-// What a new version of a secret or config does to a task that runs.
+// How a running task reacts to a new version of a secret or config.
 const (
 	OnChangeRestart = "restart" // the task is replaced
 	OnChangeSignal  = "signal"  // its file is replaced, and its program gets a signal

@@ -9,15 +9,15 @@ import (
 	"warden"
 )
 
-// Bounds of where a service's tasks run.
+// Limits of placement settings.
 const (
 	spreadsMax    = 8
-	affinitiesMax = 32 // of both kinds
+	affinitiesMax = 32 // affinities and anti-affinities together
 	platformsMax  = 64 // of an image
 )
 
-// CheckPlacement refuses what is out of bounds of where a service's tasks run: the labels that they are spread over, what they want to be with and not,
-// and how many of them a node may have. It does not read the texts. Errors: CodeInvalid, CodeTooLarge.
+// CheckPlacement checks the limits on a service's spread labels, affinities, anti-affinities and
+// tasks per node. It does not parse the expressions. Errors: CodeInvalid, CodeTooLarge.
 func CheckPlacement(spreads, affinities, antiAffinities []string, maxPerNode uint32, strategyKnown bool) error {
 	switch n := len(affinities) + len(antiAffinities); {
 	case len(spreads) > spreadsMax:
@@ -49,7 +49,8 @@ func checkPlatforms(names []string) error {
 	return nil
 }
 
-// AddGeneric adds generic resources, written as KIND=NUMBER, to those that there are. Errors: CodeInvalid, CodeTooLarge.
+// AddGeneric parses a generic resource of the form KIND=NUMBER and adds it to all. Errors:
+// CodeInvalid, CodeTooLarge.
 func AddGeneric(all map[string]int64, text string) error {
 	kind, number, _ := strings.Cut(text, "=")
 	n, err := strconv.ParseInt(number, 10, 64)
@@ -60,7 +61,8 @@ func AddGeneric(all map[string]int64, text string) error {
 	return CheckGeneric(all)
 }
 
-// CheckGeneric refuses what is no list of generic resources: how many there are of each kind. Errors: CodeInvalid, CodeTooLarge.
+// CheckGeneric validates generic resources, which map each kind to a count. Errors: CodeInvalid,
+// CodeTooLarge.
 func CheckGeneric(all map[string]int64) error {
 	if len(all) > warden.GenericKindsMax {
 		return tooLarge("%d kinds of generic resources; the limit is %d", len(all), warden.GenericKindsMax)

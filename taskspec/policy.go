@@ -8,17 +8,22 @@ import (
 	"warden"
 )
 
-// Policy is what a zone allows its tasks. The zero value allows ordinary confinement, its standard capabilities and any image.
+// Policy is what a zone allows its tasks. The zero value allows ordinary confinement, its standard
+// capabilities and any image.
 //
-// All managers must judge alike: what its methods refuse changes only with a higher warden.ApplyVersion.
+// All managers must reach the same result, so its methods may change only with a higher
+// warden.ApplyVersion.
 type Policy struct {
-	Strict                        bool     // no ordinary confinement
-	CapabilityAdd, CapabilityDrop []string // as of a Container: beside the standard ones, and of these
+	Strict bool // no ordinary confinement
+	// CapabilityAdd and CapabilityDrop modify the standard capabilities, as in a Container.
+	CapabilityAdd, CapabilityDrop []string
 	Images                        []string // patterns, see ImagePattern; empty: any
-	BindMounts                    []string // paths of nodes that tasks may mount, with all below them; empty: none
+	// BindMounts lists the paths on nodes that tasks may mount, including everything below them. An
+	// empty list allows none.
+	BindMounts []string
 }
 
-// Confinement returns the least confinement that tasks may have.
+// Confinement returns the weakest confinement that tasks may have.
 func (p Policy) Confinement() string {
 	if p.Strict {
 		return ConfinementStrict
@@ -39,7 +44,7 @@ func (p Policy) Capabilities() []string {
 	return Container{Confinement: p.Confinement(), CapabilityAdd: p.CapabilityAdd, CapabilityDrop: p.CapabilityDrop}.Capabilities()
 }
 
-// Valid refuses a policy that says nothing definite. Errors: CodeInvalid, CodeTooLarge.
+// Valid refuses a malformed policy. Errors: CodeInvalid, CodeTooLarge.
 func (p Policy) Valid() error {
 	for _, name := range slices.Concat(p.CapabilityAdd, p.CapabilityDrop) {
 		if err := checkCapability(name); err != nil {
@@ -70,8 +75,9 @@ func (p Policy) Valid() error {
 	return nil
 }
 
-// Check refuses a program that the policy of the zone does not allow. had is what its service was allowed to ask for before, nil for nothing: that
-// may stay, so that the rest of the service can be changed. Errors: CodeWrongZone.
+// Check refuses a program that the zone's policy does not allow. had is the service's current
+// program, or nil. Settings that it already has are accepted, so that the rest of the service can
+// still be changed. Errors: CodeWrongZone.
 func (p Policy) Check(zone string, s Program, had *Program) error {
 	refuse := func(change, also, format string, args ...any) error {
 		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s "+format, append([]any{zone}, args...)...),
@@ -84,7 +90,8 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 		also := ""
 		if slices.Contains(s.Container.CapabilityAdd, allCapabilities) {
 			lacks = []string{allCapabilities}
-		} else if !slices.ContainsFunc(lacks, func(name string) bool { return slices.Contains(s.Container.CapabilityAdd, name) }) { // standard ones
+		} else if !slices.ContainsFunc(lacks, func(name string) bool { return slices.Contains(s.Container.CapabilityAdd, name) }) {
+			// The missing capabilities are standard ones, so the service could drop them instead.
 			also = "use --cap-drop " + strings.Join(lacks, " --cap-drop ") + "; or "
 		}
 		return refuse("--cap-add "+strings.Join(lacks, " --cap-add "), also, "does not allow the capability %s", strings.Join(lacks, ", "))
@@ -114,7 +121,8 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 		"write REGISTRY/REPOSITORY, for example docker.io/library/nginx, or add the image's digest: @sha256:…")
 }
 
-// lacks returns the capabilities of a container that the zone does not allow, less those that its service had.
+// lacks returns the capabilities of c that the zone does not allow and that the service did not
+// already have.
 func (p Policy) lacks(c Container, had *Program) []string {
 	wants := c.Capabilities()
 	if len(wants) == 0 {
@@ -127,11 +135,12 @@ func (p Policy) lacks(c Container, had *Program) []string {
 	return slices.DeleteFunc(wants, func(name string) bool { return slices.Contains(allowed, name) })
 }
 
-// guarded are paths that give a task the rights of its node, where they usually are.
+// guarded lists the default locations of the paths that would give a task control of its node.
 var guarded = []string{warden.DefaultStateDir, warden.DefaultSocket, "/run/docker.sock", "/var/run/docker.sock"}
 
-// LacksPaths returns the paths that have to be allowed before tasks can mount source of their node. What is in one of the guarded paths, or has one in
-// it, needs that path itself to be allowed. Pure.
+// LacksPaths returns the paths that a zone must still allow before its tasks can mount source. If
+// source contains a guarded path or lies within one, that guarded path must be allowed explicitly.
+// Pure.
 func LacksPaths(source string, allowed, guarded []string) (lacks []string) {
 	allows := func(path, below string) bool {
 		return slices.ContainsFunc(allowed, func(a string) bool { return Within(a, below) && Within(path, a) })
@@ -170,8 +179,8 @@ func (p Policy) MayAllow(image string) bool {
 	return name.repository != "" && slices.ContainsFunc(p.Images, func(pattern string) bool { return strings.HasPrefix(pattern, name.repository+"@") })
 }
 
-// ChangeCapabilities changes lists of capabilities to add and to drop as Docker does: what is added is no longer dropped, and the other way round;
-// RESET empties a list.
+// ChangeCapabilities updates the lists of added and dropped capabilities as Docker does. Adding a
+// capability removes it from the dropped list, and vice versa. RESET empties a list.
 func ChangeCapabilities(added, dropped, add, drop []string) (a, d []string) {
 	move := func(to, from []string, names []string) ([]string, []string) {
 		for _, name := range names {

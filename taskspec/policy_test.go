@@ -28,7 +28,8 @@ func TestImagePatterns(t *testing.T) {
 			[]string{"registry.example/shop", "registry.example/shopping/web", "registry.example/shop/../web", "shop/web", "registry.example:443/shop/web", "registry.example.evil/shop/web"}},
 		{"registry.example:5000/*", "registry.example:5000/*", []string{"registry.example:5000/web"}, []string{"registry.example/web", "registry.example:50001/web"}},
 		{"library/*", "docker.io/library/*", []string{"nginx", "cafe:1", "docker.io/library/cafe"},
-			[]string{"nginx/nginx", "cafe", "0123456789ab", digest, "sha256:0123", strings.TrimPrefix(digest, "sha256:")}}, // engines take the last ones for IDs
+			// engines take the last ones for IDs
+			[]string{"nginx/nginx", "cafe", "0123456789ab", digest, "sha256:0123", strings.TrimPrefix(digest, "sha256:")}},
 		{"shop/*", "docker.io/shop/*", []string{"shop/web"}, []string{"shop", "shop.example/web"}},
 		{"index.docker.io/*", "docker.io/*", []string{"nginx", "shop/web"}, []string{"registry.example/web", "localhost/web"}},
 		{"nginx@" + digest, "docker.io/library/nginx@" + digest, []string{"nginx@" + digest, "nginx:1@" + digest}, []string{"nginx", "nginx@" + other, "web@" + digest}},

@@ -7,10 +7,11 @@ import (
 	"warden"
 )
 
-// All managers must judge alike: what these functions return changes only with a higher warden.ApplyVersion.
+// All managers must reach the same result, so these functions may change only with a higher
+// warden.ApplyVersion.
 
-// Registry returns the host of the registry that an image comes from, "docker.io" or "registry.example:5000"; "" where it comes from none, or nobody
-// can tell from which.
+// Registry returns the host of an image's registry, such as "docker.io" or "registry.example:5000".
+// It returns "" if the image has no registry, or if the registry is ambiguous.
 func Registry(image string) string {
 	if image == warden.HostImage {
 		return ""
@@ -19,11 +20,11 @@ func Registry(image string) string {
 	return host
 }
 
-// registryMax is in bytes: a host name and a port.
+// registryMax is the maximum length of a host name with a port, in bytes.
 const registryMax = warden.HostnameMax + 6
 
-// RegistryHost returns the one spelling of a registry that people write as "registry.example:5000", "https://registry.example/v2/", or not at all for
-// Docker's own. Errors: CodeInvalid.
+// RegistryHost returns the canonical form of a registry such as "registry.example:5000" or
+// "https://registry.example/v2/". An empty string means Docker Hub. Errors: CodeInvalid.
 func RegistryHost(s string) (string, error) {
 	host := strings.ToLower(strings.TrimSpace(s))
 	for _, scheme := range []string{"https://", "http://"} {
@@ -40,7 +41,8 @@ func RegistryHost(s string) (string, error) {
 	return host, nil
 }
 
-// LoginName returns the name of the secret that has the login for a registry, which is in the form of other names. Pure.
+// LoginName returns the name of the secret that holds the login for a registry. The result follows
+// the usual rules for names. Pure.
 func LoginName(registry string) string {
 	name := strings.Trim(strings.Map(func(r rune) rune {
 		if r == ':' || r == '[' || r == ']' {

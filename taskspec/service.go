@@ -6,12 +6,12 @@ import (
 	"warden"
 )
 
-// Service has the values of a service that have bounds, beside those of its tasks.
+// Service holds the service-level settings that CheckService validates.
 type Service struct {
-	Mode             string // "" for one that does not exist
+	Mode             string // "" if the mode is invalid
 	Replicas         uint64
 	MaxConcurrent    uint64
-	RestartAny       bool // tasks are replaced also after a success
+	RestartAny       bool // tasks are restarted even after they succeed
 	Update, Rollback UpdatePolicy
 }
 
@@ -19,7 +19,7 @@ type Service struct {
 type UpdatePolicy struct {
 	Parallelism    uint32
 	Delay, Monitor time.Duration
-	Action, Order  string // "" for one that does not exist
+	Action, Order  string // "" if invalid
 	FailureRatio   float64
 }
 
@@ -31,25 +31,26 @@ const (
 	ModeGlobalJob     = "global-job"
 )
 
-// What becomes of an update when too many new tasks fail.
+// What an update does when too many new tasks fail.
 const (
 	ActionPause    = "pause"
 	ActionContinue = "continue"
 	ActionRollback = "rollback"
 )
 
-// Which of the two tasks of a slot an update sees to first.
+// Whether an update stops the old task or starts the new task first.
 const (
 	OrderStopFirst  = "stop-first"
 	OrderStartFirst = "start-first"
 )
 
-// CheckService refuses what is out of bounds. applyVersion is that of the rules in force. Errors: CodeInvalid, CodeTooLarge.
+// CheckService refuses settings that are out of bounds under the rules of applyVersion. Errors:
+// CodeInvalid, CodeTooLarge.
 func CheckService(s Service, applyVersion uint32) error {
 	if s.Replicas > warden.ReplicasMax {
 		return tooLarge("%d replicas; the limit is %d", s.Replicas, warden.ReplicasMax)
 	}
-	if err := s.Update.check("update", applyVersion); err != nil || applyVersion < 4 {
+	if err := s.Update.check("update", applyVersion); err != nil || applyVersion < warden.ModesVersion {
 		return err
 	}
 	job := s.Mode == ModeReplicatedJob || s.Mode == ModeGlobalJob
@@ -77,7 +78,7 @@ func (p UpdatePolicy) check(what string, applyVersion uint32) error {
 		return tooLarge("%d tasks replaced at once by an %s; the limit is %d", p.Parallelism, what, warden.ReplicasMax)
 	case p.Delay < 0 || p.Delay > warden.UpdateDelayMax:
 		return invalid("the %s delay is %s; it must be from 0 to %s", what, p.Delay, warden.UpdateDelayMax)
-	case applyVersion < 4: // older rules know nothing else
+	case applyVersion < warden.RollbackVersion: // older rules check nothing further
 		return nil
 	case p.Monitor < 0 || p.Monitor > warden.UpdateDelayMax:
 		return invalid("the %s monitor is %s; it must be from 0 to %s", what, p.Monitor, warden.UpdateDelayMax)
@@ -85,7 +86,7 @@ func (p UpdatePolicy) check(what string, applyVersion uint32) error {
 		return invalid("the %s failure action is none of pause, continue and rollback", what)
 	case p.Order == "":
 		return invalid("the %s order is neither stop-first nor start-first", what)
-	case !(p.FailureRatio >= 0 && p.FailureRatio <= 1): // not a number neither
+	case !(p.FailureRatio >= 0 && p.FailureRatio <= 1): // this form also refuses NaN
 		return invalid("the %s failure ratio is %v; it must be from 0 to 1", what, p.FailureRatio)
 	}
 	return nil

@@ -7,13 +7,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Real-time signals as the C library counts them: it keeps the kernel's first two for itself. Init systems in images stop on one of them.
+// The range of real-time signals as the C library numbers them. The library reserves the kernel's
+// first two. Init systems in images use a real-time signal as their stop signal.
 const (
 	realTimeMin = 34
 	realTimeMax = 64
 )
 
-// SignalNumber returns the number of a signal by its name, such as "SIGTERM" or "SIGRTMIN+3"; 0 for one that does not exist.
+// SignalNumber returns the number of a signal by its name, such as "SIGTERM" or "SIGRTMIN+3"; 0 for
+// one that does not exist.
 func SignalNumber(name string) int {
 	if offset, ok := strings.CutPrefix(name, "SIGRTMIN"); ok {
 		n, err := strconv.Atoi(strings.TrimPrefix(offset, "+"))
@@ -28,7 +30,7 @@ func SignalNumber(name string) int {
 	return int(unix.SignalNum(name))
 }
 
-// SignalName returns the one spelling of a signal that people also write as term, TERM or 15.
+// SignalName returns the canonical name of a signal, such as SIGTERM for term, TERM or 15.
 func SignalName(s string) string {
 	s = strings.ToUpper(strings.TrimSpace(s))
 	if n, err := strconv.Atoi(s); err == nil {

@@ -1,12 +1,14 @@
-// Package taskspec says what a task may ask for. Check, a pure function, is called wherever a spec crosses a border of trust: by
-// control for what an operator asks, by store in the apply, by agent for what a manager assigns, and by the executors for what
-// they are to start. CheckAsked has what only control refuses, so that stored specs stay valid.
+// Package taskspec defines what a task may ask for. The pure function Check runs wherever a spec
+// crosses a trust boundary: in control for an operator's request, in the store when a command is
+// applied, in the agent for a manager's assignment, and in the executors before a start. CheckAsked
+// holds the stricter checks that only control makes, so that stored specs stay valid.
 //
-// It knows no messages and no records: api.TaskSpec.Values gives it the values of a spec. So executors and the small program that
-// starts each task need no protobuf. Whether zones, secrets and nodes exist and fit is for control, store and scheduler.
+// The package does not depend on protobuf messages; api.TaskSpec.Values converts a spec for it. The
+// executors and the small program that starts each task therefore need no protobuf. Whether zones,
+// secrets and nodes exist and fit is checked by control, store and scheduler.
 //
-// All managers must apply alike, also while they have different versions: what Check refuses of a stored spec changes only with a
-// higher warden.ApplyVersion.
+// Managers of different versions must apply a command alike, so Check may change its verdict on a
+// stored spec only with a higher warden.ApplyVersion.
 package taskspec
 
 import (
@@ -31,17 +33,17 @@ const (
 	idsMax        = 1 << 16 // uids and gids that the user namespace of a task has
 )
 
-// Spec has the values of a task's spec that have bounds.
+// Spec holds the values of a task's spec that Check validates.
 type Spec struct {
 	Program
 	Files    []File // secrets
 	Configs  []File
-	Networks []Attachment // that the task is in
+	Networks []Attachment // the networks that the task is in
 
-	Placement *Placement // nil on a node, which takes what managers of any version decided
+	Placement *Placement // nil on a node, which accepts the decisions of managers of any version
 }
 
-// Program is what an executor runs, its secrets aside. Each field reaches the executors as it is.
+// Program is what an executor runs, apart from secrets. Each field reaches the executors unchanged.
 type Program struct {
 	Image            string
 	Command          []string
@@ -51,10 +53,11 @@ type Program struct {
 	LimitMemoryBytes int64 // 0: no limit
 	LimitPids        int64 // processes and threads; 0: see PidsLimit
 	StopGrace        time.Duration
-	Network          string // how it is connected: NetworkHost, NetworkNone or NetworkOwn; "": as the executor does by itself
-	Container        Container
-	Mounts           []Mount
-	Health           Health
+	// Network is NetworkHost, NetworkNone or NetworkOwn. "" selects the executor's default.
+	Network   string
+	Container Container
+	Mounts    []Mount
+	Health    Health
 }
 
 // Ways to connect a task.
@@ -72,25 +75,29 @@ type Attachment struct {
 
 // Placement has the values that only managers use.
 type Placement struct {
-	ApplyVersion                        uint32 // of the rules in force
+	ApplyVersion                        uint32 // selects the rules to check by
 	ReserveNanoCPUs, ReserveMemoryBytes int64
 	Constraints                         []string
-	Platforms                           []string // that the image is made for
+	Platforms                           []string // the platforms that the image supports
 	ReserveGeneric                      map[string]int64
-	RestartKnown                        bool // the restart condition is one of those that exist
+	RestartKnown                        bool // the restart condition is valid
 	RestartDelay                        time.Duration
 }
 
 // File is a secret or config as a task sees it.
 type File struct {
-	Secret         string // the name of the secret or config, for messages
-	Target         string // of a secret: a file of this name below warden.SecretsDir; of a config: an absolute path
+	Secret string // the name of the secret or config, for messages
+	// Target is a file name in warden.SecretsDir for a secret, and an absolute path for a config.
+	Target         string
 	UID, GID, Mode uint32
-	OnChange       string // what a new version does to a running task: OnChangeRestart, OnChangeSignal or OnChangeNone; "": the first
-	Signal         string // with OnChangeSignal, as SignalName returns it
+	// OnChange says how a running task reacts to a new version: OnChangeRestart (the default),
+	// OnChangeSignal or OnChangeNone.
+	OnChange string
+	Signal   string // with OnChangeSignal, as SignalName returns it
 }
 
-// Check refuses a spec that is out of bounds. Errors: CodeInvalid, CodeTooLarge. Values of variables are in no error.
+// Check refuses a spec that is out of bounds. Errors: CodeInvalid, CodeTooLarge. No error contains
+// the value of an environment variable.
 func Check(s Spec) error {
 	if s.Image == "" {
 		return invalid("it names no image")
@@ -100,7 +107,7 @@ func Check(s Spec) error {
 		p = &Placement{RestartKnown: true}
 	}
 	delayMax := warden.RestartDelayMax
-	if p.ApplyVersion >= 2 {
+	if p.ApplyVersion >= warden.RestartDelayVersion {
 		delayMax = warden.RestartPauseMax
 	}
 	for _, n := range []int64{p.ReserveNanoCPUs, p.ReserveMemoryBytes, s.LimitNanoCPUs, s.LimitMemoryBytes} {
@@ -133,10 +140,11 @@ func Check(s Spec) error {
 			return err
 		}
 	}
-	if s.Placement != nil && p.ApplyVersion < 3 { // older rules know no networks
+	// The rules of older apply versions do not check networks.
+	if s.Placement != nil && p.ApplyVersion < warden.NetworksVersion {
 		return nil
 	}
-	if err := checkNetworks(s.Network, s.Networks); err != nil || s.Placement != nil && p.ApplyVersion < 4 {
+	if err := checkNetworks(s.Network, s.Networks); err != nil || s.Placement != nil && p.ApplyVersion < warden.ContainersVersion {
 		return err
 	}
 	if err := checkPlatforms(p.Platforms); err != nil {
@@ -219,8 +227,8 @@ func CheckFiles(files []File) error {
 
 var filePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
 
-// CheckTarget refuses a name that executors make no file of: only 1 to 128 of A-Z, a-z, 0-9, '.', '_' and '-' are one
-// everywhere. Errors: CodeInvalid.
+// CheckTarget refuses a file name that not every executor can create. A valid name has 1 to 128
+// characters from A-Z, a-z, 0-9, '.', '_' and '-'. Errors: CodeInvalid.
 func CheckTarget(name string) error {
 	if !filePattern.MatchString(name) || name == "." || name == ".." {
 		return warden.Hint(invalid("the target %q of a secret is not a file name", warden.Clip(name)),
@@ -229,12 +237,14 @@ func CheckTarget(name string) error {
 	return nil
 }
 
-// envKey is the name of an environment variable: images want names such as discovery.type, which no shell could set.
+// envKey matches the name of an environment variable. It is more lenient than a shell, because
+// images use names such as discovery.type.
 var envKey = regexp.MustCompile(`^[!-<>-~]+$`)
 
-// CheckAsked refuses what Check lets pass of stored specs, but no executor can run or no operator should ask for. now is what the
-// service has already, nil for a new one: limits and owners of files that it has may stay, so that the rest can be changed. Errors:
-// CodeInvalid.
+// CheckAsked refuses settings that Check accepts in stored specs, but that no executor can run or
+// no operator should request. now is the service's current spec, or nil for a new service. The
+// limits and file owners in now are accepted, so that the rest of the service can still be changed.
+// Errors: CodeInvalid.
 func CheckAsked(s Spec, now *Spec) error {
 	if name, _, _ := cutLast(s.Image, "@"); len(name) > askedImageMax {
 		return invalid("the image has %d bytes; the limit is %d", len(name), askedImageMax)
@@ -284,7 +294,7 @@ func has(files []File, uid, gid uint32) bool {
 	return false
 }
 
-// checkLimits refuses limits under which no task starts.
+// checkLimits refuses resource limits that are too low for a task to start.
 func checkLimits(s Spec, now *Spec) error {
 	kind := warden.KindOf(s.Image)
 	least := int64(warden.LimitImageMin)

@@ -10,7 +10,7 @@ import (
 	"warden"
 )
 
-// volumeNameMax is the most bytes of a volume's name: a file name has no more.
+// volumeNameMax is the maximum length of a volume's name in bytes, the same as for a file name.
 const volumeNameMax = 255
 
 var (
@@ -18,7 +18,7 @@ var (
 	placeholder   = regexp.MustCompile(`\{\{\s*(\.[A-Za-z.]+)\s*\}\}`)
 )
 
-// CheckVolumeName refuses a name that Docker has no volume of, too. Errors: CodeInvalid.
+// CheckVolumeName applies Docker's rules for volume names. Errors: CodeInvalid.
 func CheckVolumeName(name string) error {
 	if len(name) <= volumeNameMax && volumePattern.MatchString(name) {
 		return nil
@@ -30,7 +30,8 @@ func CheckVolumeName(name string) error {
 	return warden.Hint(invalid("%q is not the name of a volume", warden.Clip(name)), hint)
 }
 
-// CheckVolumeSource refuses a source of a mount that VolumeName makes no name of a volume of. Errors: CodeInvalid.
+// CheckVolumeSource refuses a mount source that VolumeName cannot expand to a valid volume name.
+// Errors: CodeInvalid.
 func CheckVolumeSource(source string) error {
 	for _, found := range placeholder.FindAllStringSubmatch(source, -1) {
 		if found[1] != taskSlot && found[1] != serviceName {
@@ -47,14 +48,14 @@ func CheckVolumeSource(source string) error {
 	return CheckVolumeName(source)
 }
 
-// What the name of a volume can have of its task, as in Docker.
+// The placeholders that a volume's name may contain, as in Docker.
 const (
 	taskSlot    = ".Task.Slot"
 	serviceName = ".Service.Name"
 )
 
-// VolumeName returns the name of the volume that the source of a mount means for the task in the slot of the service: data-{{.Task.Slot}} is data-1
-// for the first. Pure.
+// VolumeName expands the placeholders in a mount's source for the task in the given slot. For
+// example, data-{{.Task.Slot}} becomes data-1 in slot 1. Pure.
 func VolumeName(source, service string, slot uint64) string {
 	if !strings.Contains(source, "{{") {
 		return source

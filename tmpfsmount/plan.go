@@ -8,7 +8,8 @@ import (
 	"warden/taskspec"
 )
 
-// File is one file of a mount. UID and GID are as the host sees them: the caller has translated a task's own.
+// File is one file of a mount. UID and GID are IDs of the host, so the caller must translate the
+// IDs that a task sees.
 type File struct {
 	Name     string // one path element
 	UID, GID uint32
@@ -16,14 +17,16 @@ type File struct {
 	Data     sensitive.Bytes
 }
 
-// Plan is a set of files that fits on a mount. Only NewPlan makes one; the zero value is a mount without files.
+// Plan is a set of files that fits on a mount. Only NewPlan makes one; the zero value is a mount
+// without files.
 type Plan struct {
 	files    []File
-	programs bool // its files may be run
+	programs bool // the files may be executed
 }
 
-// For returns the file as a task of this uid and gid can read it, which has no other: where its owner and mode would keep the task out, the
-// file is the task's. Pure.
+// For returns the file in a form that a task with this uid and gid, and no other groups, can read.
+// If the file's owner and mode would deny that, the task becomes the owner and gets read
+// permission. Pure.
 func (f File) For(uid, gid uint32) File {
 	read := uint32(0o004)
 	switch {
@@ -38,14 +41,16 @@ func (f File) For(uid, gid uint32) File {
 	return f
 }
 
-// NewPlan checks names, modes, counts and sizes of files, and returns them as a plan, which shares their Data. Errors:
-// CodeInvalid for a bad name or mode and for a name used twice; CodeTooLarge over warden.SecretRefsMax files,
-// warden.SecretBytesMax in one or warden.TaskSecretsMax in all. Pure.
+// NewPlan checks the names, modes, number and sizes of the files, and returns a plan that shares
+// their Data. Errors: CodeInvalid for a bad name or mode, or a duplicate name; CodeTooLarge for
+// more than warden.SecretRefsMax files, warden.SecretBytesMax bytes in one file, or
+// warden.TaskSecretsMax bytes in total. Pure.
 func NewPlan(files []File) (Plan, error) {
 	return newPlan("planning a secrets mount", files, warden.SecretBytesMax, warden.TaskSecretsMax)
 }
 
-// NewConfigPlan is NewPlan for configs: they have the bounds warden.ConfigBytesMax and warden.TaskConfigsMax, and may be programs. Pure.
+// NewConfigPlan is like NewPlan, but for configs. Their limits are warden.ConfigBytesMax and
+// warden.TaskConfigsMax, and they may be executed. Pure.
 func NewConfigPlan(files []File) (Plan, error) {
 	p, err := newPlan("planning a mount of configs", files, warden.ConfigBytesMax, warden.TaskConfigsMax)
 	p.programs = true
@@ -76,8 +81,9 @@ func newPlan(op string, files []File, oneMax, allMax int) (Plan, error) {
 // Empty reports whether the plan has no files.
 func (p Plan) Empty() bool { return len(p.files) == 0 }
 
-// Bounds returns what the mount may hold at most: each file in whole pages of pageSize bytes (tmpfs counts pages of
-// content and nothing else), never 0, which would mean no bound; and one inode per file and one for the root. Pure.
+// Bounds returns the size and inode limits for the mount. The size is the sum of the files, each
+// rounded up to whole pages, because tmpfs counts only pages of content. It is never 0, which would
+// mean no limit. There is one inode for each file and one for the root. Pure.
 func (p Plan) Bounds(pageSize int64) (bytes, inodes int64) {
 	for _, f := range p.files {
 		bytes += (int64(f.Data.Len()) + pageSize - 1) / pageSize * pageSize

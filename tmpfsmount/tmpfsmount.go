@@ -1,22 +1,28 @@
-// Package tmpfsmount makes the read-only tmpfs on which a task finds its secrets or configs.
+// Package tmpfsmount creates the read-only tmpfs on which a task finds its secrets or configs.
 //
-// The mount is built detached: it has no path on the host, belongs to no mount namespace and is seen by nobody until Attach
-// moves it into the namespace of its task. On kernels without fsopen(2), fsmount(2) and mount_setattr(2) (Linux 5.12) Fill
-// does the same on a path, which the caller chooses where only root sees it. The package deliberately does not know tasks, user
-// namespaces or where the bytes come from, and wipes nothing: Data belongs to the caller.
+// The mount is built detached. It has no path on the host and belongs to no mount namespace, so
+// nobody sees it until Attach moves it into its task's namespace. That needs fsopen(2), fsmount(2)
+// and mount_setattr(2) (Linux 5.12). On older kernels Fill mounts the tmpfs on a path instead,
+// which the caller must choose so that only root can reach it. The package deliberately knows
+// nothing about tasks, user namespaces or the source of the data. It does not wipe File.Data, which
+// belongs to the caller.
 //
-// Invariants: nosuid, nodev, of secrets noexec, and read-only before anybody else sees it; size and inodes bounded by the plan; noswap
-// where the kernel knows it (Linux 6.4); a file has its owner and mode before it has content; nothing of a mount that failed
-// stays behind.
+// Invariants:
+//   - A mount is nosuid, nodev and read-only before anyone else sees it. Secrets are also noexec.
+//   - The plan limits the mount's size and inodes.
+//   - The mount is noswap if the kernel supports that (Linux 6.4).
+//   - A file gets its owner and mode before its content.
+//   - A failed mount leaves nothing behind.
 //
-// It trusts the kernel and needs CAP_SYS_ADMIN. References: fsopen(2) and fsmount(2) in the kernel's own documentation,
-// mount_setattr(2), tmpfs(5).
+// It trusts the kernel and needs CAP_SYS_ADMIN. References: fsopen(2) and fsmount(2) in the
+// kernel's own documentation, mount_setattr(2), tmpfs(5).
 package tmpfsmount
 
 import (
 	"errors"
 	"os"
 	"strconv"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -24,7 +30,7 @@ import (
 	"warden/internal/thread"
 )
 
-// How a secrets mount comes to its task, as shown by status.
+// The ways in which a mount of secrets reaches its task, as the status shows them.
 const (
 	Detached = "detached" // no path on the host
 	Bind     = "bind"     // a path that only root sees, for old kernels
@@ -33,7 +39,7 @@ const (
 // moveMountBeneath is MOVE_MOUNT_BENEATH of linux/mount.h (Linux 6.5), which x/sys lacks.
 const moveMountBeneath = 0x200
 
-// attributes returns those of the mount, for fsmount(2).
+// attributes returns the mount attributes for fsmount(2).
 func (p Plan) attributes() int {
 	if p.programs {
 		return unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV
@@ -41,7 +47,8 @@ func (p Plan) attributes() int {
 	return unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC
 }
 
-// Probe returns Detached where this kernel and this process can build a detached mount, else Bind.
+// Probe returns Detached if this kernel and this process can build a detached mount, and otherwise
+// Bind.
 func Probe() string {
 	m, err := Build(Plan{})
 	if err != nil {
@@ -51,9 +58,10 @@ func Probe() string {
 	return Detached
 }
 
-// Build returns a detached, filled, read-only tmpfs. It lives until it is attached and unmounted, or closed. The file can be
-// passed to another process, whose Attach takes its descriptor; it has no use as a file. Costs about 0.2 ms and the size of
-// the files. Errors: CodeUnsupported where the kernel cannot, else CodeInternal.
+// Build returns a detached, read-only tmpfs with the files of p. The tmpfs exists until the
+// returned file is closed or, once attached, until it is unmounted. The file is only a handle for
+// Attach, and can be passed to another process. Cost: about 0.2 ms, and memory for the files.
+// Errors: CodeUnsupported if the kernel lacks support; otherwise CodeInternal.
 func Build(p Plan) (*os.File, error) {
 	const op = "building a detached tmpfs"
 	fs, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
@@ -89,14 +97,16 @@ func Build(p Plan) (*os.File, error) {
 	return mount, nil
 }
 
-// Attach moves a detached mount to the directory target of the calling thread's mount namespace. Errors: CodeInternal.
+// Attach moves a detached mount to the directory target of the calling thread's mount namespace.
+// Errors: CodeInternal.
 func Attach(mount *os.File, target string) error {
 	err := unix.MoveMount(int(mount.Fd()), "", unix.AT_FDCWD, target, unix.MOVE_MOUNT_F_EMPTY_PATH)
 	return fail("attaching a tmpfs at "+target, err)
 }
 
-// Fill mounts a filled, read-only tmpfs on the directory dir, for kernels where Build cannot. The caller sees to it that no
-// other process reaches dir: best in a mount namespace of its own. Errors: CodeInternal; then nothing stays mounted.
+// Fill mounts a read-only tmpfs with the files of p on the directory dir. It is for kernels on
+// which Build fails. The caller must ensure that no other process can reach dir, preferably with a
+// private mount namespace. Errors: CodeInternal. After an error nothing remains mounted.
 func Fill(p Plan, dir string) error {
 	op := "mounting a tmpfs on " + dir
 	bytes, inodes := p.Bounds(int64(os.Getpagesize()))
@@ -126,11 +136,13 @@ func Fill(p Plan, dir string) error {
 	return fail(op, err)
 }
 
-// Replace puts a mount with the files of p in the place of the one at target in the mount namespace of the process pidfd.
-// A reader finds the old file or the new one, never none; one that has the old file open keeps it. Where the kernel can mount
-// beneath (Linux 6.5) the old mount is then taken away, else it stays under the new one until the task ends. A symbolic link
-// anywhere in target is refused: what the task can change must not lead elsewhere. Errors: CodeUnsupported, CodeInternal; then the
-// old mount is as it was.
+// Replace replaces the mount at target by one with the files of p, in the mount namespace of the
+// process pidfd. A reader always finds either the old file or the new one, and an open file keeps
+// its old content. If the kernel can mount beneath another mount (Linux 6.5), the old mount is
+// removed. Otherwise it stays hidden under the new one until the task ends.
+//
+// A symbolic link anywhere in target is refused, so that the task cannot redirect the mount.
+// Errors: CodeUnsupported, CodeInternal. After an error the old mount is unchanged.
 func Replace(pidfd int, target string, p Plan) error {
 	mount, err := Build(p)
 	if err != nil {
@@ -159,8 +171,12 @@ func replace(pidfd, fd int, target string) error {
 	return unix.MoveMount(fd, "", dir, "", here)
 }
 
-// write makes the files of p in the directory fd, which nobody else has seen yet.
+// write creates the files of p in the directory fd, which no other process can see yet.
 func write(fd int, p Plan) error {
+	// No child process may start meanwhile. A child holds the open files until its exec, and the
+	// kernel refuses to make a mount read-only while one of its files is open for writing.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	for _, f := range p.files {
 		file, err := unix.Openat(fd, f.Name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
 		if err != nil {

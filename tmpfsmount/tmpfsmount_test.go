@@ -20,8 +20,8 @@ import (
 	"warden/tmpfsmount"
 )
 
-// holderVerb makes the test binary a process in a mount namespace of its own: it attaches the mount that it inherits, then
-// answers each line on its standard input.
+// holderVerb makes the test binary a process in a mount namespace of its own: it attaches the mount
+// that it inherits, then answers each line on its standard input.
 const holderVerb = "test-holder"
 
 func TestMain(m *testing.M) {
@@ -211,7 +211,8 @@ func TestBuildHasNoPath(t *testing.T) {
 	if err := unix.Fstat(int(m.Fd()), &s); err != nil {
 		t.Fatal(err)
 	}
-	device := fmt.Sprintf(" %d:%d ", unix.Major(s.Dev), unix.Minor(s.Dev)) // others on this machine mount, too
+	// others on this machine mount, too
+	device := fmt.Sprintf(" %d:%d ", unix.Major(s.Dev), unix.Minor(s.Dev))
 	if mounts, err := os.ReadFile("/proc/self/mountinfo"); err != nil || strings.Contains(string(mounts), device) {
 		t.Errorf("the mount of device%sshows on the host, %v:\n%s", device, err, mounts)
 	}
@@ -274,7 +275,8 @@ func TestReplace(t *testing.T) {
 			t.Fatalf("Replace() = %v", err)
 		}
 	}
-	if ns, err := os.Readlink("/proc/self/ns/mnt"); err != nil || ns != here { // the main thread's, which never ends
+	// the main thread's, which never ends
+	if ns, err := os.Readlink("/proc/self/ns/mnt"); err != nil || ns != here {
 		t.Errorf("after Replace() this process is in the mount namespace %s, %v, want %s", ns, err, here)
 	}
 	ask("held", "old <nil>")
@@ -297,5 +299,31 @@ func TestReplace(t *testing.T) {
 	in.Close()
 	if err := cmd.Wait(); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestBuildBesideForks checks that Build works while other goroutines start programs.
+func TestBuildBesideForks(t *testing.T) {
+	needsRoot(t)
+	p := plan(t, file("name", strings.Repeat("x", 100_000)))
+	done := make(chan struct{})
+	go func() { // ends after its last program
+		defer close(done)
+		for range 200 {
+			_ = exec.Command("true").Run()
+		}
+	}()
+	defer func() { <-done }()
+	for {
+		m, err := tmpfsmount.Build(p)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Close()
+		select {
+		case <-done:
+			return
+		default:
+		}
 	}
 }

@@ -6,33 +6,35 @@ import (
 	"encoding/binary"
 )
 
-// Labels keep the two MACs apart: a request's proof is never a grant's.
+// The labels separate the two MACs, so that the proof of a request is never valid for a grant.
 const (
 	labelProof = "warden-join/1 proof"
 	labelGrant = "warden-join/1 grant"
 )
 
-// Prove returns the joiner's proof that it holds the token with this key: HMAC-SHA256 over the exporter of the TLS
-// connection (RFC 8446 §7.5) and its CSR. CheckProof is its inverse. Pure.
+// Prove returns a joining node's proof that it holds the token with this key. The proof is an
+// HMAC-SHA256 over the exporter of the TLS connection (RFC 8446 §7.5) and the node's CSR.
+// CheckProof verifies it. Pure.
 func Prove(key [32]byte, exporter, csr []byte) []byte { return mac(key, labelProof, exporter, csr) }
 
-// CheckProof reports in constant time whether proof is Prove's for the same arguments. Pure.
+// CheckProof reports in constant time whether proof equals Prove(key, exporter, csr). Pure.
 func CheckProof(key [32]byte, exporter, csr, proof []byte) bool {
 	return hmac.Equal(Prove(key, exporter, csr), proof)
 }
 
-// ProveGrant returns the manager's proof that it holds the token too: HMAC-SHA256 over the exporter and the exact bytes of
-// the grant. CheckGrant is its inverse. Pure.
+// ProveGrant returns the manager's proof that it also holds the token. The proof is an HMAC-SHA256
+// over the exporter and the exact bytes of the grant. CheckGrant verifies it. Pure.
 func ProveGrant(key [32]byte, exporter, grant []byte) []byte {
 	return mac(key, labelGrant, exporter, grant)
 }
 
-// CheckGrant reports in constant time whether proof is ProveGrant's for the same arguments. Pure.
+// CheckGrant reports in constant time whether proof equals ProveGrant(key, exporter, grant). Pure.
 func CheckGrant(key [32]byte, exporter, grant, proof []byte) bool {
 	return hmac.Equal(ProveGrant(key, exporter, grant), proof)
 }
 
-// mac is HMAC-SHA256 over the parts, each with its length before it, so that no two lists of parts have the same bytes.
+// mac returns the HMAC-SHA256 of the label and the parts. Each is prefixed with its length, so that
+// different lists never have the same encoding.
 func mac(key [32]byte, label string, parts ...[]byte) []byte {
 	h := hmac.New(sha256.New, key[:])
 	for _, p := range append([][]byte{[]byte(label)}, parts...) {

@@ -9,27 +9,32 @@ import (
 	"warden"
 )
 
-// Rule is what the state holds of a token: which joiner it admits, and as what. Empty Hostname and CIDR admit any; an empty
-// Zone is the default one; a zero UsesMax does not limit; a zero RevokedAt is not revoked. There is no token without an
-// end: a zero ExpiresAt is long past.
+// Rule is the stored part of a token that says which nodes it admits, and with which role and zone.
+// An empty Hostname or CIDR admits any host. An empty Zone means the default zone. A zero UsesMax
+// means no limit, and a zero RevokedAt means not revoked. Every token expires, so a zero ExpiresAt
+// counts as long past.
 type Rule struct {
 	Role, Zone, Hostname, CIDR string
 	ExpiresAt, RevokedAt       time.Time
-	RootLeftAt                 time.Time // when the cluster stopped trusting the root that the token pins; zero: it trusts it
-	UsesMax, Uses              uint64
+	// RootLeftAt is when the cluster stopped trusting the root that the token pins. It is zero
+	// while that root is trusted.
+	RootLeftAt    time.Time
+	UsesMax, Uses uint64
 }
 
-// Attempt is what is known of a joiner that has proven the token. Hostname is its own word: a binding to it keeps honest
-// mistakes out, not a liar.
+// Attempt describes a joining node that has proven its token. Hostname is the node's own claim, so
+// binding a token to a host name prevents mistakes but does not stop an attacker.
 type Attempt struct {
 	Hostname string
-	IP       netip.Addr // as the manager sees it
+	IP       netip.Addr // the node's address as the manager sees it
 	Now      time.Time
 }
 
-// Admit returns nil if the rule admits the attempt, and otherwise why not and what to do: CodeWrongRoot, CodeRevoked, CodeExpired,
-// CodeBinding, CodeUsedUp; CodeCorrupt for a rule that cannot be read. CodeUsedUp comes last: an attempt that gets it is
-// refused for nothing else. Host names compare without regard to letter case, addresses with IPv4-mapped ones taken as IPv4. Pure.
+// Admit returns nil if the rule admits the attempt, and otherwise an error with a hint. Host names
+// are compared without regard to case, and IPv4-mapped addresses count as IPv4. Pure.
+//
+// Errors: CodeWrongRoot, CodeRevoked, CodeExpired, CodeBinding, CodeUsedUp; CodeCorrupt for a
+// malformed rule. CodeUsedUp is checked last, so it implies that all other checks have passed.
 func (r Rule) Admit(a Attempt) error {
 	const op = "admitting the node"
 	const mint = "create a new token on a manager: wardenctl swarm join-token "
@@ -66,8 +71,9 @@ func (r Rule) Admit(a Attempt) error {
 	return nil
 }
 
-// ParseCIDR reads the address range that a token is bound to, in its one spelling: "10.1.0.0/16", "2001:db8::/32", without
-// bits set behind the prefix and not IPv4-mapped. Errors: CodeInvalid with a hint.
+// ParseCIDR parses the address range that a token is bound to, such as "10.1.0.0/16" or
+// "2001:db8::/32". The range must be in canonical form, have no host bits set, and not be
+// IPv4-mapped. Errors: CodeInvalid with a hint.
 func ParseCIDR(s string) (netip.Prefix, error) {
 	p, err := netip.ParsePrefix(s)
 	if err != nil || p.Addr().Is4In6() || p.Masked().String() != s {

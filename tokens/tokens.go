@@ -1,21 +1,28 @@
-// Package tokens is the *admit* decision: it mints and parses join tokens, proves and checks that one is held, and says what
-// a token allows.
+// Package tokens decides which nodes are admitted. It mints and parses join tokens, creates and
+// checks proofs that a party holds a token, and evaluates what a token allows.
 //
-// It issues nothing, stores nothing and counts nothing: a use is consumed in the committed command that makes the node, and
-// the certificate is package ca's. It is pure but for the randomness of Mint.
+// It does not issue certificates (package ca does), store tokens or count their uses. A use is
+// consumed by the committed command that creates the node. The package is pure, except that Mint
+// reads random bytes.
 //
-// Invariants: the secret never crosses the wire, only HMACs over the TLS exporter of this very connection (so a proof that
-// is relayed or replayed on another connection does not hold); a token's text has exactly one spelling; the checksum tells a
-// typo offline; a Token never prints its secret; a rule that cannot be read admits nobody (I11).
+// Invariants:
+//   - The secret is never sent. Only HMACs over the TLS connection's exporter are sent, so a proof
+//     is invalid if it is relayed or replayed on another connection.
+//   - A token has exactly one text form, whose checksum detects typos offline.
+//   - Printing a Token never reveals its secret.
+//   - A malformed rule admits nobody (I11).
 //
-// It trusts the caller for the time, for the address of the joiner and for the exporter. The key K = SHA-256(secret), which
-// the state holds, is join power: whoever has K can prove the token.
+// The package trusts the caller for the time, the joining node's address and the exporter. The
+// replicated state stores the key K = SHA-256(secret). K must stay secret too, because anyone who
+// has K can prove the token and join.
 //
 // # Format
 //
-//	WDNTKN-1-<SHA-256 of the root's DER, base36, 50>-<id, base36, 12>-<secret, 16 bytes, base36, 25>-<checksum, base36, 7>
+//	WDNTKN-1-<root hash>-<id>-<secret>-<checksum>
 //
-// The checksum is the first four bytes of SHA-256 over all that stands before it, without the last hyphen.
+// All four parts are in base36. The root hash is the SHA-256 of the root's DER, in 50 characters.
+// The ID has 12 characters. The secret is 16 bytes, in 25 characters. The checksum is the first
+// four bytes of the SHA-256 of the text before the last hyphen, in 7 characters.
 package tokens
 
 import (
@@ -31,7 +38,7 @@ import (
 	"warden/internal/sensitive"
 )
 
-// Prefix begins every join token: one string for secret scanners to look for.
+// Prefix begins every join token, so that secret scanners can search for it.
 const Prefix = "WDNTKN-1-"
 
 // IDLength is the length of a token's ID in characters.
@@ -45,7 +52,7 @@ const (
 	checksumWidth = 7
 )
 
-// Token is a join token. Only Mint and Parse make one. It prints without its secret, whatever the verb or the encoder.
+// Token is a join token. Only Mint and Parse create one. No fmt verb or encoder prints its secret.
 type Token struct {
 	RootHash [32]byte // SHA-256 of the DER of the cluster's root CA
 	ID       string   // public: names the token in lists and logs
@@ -70,8 +77,8 @@ func ValidID(s string) bool {
 	return err == nil
 }
 
-// Parse is the inverse of Text: exactly its spelling, nothing around it. Errors: CodeInvalid with a hint; the text of the
-// error repeats nothing of the input.
+// Parse is the inverse of Text. It accepts only the exact text form, without surrounding white
+// space. Errors: CodeInvalid with a hint. No error quotes the input.
 func Parse(text string) (Token, error) {
 	bad := func(what, hint string) (Token, error) {
 		return Token{}, warden.Hint(warden.Errorf(warden.CodeInvalid, "parsing join token", "malformed join token: %s", what), hint)
@@ -122,7 +129,7 @@ func (t Token) Text() sensitive.Bytes {
 	return sensitive.New([]byte(text + "-" + checksum(text)))
 }
 
-// Key returns K = SHA-256(secret): what the state holds, and what proofs are made with.
+// Key returns K = SHA-256(secret). The replicated state stores K, and proofs are computed with it.
 func (t Token) Key() [32]byte {
 	var key [32]byte
 	t.use(func(secret []byte) { key = sha256.Sum256(secret) })
@@ -131,11 +138,12 @@ func (t Token) Key() [32]byte {
 
 func (t Token) use(f func(secret []byte)) {
 	if err := t.secret.Use(func(b []byte) error { f(b); return nil }); err != nil {
-		panic("tokens: a Token that neither Mint nor Parse made") // else its key would be a constant that everybody knows
+		// Without the panic, the key of such a token would be a constant that everybody knows.
+		panic("tokens: a Token that neither Mint nor Parse made")
 	}
 }
 
-// public returns all before the secret.
+// public returns the part of the token's text before the secret.
 func (t Token) public() string {
 	return Prefix + warden.Base36(t.RootHash[:], hashWidth) + "-" + t.ID + "-"
 }
@@ -143,11 +151,12 @@ func (t Token) public() string {
 // String returns the public parts, with "REDACTED" in the place of secret and checksum.
 func (t Token) String() string { return t.public() + sensitive.Redacted }
 
-// Format prints String whatever the verb.
+// Format writes t.String() for every verb.
 func (t Token) Format(s fmt.State, _ rune) { io.WriteString(s, t.String()) }
 
-// LogValue logs String.
+// LogValue returns t.String() (slog.LogValuer).
 func (t Token) LogValue() slog.Value { return slog.StringValue(t.String()) }
 
-// MarshalText gives String to text and JSON encoders: the result does not parse, on purpose.
+// MarshalText returns t.String() for text and JSON encoders. The result lacks the secret, so Parse
+// refuses it.
 func (t Token) MarshalText() ([]byte, error) { return []byte(t.String()), nil }

@@ -4,6 +4,7 @@ go 1.26.0
 
 require (
 	github.com/bufbuild/protocompile v0.14.1
+	golang.org/x/exp v0.0.0-20261009195045-ca0d7ba23607
 	google.golang.org/protobuf v1.36.12
 )
 

@@ -1,7 +1,9 @@
-// Package hsm signs with keys that stay in a hardware security module. PKCS#11 needs cgo and loads a vendor's code, so each
-// operation runs the program warden-kms, which also decides which files a URI may name.
+// Package hsm signs with keys that stay in a hardware security module. PKCS#11 needs cgo and loads
+// a vendor's code, so each operation runs the program warden-kms, which also decides which files a
+// URI may name.
 //
-// A URI may hold a PIN. It goes to the program over standard input, and never into arguments or errors.
+// A URI may hold a PIN. It goes to the program over standard input, and never into arguments or
+// errors.
 package hsm
 
 import (
@@ -16,21 +18,25 @@ import (
 	"warden/ca/hsm/protocol"
 )
 
-// Open returns the ECDSA or RSA key that a PKCS#11 URI names. ctx also bounds each Sign, so it must last as long as the signer is used.
+// Open returns the ECDSA or RSA key that a PKCS#11 URI names. ctx also bounds each Sign, so it must
+// last as long as the signer is used.
 //
-// Errors: CodeNotFound if the token has no such key; CodeUnavailable if the HSM or warden-kms is missing or does not answer, or ctx
-// ends; CodeDenied for a wrong PIN or a file that the URI may not name; CodeInvalid; CodeUnsupported. Do not retry after CodeDenied:
-// tokens lock after a few wrong PINs.
+// Errors: CodeNotFound if the token has no such key; CodeUnavailable if the HSM or warden-kms is
+// missing or does not answer, or ctx ends; CodeDenied for a wrong PIN or a file that the URI may
+// not name; CodeInvalid; CodeUnsupported. Do not retry after CodeDenied: tokens lock after a few
+// wrong PINs.
 func Open(ctx context.Context, uri string) (crypto.Signer, error) {
 	return open(ctx, protocol.Open, uri)
 }
 
-// Ensure is Open, but first creates a P-256 key that cannot be exported if there is none. Two hosts must not create one key at once.
+// Ensure is like Open, but if the key does not exist, it first creates a P-256 key that cannot be
+// exported. Two hosts must not create the same key concurrently.
 func Ensure(ctx context.Context, uri string) (crypto.Signer, error) {
 	return open(ctx, protocol.Ensure, uri)
 }
 
-// Redact returns the URI without its PIN, for display. It shows nothing of a malformed URI, and "" stays "".
+// Redact returns the URI without its PIN, for display. It returns a placeholder for a malformed
+// URI, and "" for "".
 func Redact(uri string) string {
 	_, redacted, err := protocol.ParseURI(uri)
 	if err != nil && uri != "" {
@@ -53,7 +59,7 @@ func open(ctx context.Context, action protocol.Action, uri string) (crypto.Signe
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	s.public, _ = x509.ParsePKIXPublicKey(der) // nil after an error
+	s.public, _ = x509.ParsePKIXPublicKey(der) // on error, s.public is nil and is refused below
 	switch s.public.(type) {
 	case *ecdsa.PublicKey, *rsa.PublicKey:
 		return s, nil
@@ -61,7 +67,8 @@ func open(ctx context.Context, action protocol.Action, uri string) (crypto.Signe
 	return nil, warden.Wrap(op, protocol.Errorf(warden.CodeUnsupported, "name another key", "the key is neither ECDSA nor RSA"))
 }
 
-// signer is safe for concurrent use. Only call knows the PIN, so printing a signer does not show it.
+// signer is safe for concurrent use. Only the closure in its call field holds the PIN, so printing
+// a signer does not reveal it.
 type signer struct {
 	name   string
 	public crypto.PublicKey
@@ -70,8 +77,9 @@ type signer struct {
 
 func (s *signer) Public() crypto.PublicKey { return s.public }
 
-// Sign returns a signature that it has verified. Errors: those of Open, but CodeUnavailable for a key that has disappeared, and
-// CodeWrongKey for one that was replaced.
+// Sign signs the digest and verifies the signature before returning it. Its errors are those of
+// Open, except that a key that has disappeared gives CodeUnavailable, and a replaced key gives
+// CodeWrongKey.
 func (s *signer) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
 	op := "signing with the HSM key " + s.name
 	if opts == nil || !opts.HashFunc().Available() || len(digest) != opts.HashFunc().Size() {

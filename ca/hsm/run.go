@@ -21,13 +21,15 @@ const (
 	hintHSM     = "check that this host can reach the HSM, then try again"
 )
 
-// grace is how long warden-kms may go on after its caller has left. A kill during a login can leave a token's files half written.
+// grace is how long warden-kms may keep running after its context has ended. Killing it during a
+// login can leave a token's files half written.
 const grace = 3 * time.Second
 
-// turn lets one warden-kms run at a time. Overlapping logins fail on SoftHSM, and two Ensure calls would create two keys with one label.
+// turn lets one warden-kms run at a time. Overlapping logins fail on SoftHSM, and two Ensure calls
+// would create two keys with one label.
 var turn = make(chan struct{}, 1)
 
-// find returns the path of warden-kms: beside this executable, else in PATH.
+// find returns the path of warden-kms. It looks beside this executable first, then in PATH.
 func find() (string, error) {
 	if self, err := os.Executable(); err == nil {
 		if path, err := exec.LookPath(filepath.Join(filepath.Dir(self), program)); err == nil {
@@ -37,7 +39,8 @@ func find() (string, error) {
 	return exec.LookPath(program)
 }
 
-// run has warden-kms answer one request. The timeout includes the wait for its turn.
+// run sends one request to warden-kms and returns the result. The timeout includes the time spent
+// waiting for other runs.
 func run(ctx context.Context, timeout time.Duration, r protocol.Request) ([]byte, error) {
 	path, err := find()
 	if err != nil {
@@ -52,7 +55,9 @@ func run(ctx context.Context, timeout time.Duration, r protocol.Request) ([]byte
 	done := make(chan protocol.Response, 1)
 	select {
 	case turn <- struct{}{}:
-		go func() { // ends with the process, which a device driver may keep even after SIGKILL
+		// The goroutine ends when the process exits. A device driver can delay that even after
+		// SIGKILL.
+		go func() {
 			defer func() { <-turn }()
 			done <- execute(bounded, path, input)
 		}()
@@ -74,11 +79,13 @@ func run(ctx context.Context, timeout time.Duration, r protocol.Request) ([]byte
 	return response.Result, nil
 }
 
-// execute runs the program to its end. Its standard error is discarded, because a module may log the PIN there.
+// execute runs the program until it exits. Its standard error is discarded, because a module may
+// log the PIN there.
 func execute(ctx context.Context, path string, input []byte) (response protocol.Response) {
 	cmd := exec.CommandContext(ctx, path)
 	cmd.Stdin = bytes.NewReader(input)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // no terminal to prompt at, or to be interrupted from
+	// A new session has no terminal, so the program can neither prompt nor receive Ctrl-C.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel, cmd.WaitDelay = nil, grace
 	output, err := cmd.StdoutPipe()
 	if err == nil {
@@ -87,10 +94,12 @@ func execute(ctx context.Context, path string, input []byte) (response protocol.
 	if err != nil {
 		return protocol.Response{Code: warden.CodeUnavailable, Hint: hintInstall, Cause: program + " does not start: " + err.Error()}
 	}
-	defer context.AfterFunc(ctx, func() { output.Close() })() // a child of the module may hold the pipe open
+	// a child of the module may hold the pipe open
+	defer context.AfterFunc(ctx, func() { output.Close() })()
 	err = json.NewDecoder(io.LimitReader(output, protocol.BytesMax)).Decode(&response)
 	output.Close()
-	_ = cmd.Wait() // a complete response counts, however the process ends
+	// A complete response is valid regardless of the exit status.
+	_ = cmd.Wait()
 	if err != nil || response.Code == "" && len(response.Result) == 0 {
 		return protocol.Response{Code: warden.CodeUnavailable, Hint: hintHSM, Cause: program + " ended without an answer (" + cmd.ProcessState.String() + ")"}
 	}

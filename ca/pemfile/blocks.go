@@ -18,7 +18,7 @@ type block struct {
 	line    int    // 0 in a DER file
 	der     []byte // never shares memory with the file
 	dekInfo string // cipher and IV of legacy PEM encryption (RFC 1423)
-	damage  string // why der is not usable
+	damage  string // why der is unusable; "" if the block is intact
 }
 
 // String names the block in a message.
@@ -29,7 +29,7 @@ func (b block) String() string {
 	return fmt.Sprintf("the %s at line %d", kinds[b.label], b.line)
 }
 
-// find returns the blocks of one kind, at least one.
+// find returns the file's blocks of the wanted kind. It fails if there is none.
 func find(data []byte, want kind) ([]block, error) {
 	blocks, err := split(data)
 	if err != nil {
@@ -68,12 +68,14 @@ func wipe(blocks []block) {
 	}
 }
 
-// split returns all blocks of a file. It tries DER first, because a field of a certificate may contain PEM text.
+// split returns all blocks of a file. It tries DER first, because a field of a certificate may
+// contain PEM text.
 func split(data []byte) ([]block, error) {
 	if len(data) > BytesMax {
 		return nil, fail(warden.CodeTooLarge, "name a file with only the CA's certificates and key", "the file has more than %d bytes", BytesMax)
 	}
-	if bytes.HasPrefix(data, []byte("\x30\x80\x02\x01\x03")) { // NSS and Java write PKCS#12 with BER's indefinite length
+	// NSS and Java write PKCS#12 with BER's indefinite length
+	if bytes.HasPrefix(data, []byte("\x30\x80\x02\x01\x03")) {
 		return []block{{label: "PKCS12"}}, nil
 	}
 	if labelOf(data) != "" || bytes.HasPrefix(data, []byte("\x30\x81")) || bytes.HasPrefix(data, []byte("\x30\x82")) {
@@ -104,10 +106,12 @@ func splitDER(data []byte) (blocks []block, err error) {
 	return blocks, nil
 }
 
-// ascii returns a copy of a text without zero bytes, with a space for each byte outside ASCII, and with LF at the end of lines.
-// PEM is ASCII, so this reads UTF-8, UTF-16 and byte order marks alike, even where files in several encodings were concatenated.
+// ascii returns a copy of data in which zero bytes are removed, non-ASCII bytes are replaced by
+// spaces, and lines end in LF. Because PEM is ASCII, this handles UTF-8, UTF-16 and byte order
+// marks, even if files in several encodings were concatenated.
 func ascii(data []byte) []byte {
-	text := make([]byte, 0, len(data)) // never grows, so that no copy of a key is left behind
+	// The buffer is never reallocated, so no copy of a key is left in memory.
+	text := make([]byte, 0, len(data))
 	var last byte
 	for _, c := range data {
 		switch {
@@ -127,13 +131,15 @@ func ascii(data []byte) []byte {
 }
 
 var (
-	// Dashes on one side are enough to find a marker, so that a block with a damaged one is not taken for a comment.
+	// marker matches a BEGIN or END line even if it has dashes on only one side, so that a block
+	// with a damaged line is not mistaken for a comment.
 	marker    = regexp.MustCompile(`\b(BEGIN|END)[ \t]+([A-Z0-9 \t]+)-|-(BEGIN|END)[ \t]+([A-Z0-9 \t]+)`)
 	cutMarker = regexp.MustCompile(`-----(B|BE|BEG|BEGI|BEGIN[A-Z0-9 ]*)$`)
 	headers   = regexp.MustCompile(`^\s*Proc-Type:\s*4,\s*ENCRYPTED\s+DEK-Info:\s*(\S+)`)
 )
 
-// splitPEM stands in for pem.Decode, which silently skips indented and damaged blocks.
+// splitPEM returns the PEM blocks of text. It does not use pem.Decode, which silently skips
+// indented and damaged blocks.
 func splitPEM(text []byte) (blocks []block) {
 	line, from, open := 1, 0, false
 	for _, m := range marker.FindAllIndex(text, -1) {

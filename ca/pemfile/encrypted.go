@@ -20,7 +20,8 @@ import (
 	"warden"
 )
 
-// A file chooses the cost of its KDF. These bounds keep it to seconds.
+// A key file specifies the cost of its key derivation function (KDF). These limits keep a
+// derivation down to seconds.
 const (
 	iterationsMax  = 10_000_000
 	scryptBytesMax = 256 << 20
@@ -35,7 +36,8 @@ const (
 
 var (
 	ciphers = []pkcs8.Cipher{pkcs8.AES128CBC, pkcs8.AES192CBC, pkcs8.AES256CBC, pkcs8.TripleDESCBC}
-	// hashes has the hash of each HMAC of RFC 8018, appendix B.1. SHA-1 is the default.
+	// hashes maps the OID of each HMAC in RFC 8018, appendix B.1, to its hash. SHA-1 is the
+	// default.
 	hashes = map[string]func() hash.Hash{
 		"":                    sha1.New,
 		"1.2.840.113549.2.7":  sha1.New,
@@ -50,7 +52,8 @@ var (
 // A decrypter returns the DER of a key. Padding may follow it.
 type decrypter func(passphrase []byte) ([]byte, error)
 
-// legacy checks the parameters of OpenSSL's traditional encryption.
+// legacy checks the parameters of OpenSSL's traditional PEM encryption, and returns a decrypter for
+// the block.
 func legacy(b block) (decrypter, error) {
 	name, ivText, _ := strings.Cut(b.dekInfo, ",")
 	size, ok := legacyBlockBytes[name]
@@ -66,8 +69,9 @@ func legacy(b block) (decrypter, error) {
 	}, nil
 }
 
-// pbes2 checks the parameters of encrypted PKCS#8 (RFC 8018, appendix A.4). pkcs8.ParsePrivateKey does not: it accepts any cost,
-// panics on wrong lengths, and overlooks the hash that follows the optional key length.
+// pbes2 checks the parameters of encrypted PKCS#8 (RFC 8018, appendix A.4), and returns a decrypter
+// for the block. It replaces pkcs8.ParsePrivateKey, which accepts any cost, panics on wrong
+// lengths, and overlooks the hash that follows the optional key length.
 func pbes2(b block) (decrypter, error) {
 	var info struct {
 		Scheme pkix.AlgorithmIdentifier

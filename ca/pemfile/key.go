@@ -11,16 +11,19 @@ import (
 	"warden"
 )
 
-// keyBytesMax bounds the DER of a key, and so the time to check it. An RSA key of 16,384 bits has about 9,300 bytes.
+// keyBytesMax limits the DER size of a key, and thereby the time needed to check it. An RSA key of
+// 16,384 bits has about 9,300 bytes.
 const keyBytesMax = 10 << 10
 
 const hintKeyTypes = "use an RSA, P-256, P-384, P-521 or Ed25519 key; `openssl pkey -in FILE -check -noout` checks it"
 
-// Key returns the one private key of a file: PKCS#8, PKCS#1 or SEC1, plain or encrypted. It ignores other blocks.
+// Key returns the only private key in a file. The key may be PKCS#8, PKCS#1 or SEC1, and may be
+// encrypted. Other blocks are ignored.
 //
-// It calls passphrase at most once, and only for an encrypted key whose parameters are acceptable. passphrase may be nil. The caller
-// wipes what it returned. Errors: those of passphrase, CodeUnauthentic for a wrong passphrase, CodeInvalid, CodeUnsupported,
-// CodeTooLarge. The caller adds the name of the file.
+// Key calls passphrase at most once, and only for an encrypted key with acceptable parameters.
+// passphrase may be nil. The caller wipes the bytes that passphrase returned, and adds the name of
+// the file to errors. Errors: those of passphrase; CodeUnauthentic for a wrong passphrase;
+// CodeInvalid, CodeUnsupported, CodeTooLarge.
 func Key(data []byte, passphrase func() ([]byte, error)) (crypto.Signer, error) {
 	blocks, err := find(data, privateKey)
 	if err != nil {
@@ -62,7 +65,8 @@ func Key(data []byte, passphrase func() ([]byte, error)) (crypto.Signer, error) 
 	return parseKey(b)
 }
 
-// parseKey goes by the content of a block, because people mix up the labels of the three formats.
+// parseKey detects the format from the block's content, because people mix up the PEM labels of the
+// three formats.
 func parseKey(b block) (crypto.Signer, error) {
 	var key any
 	var err error
@@ -90,14 +94,15 @@ func damaged(b block) error {
 	return fail(warden.CodeInvalid, hintCopy, "%s is damaged: a part of it is missing or changed", b)
 }
 
-// sealing uses 16 MiB. OpenSSL refuses the next larger N, so p adds the rest of the cost.
+// sealing holds the encryption options of Seal. With them scrypt uses 16 MiB. OpenSSL refuses the
+// next larger N, so the parameter p supplies the rest of the cost.
 var sealing = pkcs8.Opts{
 	Cipher:  pkcs8.AES256CBC,
 	KDFOpts: pkcs8.ScryptOpts{SaltSize: 16, CostParameter: 1 << 14, BlockSize: 8, ParallelizationParameter: 8},
 }
 
-// Seal returns a PEM file with the certificate and its key as encrypted PKCS#8 (scrypt, AES-256-CBC), which OpenSSL opens.
-// Errors: CodeInvalid.
+// Seal returns a PEM file with the certificate and its key as encrypted PKCS#8 (scrypt,
+// AES-256-CBC), which OpenSSL opens. Errors: CodeInvalid.
 func Seal(certDER []byte, key crypto.Signer, passphrase []byte) ([]byte, error) {
 	const hint = "give a certificate and its own private key"
 	if len(passphrase) == 0 { // the library would write the key unencrypted

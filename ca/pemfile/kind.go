@@ -10,7 +10,7 @@ import (
 	"warden"
 )
 
-// kind is what a block holds, as messages name it.
+// kind is the type of a block's content, in the words that error messages use.
 type kind string
 
 const (
@@ -41,7 +41,8 @@ var kinds = map[string]kind{
 	"X509 CRL": revocations, "PKCS7": pkcs7, "CMS": pkcs7, "PKCS12": pkcs12,
 }
 
-// labelOf returns the PEM label that fits the outline of the first DER value, or "".
+// labelOf guesses the PEM label from the ASN.1 structure of the first DER value. It returns "" if
+// no label fits.
 func labelOf(der []byte) string {
 	var body, field cryptobyte.String
 	if s := cryptobyte.String(der); !s.ReadASN1(&body, asn1.SEQUENCE) {

@@ -26,7 +26,7 @@ func unlock(decrypt decrypter, passphrase []byte) []byte {
 		if slices.ContainsFunc(spellings[:i], func(tried []byte) bool { return bytes.Equal(tried, s) }) {
 			continue
 		}
-		// Neither format has a MAC, so a wrong passphrase gives noise.
+		// Neither format has a MAC, so a wrong passphrase yields garbage rather than an error.
 		der, err := decrypt(s)
 		if err == nil && kinds[labelOf(der)] == privateKey {
 			return der

@@ -1,7 +1,9 @@
-// Package pemfile reads the certificate and key files that operators bring, and writes the file of an offline root.
+// Package pemfile reads the certificate and key files that operators bring, and writes the file of
+// an offline root.
 //
-// A file may be PEM, however an editor or a shell has saved it, or DER. A damaged block of the wanted kind is an error and is never
-// skipped. No error quotes a key. The caller checks signatures, key sizes, and whether a key belongs to a certificate.
+// A file may be PEM, however an editor or a shell has saved it, or DER. A damaged block of the
+// wanted kind is an error and is never skipped. No error quotes a key. The caller checks
+// signatures, key sizes, and whether a key belongs to a certificate.
 package pemfile
 
 import (
@@ -15,8 +17,9 @@ import (
 // BytesMax is the size of the largest file that is read.
 const BytesMax = 1 << 20
 
-// Certificates returns the certificates of a file in its order, without duplicates, at least one. It ignores other blocks.
-// Errors: CodeInvalid, CodeTooLarge. The caller adds the name of the file.
+// Certificates returns the certificates of a file in order, without duplicates. It fails if there
+// is none, and ignores other blocks. Errors: CodeInvalid, CodeTooLarge. The caller adds the name of
+// the file.
 func Certificates(data []byte) ([]*x509.Certificate, error) {
 	blocks, err := find(data, certificate)
 	if err != nil {

@@ -23,7 +23,8 @@ const (
 	pass   = " -passout pass:" + secret
 )
 
-// openssl returns a function that runs openssl in a folder with the P-256 key ec and its certificate crt.
+// openssl returns a function that runs openssl in a folder with the P-256 key ec and its
+// certificate crt.
 func openssl(t *testing.T) func(args string, stdin ...byte) string {
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("openssl is missing: `make setup` installs it")

@@ -100,7 +100,8 @@ func dev(ctx context.Context, managers, workers int, dir string, out io.Writer) 
 	return nil
 }
 
-// start runs one daemon as a process of its own, in a session of its own so that Ctrl-C reaches this program alone.
+// start runs one daemon as a child process. The child gets its own session (setsid), so that Ctrl-C
+// reaches only this program.
 func (n *devNode) start(dir string) error {
 	op := "starting " + n.name
 	base := filepath.Join(dir, n.name)
@@ -159,7 +160,8 @@ func lastLine(path string) (last string) {
 	return last
 }
 
-// joinAll lets the other managers join one by one and the workers all at once, each role with a token of its own.
+// joinAll joins the remaining managers and then the workers, one node at a time. It creates one
+// token for each role.
 func joinAll(ctx context.Context, nodes []*devNode, managers int) error {
 	control := api.NewControlClient(nodes[0].conn)
 	join := func(n *devNode, token string) error {
@@ -186,7 +188,8 @@ func joinAll(ctx context.Context, nodes []*devNode, managers int) error {
 	return nil
 }
 
-// stopAll lets every node leave, which ends its tasks, workers first, then ends the daemons.
+// stopAll makes all nodes leave the cluster in parallel, which ends their tasks, and stops their
+// daemons.
 func stopAll(nodes []*devNode) {
 	var wg sync.WaitGroup
 	for i := len(nodes) - 1; i >= 0; i-- {
@@ -194,7 +197,8 @@ func stopAll(nodes []*devNode) {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 			defer cancel()
-			_, _ = api.NewLocalClient(n.conn).Leave(ctx, &api.LeaveRequest{Force: true}) // one that can't leave is ended all the same
+			// The daemon is stopped even if it cannot leave.
+			_, _ = api.NewLocalClient(n.conn).Leave(ctx, &api.LeaveRequest{Force: true})
 			_ = n.cmd.Process.Signal(syscall.SIGTERM)
 			select {
 			case <-n.exited:

@@ -17,17 +17,19 @@ import (
 	"warden/executor/mounts"
 )
 
-// answerTime is how long the start waits for the Docker Engine to say what it can do. One that comes later is noticed, too.
+// answerTime is how long the daemon waits at its start for the Docker Engine to report its
+// capabilities. An engine that answers later is still detected.
 const answerTime = 2 * time.Second
 
-// dockerDir is the docker executor's part of the folder of tasks.
+// dockerDir is the docker executor's subfolder of the tasks folder.
 const dockerDir = "docker"
 
-// volumesDir is the part of the folder of tasks that has the node's volumes.
+// volumesDir is the subfolder of the tasks folder that holds the node's volumes.
 const volumesDir = ".volumes"
 
-// newExecutor opens the executor that was chosen; auto is both. An executor that was not chosen is opened as well where tasks of it are
-// left: they are adopted like all others. dir is the folder of tasks. Until ctx ends, the Docker Engine is watched.
+// newExecutor opens the executor that --executor names, or both for "auto". It also opens the other
+// executor if that one has left tasks behind, so that these tasks are adopted too. dir is the tasks
+// folder. The Docker Engine is watched until ctx ends.
 func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logger) (executor.Executor, error) {
 	logger = logger.With("part", "executor")
 	auto := o.executor == "auto"
@@ -39,7 +41,7 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 			if o.executor != "docker" {
 				options = append(options, docker.LateGate)
 			}
-			// The very binary that runs, also where an upgrade has put another in its place.
+			// /proc/self/exe is the running binary, even if an upgrade has replaced its file.
 			e, err := docker.New(filepath.Join(dir, dockerDir), "/proc/self/exe", cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), logger, options...)
 			if err != nil {
 				return nil, err
@@ -88,25 +90,27 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 	return all, nil
 }
 
-// node returns what tasks can have of this node. Volumes are the same for both executors, so that a service finds its data whichever runs it.
+// node returns where this node keeps volumes, and which host paths are guarded against mounts. Both
+// executors share the volumes, so that a service finds its data whichever executor runs it.
 func (o options) node(tasks string) mounts.Node {
 	engine := strings.TrimPrefix(cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), "unix://")
 	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: []string{filepath.Dir(tasks), o.socket, engine}}
 }
 
-// RemoveVolume deletes a volume, as executor.Volumes says.
+// RemoveVolume implements executor.Volumes.
 func (b both) RemoveVolume(ctx context.Context, name string) error {
 	return b.process.(executor.Volumes).RemoveVolume(ctx, name)
 }
 
 // hasTasks reports whether an executor has left tasks in its folder.
 func hasTasks(dir string) bool {
-	entries, _ := os.ReadDir(dir) // one that is not there has none
+	entries, _ := os.ReadDir(dir) // A missing folder has no tasks.
 	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.IsDir() && warden.ValidID(e.Name()) })
 }
 
-// both are the two executors of one node. With auto, images are for the node's Docker Engine, where it has one, and all else is for the process executor;
-// else the chosen one starts all tasks, and those of the other are only adopted.
+// both combines the two executors of a node. With "auto", the Docker Engine runs images if the node
+// has an engine, and the process executor runs everything else. Otherwise the chosen executor
+// starts all tasks, and the other one only adopts its existing tasks.
 type both struct {
 	chosen          string
 	process, docker executor.Executor
@@ -120,14 +124,16 @@ func (b both) starter(kind string) executor.Executor {
 	return b.process
 }
 
-// hasEngine reports whether the node has a Docker Engine, or is to have one. Its images wait for one that is down: it may have them, and the logins for
-// them.
+// hasEngine reports whether a Docker Engine is installed or DOCKER_HOST names one. The engine need
+// not be running. Tasks with images wait for an engine that is down, because it may have their
+// images and the registry logins.
 func hasEngine() bool {
 	_, err := os.Stat(strings.TrimPrefix(docker.DefaultHost, "unix://"))
 	return err == nil || os.Getenv("DOCKER_HOST") != ""
 }
 
-// Name returns the chosen one's name; with auto "docker" while an engine answers.
+// Name returns the name of the chosen executor. With "auto", that is "docker" while an engine
+// answers, and "process" otherwise.
 func (b both) Name() string {
 	if a, _ := b.docker.Ability(warden.KindImage); b.chosen == "auto" && a.Trouble != "" {
 		return b.process.Name()
@@ -135,10 +141,10 @@ func (b both) Name() string {
 	return b.starter(warden.KindImage).Name()
 }
 
-// SecretMounts returns how secrets come to tasks.
+// SecretMounts returns how secrets are mounted into tasks.
 func (b both) SecretMounts() string { return b.starter(warden.KindHost).SecretMounts() }
 
-// Ability returns that of the executor which starts tasks of this kind of image.
+// Ability returns the ability of the executor that starts tasks of this kind of image.
 func (b both) Ability(kind string) (executor.Ability, bool) { return b.starter(kind).Ability(kind) }
 
 // Start starts the task on the executor that runs its image.
@@ -146,7 +152,7 @@ func (b both) Start(ctx context.Context, spec executor.Spec) (executor.Task, err
 	return b.starter(warden.KindOf(spec.Image)).Start(ctx, spec)
 }
 
-// Adopt returns the tasks of both.
+// Adopt returns the tasks of both executors, sorted by ID.
 func (b both) Adopt(ctx context.Context) ([]executor.Task, error) {
 	tasks, err := b.process.Adopt(ctx)
 	if err != nil {

@@ -16,10 +16,10 @@ import (
 	"warden/image"
 )
 
-// imagesDir is the part of the folder of tasks that has the images of the process executor.
+// imagesDir is the subfolder of the tasks folder that holds the images of the process executor.
 const imagesDir = "images"
 
-// images gives the process executor the images of package image.
+// images adapts an image.Store for the process executor.
 type images struct{ store *image.Store }
 
 // Get returns the image of a task.
@@ -40,7 +40,7 @@ func newProcess(dir string, node mounts.Node, logger *slog.Logger) (executor.Exe
 		return nil, err
 	}
 	store, err := image.Open(filepath.Join(dir, imagesDir))
-	if err != nil { // programs of the host need none
+	if err != nil { // Programs of the host can run without an image store.
 		why := err.Error()
 		if hint := warden.HintOf(err); hint != "" {
 			why += "; " + hint
@@ -66,7 +66,7 @@ func (i imaged) ListImages(context.Context) ([]executor.Image, error) {
 	return listed(all), err
 }
 
-// PruneImages removes images, as executor.Images says.
+// PruneImages implements executor.Images.
 func (i imaged) PruneImages(_ context.Context, keep []string) ([]executor.Image, int64, error) {
 	removed, freed, err := i.store.Prune(func(i image.Info) bool { return slices.ContainsFunc(keep, i.Is) })
 	return listed(removed), freed, err
@@ -80,7 +80,8 @@ func listed(all []image.Info) []executor.Image {
 	return out
 }
 
-// images returns the executors that know which images the node has: beside a Docker Engine, there may be some from before it came.
+// images returns the executors that can list the node's images. A node with a Docker Engine
+// includes the process executor, which may have images from before the engine was installed.
 func (b both) images() (all []executor.Images) {
 	for _, e := range []executor.Executor{b.process, b.docker} {
 		if i, able := e.(executor.Images); able && (e != b.docker || b.starter(warden.KindImage) == e) {

@@ -1,4 +1,5 @@
-// Command warden is the daemon: manager, worker or both, as `wardenctl swarm init` or `swarm join` tell it.
+// Command warden is the daemon of a node. `wardenctl swarm init` or `wardenctl swarm join` makes it
+// a manager, a worker or both.
 package main
 
 import (
@@ -33,11 +34,14 @@ func main() {
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// run is the whole program. It returns the exit code: 0 done, 1 failed, 2 usage, 3 refused.
+// run is the whole program. It returns the exit code: 0 for success, 1 for a failure, 2 for wrong
+// usage, and 3 for a refusal.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	debug.SetTraceback("none")                                         // a crash prints no memory
-	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)                   // nor dumps it, nor lets others attach
-	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: 0, Max: 0}) //
+	// Keep secrets in memory from leaking: print no traceback on a crash, write no core dump, and
+	// let no debugger attach.
+	debug.SetTraceback("none")
+	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
+	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: 0, Max: 0})
 	root := &cobra.Command{
 		Use:           "warden",
 		Short:         "Security-first PKI and secrets orchestrator: the daemon",

@@ -12,7 +12,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestWithoutImages: a node that cannot keep images runs programs of the host, and says why it runs nothing else.
+// TestWithoutImages: a node that cannot keep images runs programs of the host, and says why it runs
+// nothing else.
 func TestWithoutImages(t *testing.T) {
 	testcluster.Root(t)
 	dir := filepath.Join(t.TempDir(), "tasks")
@@ -33,7 +34,8 @@ func TestWithoutImages(t *testing.T) {
 	}
 }
 
-// TestImagesAreTriedWhereTheyRun: a node whose Docker Engine runs all images does not try at its start whether it could do without.
+// TestImagesAreTriedWhereTheyRun: a node whose Docker Engine runs all images does not try at its
+// start whether it could do without.
 func TestImagesAreTriedWhereTheyRun(t *testing.T) {
 	testcluster.Root(t)
 	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "none"))

@@ -63,7 +63,8 @@ input or from --key-file.`,
 	return cmd
 }
 
-// readUnlockKey reads the key from the file at path, or from standard input: asked for where that is a terminal.
+// readUnlockKey reads the key from the file at path, or from standard input if path is "-". It
+// prompts for the key if standard input is a terminal.
 func readUnlockKey(ctx context.Context, cmd *cobra.Command, path string) (sensitive.Bytes, error) {
 	const op, limit = "reading the unlock key", warden.UnlockKeyTextMax + 16
 	in := cmd.InOrStdin()
@@ -87,7 +88,8 @@ func readUnlockKey(ctx context.Context, cmd *cobra.Command, path string) (sensit
 	return sensitive.New(bytes.Clone(bytes.TrimSpace(text))), nil
 }
 
-// writeRecovered says what was found and done, and what is left to do. Pure but for w.
+// writeRecovered writes to w what the recovery found and did, and what the operator must do next.
+// It has no other side effects.
 func writeRecovered(w io.Writer, r daemon.Recovered, dryRun bool, now time.Time) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "This manager's state ends with index %d. Its last change was made at %s, %s ago.\n", r.Index, warden.FormatTime(r.Time), max(0, now.Sub(r.Time)).Round(time.Second))

@@ -19,7 +19,8 @@ import (
 	"warden/taskspec"
 )
 
-// options of `warden run`. Each is also an environment variable: WARDEN_STATE_DIR for --state-dir.
+// options holds the flags of `warden run`. Each flag also has an environment variable, such as
+// WARDEN_STATE_DIR for --state-dir.
 type options struct {
 	stateDir, listen, advertise, socket, executor, hostname, metrics, crl, logLevel, logFormat string
 	engineLabels, generic                                                                      []string
@@ -54,10 +55,10 @@ the socket of a Docker Engine on this machine (unix:///path).`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.stateDir, "state-dir", warden.DefaultStateDir, "directory for the keys and the state of this node")
-	f.StringVar(&o.listen, "listen", "0.0.0.0:2377", "address and port that a manager listens on; a worker opens no port")
+	f.StringVar(&o.listen, "listen", "0.0.0.0:2377", "address and port that a manager listens on for nodes; a worker does not listen there")
 	f.StringVar(&o.advertise, "advertise", "", "address at which other nodes reach this manager: an interface, an IP address or a host name, with or without :port (default: detected)")
 	f.StringVar(&o.socket, "socket", warden.DefaultSocket, "path of the local socket")
-	f.StringVar(&o.executor, "executor", "auto", "how to run tasks: process runs programs of this host (image \"host\"), docker runs all other images, auto does both while a Docker Engine answers")
+	f.StringVar(&o.executor, "executor", "auto", "how to run tasks: process runs programs of this host (image \"host\") and images without a Docker Engine, docker runs images on a Docker Engine, auto uses the engine for images if the node has one, and process otherwise")
 	f.StringVar(&o.hostname, "hostname", "", "name that this node reports (default: the host name, also after it changes)")
 	f.StringArrayVar(&o.generic, "generic-resource", nil, "number of things that tasks of this node can reserve, such as gpu=2")
 	f.StringArrayVar(&o.engineLabels, "engine-label", nil, "label k=v that this node reports about itself; do not rely on it for security")
@@ -68,7 +69,7 @@ the socket of a Docker Engine on this machine (unix:///path).`,
 	return cmd
 }
 
-// fromEnvironment sets the flags that were not given from WARDEN_… variables.
+// fromEnvironment sets each flag that is missing on the command line from its WARDEN_* variable.
 func fromEnvironment(flags *pflag.FlagSet) (err error) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		name := "WARDEN_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))

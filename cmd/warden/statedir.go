@@ -9,8 +9,8 @@ import (
 	"warden"
 )
 
-// stateDirFlag gives a command that works beside the daemon the daemon's flag --state-dir and its variable WARDEN_STATE_DIR. read returns the
-// directory as an absolute path.
+// stateDirFlag adds the daemon's flag --state-dir, with its variable WARDEN_STATE_DIR, to another
+// command. The function read returns the directory as an absolute path.
 func stateDirFlag(cmd *cobra.Command, usage string) (read func() (string, error)) {
 	var dir string
 	cmd.Flags().StringVar(&dir, "state-dir", warden.DefaultStateDir, usage)

@@ -14,14 +14,15 @@ import (
 	"warden/api"
 )
 
-// lines are what a list shows, filtered and in order, piece by piece as they come. An error ends them. To be read once.
+// lines is a filtered and sorted list that arrives in pieces. An error ends the sequence, which can
+// be read only once.
 type lines struct {
-	outdated  bool // some task, or a service's, is still to be replaced
+	outdated  bool // some task in the list, or of a listed service, is yet to be replaced
 	addressed bool // some task of the first piece has an address
 	pieces    iter.Seq2[[]*api.Line, error]
 }
 
-// rows makes a row of each line.
+// rows converts each line into a row.
 func (l *lines) rows(of func(*api.Line) row) iter.Seq2[[]row, error] {
 	return func(yield func([]row, error) bool) {
 		for piece, err := range l.pieces {
@@ -66,7 +67,8 @@ func (l *lines) each() iter.Seq2[*api.Line, error] {
 	}
 }
 
-// browse asks for a list, and returns with its first piece. Of a long one it holds a piece at a time.
+// browse requests a list and returns once the first piece has arrived. It keeps only one piece in
+// memory at a time.
 func (d *daemon) browse(ctx context.Context, r *api.BrowseRequest) (*lines, error) {
 	wait, cancel := context.WithCancelCause(ctx)
 	stream, err := d.control.Browse(wait, r)
@@ -104,7 +106,7 @@ func (d *daemon) browse(ctx context.Context, r *api.BrowseRequest) (*lines, erro
 	}}, nil
 }
 
-// addressed reports whether a task has an address.
+// addressed reports whether any task in the piece has an address.
 func addressed(piece []*api.Line) bool {
 	return slices.ContainsFunc(piece, func(l *api.Line) bool { return l.GetObject().GetTask().GetAddress() != "" })
 }

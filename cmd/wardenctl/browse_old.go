@@ -9,7 +9,8 @@ import (
 	"warden/api"
 )
 
-// browseOld makes the lines of what a manager that does not know Browse lists. It fails where that is more than one message holds.
+// browseOld emulates Browse with List, for older managers. It fails if the list does not fit into
+// one message.
 func (d *daemon) browseOld(ctx context.Context, r *api.BrowseRequest) (*lines, error) {
 	reply, err := d.list(ctx, r.GetKind(), r.GetLocal())
 	if err != nil {
@@ -55,7 +56,7 @@ func (d *daemon) browseOld(ctx context.Context, r *api.BrowseRequest) (*lines, e
 	return taskLines(tasks, nodes, services, current, r.GetFilters()), nil
 }
 
-// linesOf returns those of the lines that fit, as one piece.
+// linesOf returns the lines that match the filters, as one piece.
 func linesOf(kind api.Kind, all []*api.Line, filters []*api.Filter) *lines {
 	all = slices.DeleteFunc(all, func(l *api.Line) bool { return !l.Fits(kind, filters) })
 	outdated := slices.ContainsFunc(all, func(l *api.Line) bool {
@@ -64,7 +65,8 @@ func linesOf(kind api.Kind, all []*api.Line, filters []*api.Filter) *lines {
 	return &lines{outdated: outdated, addressed: addressed(all), pieces: func(yield func([]*api.Line, error) bool) { yield(all, nil) }}
 }
 
-// nodeLines sorts by host name. Pure, as those below.
+// nodeLines returns the matching nodes, sorted by host name. This function and those below are
+// pure.
 func nodeLines(nodes []*api.Node, states []*api.NodeState, filters []*api.Filter) *lines {
 	byID := statesByID(states)
 	var all []*api.Line
@@ -78,7 +80,8 @@ func nodeLines(nodes []*api.Node, states []*api.NodeState, filters []*api.Filter
 	return linesOf(api.Kind_KIND_NODE, all, filters)
 }
 
-// serviceLines sorts by name. current returns the current version of a secret.
+// serviceLines returns the matching services, sorted by name. current returns the current version
+// of a secret.
 func serviceLines(services []*api.Service, tasks []*api.Task, current func(secretID string) uint64, filters []*api.Filter) *lines {
 	byService := map[string][]*api.Task{}
 	for _, t := range tasks {
@@ -94,7 +97,7 @@ func serviceLines(services []*api.Service, tasks []*api.Task, current func(secre
 	return linesOf(api.Kind_KIND_SERVICE, all, filters)
 }
 
-// taskLines sorts as api.CompareTasks does.
+// taskLines returns the matching tasks, sorted by api.CompareTasks.
 func taskLines(tasks []*api.Task, nodes []*api.Node, services []*api.Service, current func(secretID string) uint64, filters []*api.Filter) *lines {
 	hostnames, changed := map[string]string{}, map[string]func(*api.Task) bool{}
 	for _, n := range nodes {
@@ -115,7 +118,7 @@ func taskLines(tasks []*api.Task, nodes []*api.Node, services []*api.Service, cu
 	return linesOf(api.Kind_KIND_TASK, all, filters)
 }
 
-// secretLines sorts by name.
+// secretLines returns the matching secrets, sorted by name.
 func secretLines(secrets []*api.Secret, uses []*api.SecretUse, filters []*api.Filter) *lines {
 	byID := map[string][]*api.SecretUse{}
 	for _, u := range uses {

@@ -23,18 +23,20 @@ import (
 	"warden/internal/durable"
 )
 
-// Length of a passphrase: at least so many characters for a new file, and at most so many bytes.
+// The minimum length of a new passphrase in characters, and the maximum length of any passphrase in
+// bytes.
 const (
 	passphraseMin = 8
 	passphraseMax = 1000
 )
 
-// keyFiles reads and writes the files of CA keys. A root key that is offline is opened here and never reaches a daemon.
+// keyFiles reads and writes the files of CA keys. A root key that is offline is opened here and
+// never reaches a daemon.
 type keyFiles struct {
 	c              *cli
 	rootOut, kms   string
 	passphraseFile string
-	given          []byte // the passphrase from that file, which serves for all keys
+	given          []byte // the passphrase from passphraseFile, used for all keys
 	sealWith       []byte // the passphrase for rootOut
 }
 
@@ -49,7 +51,8 @@ func (k *keyFiles) addPassphrase(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&k.passphraseFile, "passphrase-file", "", "`FILE` with the passphrase of key files (default: standard input, which a terminal does not show)")
 }
 
-// passphrase returns a copy that the caller wipes. A terminal asks for each one.
+// passphrase returns a passphrase that the caller must wipe. At a terminal, each call prompts
+// again.
 func (k *keyFiles) passphrase(ctx context.Context, what string) (text []byte, err error) {
 	from := cmp.Or(k.passphraseFile, "-")
 	if from == "-" && k.c.terminal() != nil {
@@ -63,9 +66,12 @@ func (k *keyFiles) passphrase(ctx context.Context, what string) (text []byte, er
 
 func (k *keyFiles) wipe() { clear(k.given); clear(k.sealWith) }
 
-// prepare checks the flags and asks for the passphrase of --root-out. It comes before the first call, so that typing does not count against --timeout.
+// prepare checks the flags and asks for the passphrase of --root-out. It runs before the first call
+// to the daemon, so that typing does not count against --timeout.
 func (k *keyFiles) prepare(cmd *cobra.Command) (err error) {
-	for _, name := range []string{"root-out", "root-kms", "root-in", "ca-cert", "ca-key"} { // an unset variable in a script must not choose another place for the key
+	// Refuse empty values, so that an unset variable in a script cannot change where the key is
+	// kept.
+	for _, name := range []string{"root-out", "root-kms", "root-in", "ca-cert", "ca-key"} {
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
 			return usage(cmd, "--%s is empty", name)
 		}
@@ -116,7 +122,8 @@ func readCertificates(paths ...string) (all []*x509.Certificate, err error) {
 	return all, nil
 }
 
-// withNewRoot makes a root, has it safe in the file of --root-out, and only then calls use. The file goes again where it is certain that the cluster has refused it.
+// withNewRoot creates a root, saves it durably in the --root-out file, and only then calls use. It
+// deletes the file if the cluster has definitely refused the root.
 func (k *keyFiles) withNewRoot(clusterID string, use func(root []byte, key crypto.Signer) error) error {
 	root, key, err := ca.NewRoot(clusterID, time.Now())
 	if err != nil {
@@ -153,7 +160,7 @@ func writeNew(path string, data []byte) error {
 	return err
 }
 
-// init creates a cluster whose root key is where the flags say.
+// init creates a cluster, and keeps its root key in the place that the flags choose.
 func (k *keyFiles) init(ctx context.Context, d *daemon, r *api.InitRequest) (reply *api.InitReply, err error) {
 	keepsList := false
 	if r.RootKms = k.kms; k.rootOut+k.kms != "" {

@@ -80,7 +80,8 @@ prints them. To add them later, run the command again with the same issuing CA.`
 					r.request.RootChain = rootChain(chain[2:])
 				}
 				r.request.Place, r.request.IssuingCert, r.request.RootCert = api.RootPlace_ROOT_PLACE_ORGANISATION, chain[0].Raw, chain[1].Raw
-				if bytes.Equal(chain[1].Raw, before.GetRootCert()) && before.GetRootPlace() == api.RootPlace_ROOT_PLACE_FILE { // it has signed on another host
+				// The existing offline root signed the certificate on another host.
+				if bytes.Equal(chain[1].Raw, before.GetRootCert()) && before.GetRootPlace() == api.RootPlace_ROOT_PLACE_FILE {
 					r.request.Place = api.RootPlace_ROOT_PLACE_FILE
 				}
 				return r.send(ctx, d)

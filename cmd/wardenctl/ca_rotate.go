@@ -19,7 +19,7 @@ import (
 	"warden/ca"
 )
 
-// rotation is a change of the CA as flags ask for it.
+// rotation holds the flags of a CA rotation.
 type rotation struct {
 	c                     *cli
 	files                 keyFiles
@@ -47,7 +47,7 @@ func parseOnDeadline(s string) (api.OnDeadline, error) {
 	return 0, errors.New("want re-enrol, expel or wait")
 }
 
-// rotate is `swarm ca --rotate`.
+// rotate implements `swarm ca --rotate`.
 func (r *rotation) rotate(cmd *cobra.Command) (err error) {
 	defer r.files.wipe()
 	defer func() { clear(r.request.Data) }()
@@ -86,7 +86,8 @@ func (r *rotation) rotate(cmd *cobra.Command) (err error) {
 	})
 }
 
-// readCA puts --ca-cert and --ca-key into the request. Of several certificates it takes the one of the key, or without a key the lowest of their chain.
+// readCA puts --ca-cert and --ca-key into the request. If there are several certificates, it picks
+// the one that matches the key or, without a key, the lowest in the chain.
 func (r *rotation) readCA(ctx context.Context) error {
 	certs, err := readCertificates(r.caCert)
 	if err != nil {
@@ -113,7 +114,8 @@ func (r *rotation) readCA(ctx context.Context) error {
 	return warden.Wrap(r.caCert, err)
 }
 
-// offline signs the cluster's next issuing CA here: with a new root, or else with the present one. present is the key of that one, or nil.
+// offline signs the cluster's next issuing CA locally, with either a new root or the current root.
+// present is the current root's key, or nil.
 func (r *rotation) offline(ctx context.Context, d *daemon, before *api.Cluster, present crypto.Signer) error {
 	if present != nil {
 		if err := checkRootKey(before, present, r.rootIn); err != nil {
@@ -141,7 +143,9 @@ func (r *rotation) offline(ctx context.Context, d *daemon, before *api.Cluster, 
 				q.CrossCrl, err = signRootList(now, present, true)
 			}
 		}
-		if err != nil { // only programs outside the cluster need these, and replacing an exposed issuing CA must not wait
+		// A failure here is only a warning. Only programs outside the cluster need the revocation
+		// lists and the cross certificate, and replacing an exposed issuing CA is urgent.
+		if err != nil {
 			r.c.warn("%v", err)
 		}
 		return r.send(ctx, d)
@@ -158,7 +162,7 @@ func (r *rotation) send(ctx context.Context, d *daemon) error {
 	return err
 }
 
-// run makes the change, waits as the flags say, and says what came of it.
+// run makes the change, waits as the flags request, and prints the outcome.
 func (r *rotation) run(cmd *cobra.Command, change func(ctx context.Context, d *daemon, before *api.Cluster) error) error {
 	return r.c.with(func(ctx context.Context, d *daemon, _ []string) error {
 		if err := d.needs(ctx, warden.RootsVersion, "rotating the root CA"); err != nil {

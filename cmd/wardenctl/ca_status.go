@@ -10,30 +10,15 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 )
 
 const rotationGoesOn = "the rotation continues: see `wardenctl swarm ca --status`"
 
 var errSuperseded = ongoing{warden.Hint(warden.Errorf(warden.CodeConflict, "rotating the CA", "a later rotation has taken the place of this one"), "see `wardenctl swarm ca --status`")}
 
-// certificateState says how far a node has followed the CA. Pure.
-func certificateState(c *api.Cluster, n *api.Node, st *api.NodeState) string {
-	switch r := c.GetRootRotation(); {
-	case st.GetWaitsAt() != "":
-		return "needs approval"
-	case len(n.GetNextKeyHash()) > 0:
-		return "issued, not proved"
-	case n.GetLeafGeneration() == c.GetIssuingGeneration():
-		return "current"
-	case r.Reached(n):
-		return "old issuing CA"
-	case r.UnderWay():
-		return "old root"
-	}
-	return "missed the rotation"
-}
-
-// atDeadline says what becomes of the nodes that a rotation does not reach. Pure.
+// atDeadline describes what happens to nodes that have not renewed by the rotation's deadline.
+// Pure.
 func atDeadline(r *api.RootRotation) string {
 	if r.GetOnDeadline() == api.OnDeadline_ON_DEADLINE_WAIT {
 		return "it waits for all nodes"
@@ -41,7 +26,7 @@ func atDeadline(r *api.RootRotation) string {
 	return fmt.Sprintf("deadline %s, then %s", moment(r.GetDeadlineNs()), r.GetOnDeadline().Word())
 }
 
-// writeCAStatus is `swarm ca --status`.
+// writeCAStatus implements `swarm ca --status`.
 func (c *cli) writeCAStatus(ctx context.Context, d *daemon, now *api.Cluster) error {
 	nodes, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE})
 	if err != nil {
@@ -80,16 +65,16 @@ func (c *cli) writeCAStatus(ctx context.Context, d *daemon, now *api.Cluster) er
 	fields := []string{"ID", "Hostname", "Status", "Certificate", "Error"}
 	return new(listFlags).print(c, listing{fields: fields, shown: fields, rows: nodes.rows(func(l *api.Line) row {
 		r := nodeRow(l, "", true)
-		r["Certificate"], r["Error"] = certificateState(now, l.GetObject().GetNode(), l.GetNode()), l.GetNode().GetRenewError()
+		r["Certificate"], r["Error"] = string(clusterhealth.CertificateOf(now, l.GetObject().GetNode(), l.GetNode())), l.GetNode().GetRenewError()
 		return r
 	})})
 }
 
-// progress is one look at a root rotation.
+// progress is a snapshot of a root rotation.
 type progress struct {
 	rotation *api.RootRotation
 	nodes    int
-	late     []string // a line for each node that it has not reached
+	late     []string // one line for each node that has not renewed yet
 }
 
 func (p progress) String() string {
@@ -112,14 +97,14 @@ func (d *daemon) rotationProgress(ctx context.Context) (p progress, err error) {
 		}
 		p.nodes++
 		if n, st := l.GetObject().GetNode(), l.GetNode(); !p.rotation.Reached(n) {
-			p.late = append(p.late, clean(fmt.Sprintf("  %s (%s): %s", n.GetHostname(), st.GetLiveness().Word(), cmp.Or(st.GetRenewError(), certificateState(now, n, st)))))
+			p.late = append(p.late, clean(fmt.Sprintf("  %s (%s): %s", n.GetHostname(), st.GetLiveness().Word(), cmp.Or(st.GetRenewError(), string(clusterhealth.CertificateOf(now, n, st))))))
 		}
 	}
 	return p, nil
 }
 
-// await waits until the rotation has ended. Errors: CodeTimeout, CodeUnavailable; CodeConflict where a later
-// rotation takes its place.
+// await waits until the rotation has ended. Errors: CodeTimeout, CodeUnavailable; CodeConflict if a
+// later rotation supersedes it.
 func (r *rotation) await(ctx context.Context, d *daemon, own *api.RootRotation) error {
 	const op = "waiting for the rotation"
 	if r.detach {

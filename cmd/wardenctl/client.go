@@ -19,7 +19,8 @@ import (
 	"warden/api"
 )
 
-// pieceWindow is how much a manager may send ahead: one piece of a list, or two, without a word back in its midst.
+// pieceWindow is the flow-control window in bytes. It lets a manager send one or two pieces of a
+// list without waiting for an acknowledgement.
 const pieceWindow = 512 << 10
 
 // daemon is a connection to the daemon behind the socket.
@@ -36,7 +37,8 @@ type daemon struct {
 	patience time.Duration // bounds each wait for an answer; 0: the context alone does
 }
 
-// socketPath returns the path in --host or WARDEN_HOST, or the default. Errors: CodeUsage, CodeUnsupported.
+// socketPath returns the path in --host or WARDEN_HOST, or the default. Errors: CodeUsage,
+// CodeUnsupported.
 func socketPath(flag, env string) (string, error) {
 	host := flag
 	if host == "" {
@@ -109,23 +111,26 @@ func (c *cli) connect() (*daemon, error) {
 // action is the body of a command.
 type action func(ctx context.Context, d *daemon, args []string) error
 
-// bound says what --timeout bounds.
+// bound selects what --timeout applies to.
 type bound int
 
 const (
-	wholeCall  bound = iota
-	eachAnswer       // of a command that shows what there is, however much: somebody may read the output in a pager
-	nothing          // unless it was given: the command lasts until it is interrupted
+	wholeCall bound = iota
+	// eachAnswer applies the timeout to each reply, because the user may read a long list in a
+	// pager.
+	eachAnswer
+	nothing // no default timeout: the command runs until it is interrupted
 )
 
-// with makes a command's RunE of an action: it connects, applies --timeout, and gives errors their codes.
+// with turns an action into a command's RunE, which connects, applies --timeout, and adds codes to
+// errors.
 func (c *cli) with(f action) func(*cobra.Command, []string) error { return c.call(f, wholeCall) }
 
-// reading is with for lists and inspect: --timeout bounds each wait for the daemon.
+// reading is like with, but --timeout applies to each reply. Lists and inspect use it.
 func (c *cli) reading(f action) func(*cobra.Command, []string) error { return c.call(f, eachAnswer) }
 
-// streaming is with for actions that last until they are interrupted: --timeout counts only if it was given, and both an
-// interrupt and the timeout are a normal end.
+// streaming is like with, for actions that run until they are interrupted. --timeout applies only
+// if it was given. Neither an interrupt nor the timeout is an error.
 func (c *cli) streaming(f action) func(*cobra.Command, []string) error { return c.call(f, nothing) }
 
 func (c *cli) call(f action, by bound) func(*cobra.Command, []string) error {
@@ -146,7 +151,7 @@ func (c *cli) call(f action, by bound) func(*cobra.Command, []string) error {
 		}
 		err = f(ctx, d, args)
 		if err != nil && by == nothing && (ctx.Err() != nil || cmd.Flags().Changed("timeout") && warden.CodeOf(api.FromError(err)) == warden.CodeTimeout) {
-			return nil // the daemon may see the end first
+			return nil // the daemon may notice the deadline before this process does
 		}
 		if _, stands := errors.AsType[ongoing](err); err != nil && !stands && cmd.Context().Err() != nil {
 			return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "interrupted"), d.repeat("the daemon may have completed the call"))

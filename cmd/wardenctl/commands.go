@@ -26,7 +26,8 @@ func helpCommand() *cobra.Command {
 	}
 }
 
-// group returns a command that only holds others: alone it prints its help, and an unknown word is a usage error.
+// group returns a command that only has subcommands. Without arguments it prints its help. An
+// unknown subcommand is a usage error.
 func group(use, short, example string, subs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Example: example, SuggestionsMinimumDistance: 2}
 	asGroup(cmd)
@@ -49,13 +50,14 @@ func asGroup(cmd *cobra.Command) {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 }
 
-// unknownCommand says that there is no command of these words below wardenctl.
+// unknownCommand returns the usage error for an unknown command.
 func unknownCommand(cmd *cobra.Command, words ...string) error {
 	return usage(cmd, "unknown command: %s", warden.Clip(strings.Join(words, " ")))
 }
 
-// takes returns a check that a command has from least to most arguments (most < 0: any number). The message names the arguments
-// and never repeats what was typed: it could be a key.
+// takes returns a check that a command has between least and most arguments. A negative most means
+// no upper limit. The error names the expected arguments and never echoes the input, which could be
+// a key.
 func takes(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) >= least && (most < 0 || len(args) <= most) {
@@ -87,7 +89,8 @@ func usage(cmd *cobra.Command, format string, args ...any) error {
 // helpWidth is how many columns the paragraphs of a help text fill.
 const helpWidth = 100
 
-// wrapLong breaks the long help of all commands into lines of helpWidth. A paragraph with indented lines is a table, and stays as it is.
+// wrapLong breaks the long help of all commands into lines of helpWidth. A paragraph with indented
+// lines is a table, and stays as it is.
 func wrapLong(cmd *cobra.Command) {
 	paragraphs := strings.Split(cmd.Long, "\n\n")
 	for i, p := range paragraphs {
@@ -101,7 +104,7 @@ func wrapLong(cmd *cobra.Command) {
 	}
 }
 
-// wrap returns the words of a text in lines of at most width columns, but for longer words. Pure.
+// wrap wraps text at width columns. It does not break longer words. Pure.
 func wrap(text string, width int) string {
 	var b strings.Builder
 	column := 0

@@ -14,23 +14,24 @@ import (
 	"warden/api"
 )
 
-// Shells complete what "wardenctl __complete" prints. Values come from the replica of the manager that is asked. Where no daemon answers in
-// time, there are none, and nothing is said.
+// Shells get their completions from "wardenctl __complete". The values come from the local
+// manager's replica. If the daemon does not answer in time, there are no completions and no error
+// message.
 
-// completionTimeout bounds how long a shell waits for values.
-const completionTimeout = time.Second
+// completionTimeout bounds how long a shell waits for values. Tests raise the limit.
+var completionTimeout = time.Second
 
 const (
 	noFiles = cobra.ShellCompDirectiveNoFileComp
 	files   = cobra.ShellCompDirectiveDefault
 )
 
-// plainWord matches what every shell takes as one word of text, and no command as a flag. Host names come from nodes, which may
-// lie: a name that is not plain is not offered.
+// plainWord matches text that every shell treats as one literal word and that cannot be mistaken
+// for a flag. Only such names are offered, because host names come from untrusted nodes.
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// completes makes every command below root offer the values of its flags. What a flag takes follows from its name, or from its type where that
-// lists the words, such as "active|pause|drain".
+// completes registers completions for the flags of every command below root. The values are chosen
+// by the flag's name, or by its type if the type lists them, as in "active|pause|drain".
 func completes(c *cli, root *cobra.Command) {
 	root.CompletionOptions.SetDefaultShellCompDirective(noFiles)
 	values := map[string]cobra.CompletionFunc{
@@ -46,10 +47,12 @@ func completes(c *cli, root *cobra.Command) {
 	root.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
 		value := values[f.Name]
 		if words := strings.Split(f.Value.Type(), "|"); value == nil && len(words) > 1 {
-			value = cobra.FixedCompletions(slices.DeleteFunc(words, func(w string) bool { return w == strings.ToUpper(w) }), noFiles) // "N" stands for a number
+			// "N" stands for a number
+			value = cobra.FixedCompletions(slices.DeleteFunc(words, func(w string) bool { return w == strings.ToUpper(w) }), noFiles)
 		}
 		if value != nil {
-			root.RegisterFlagCompletionFunc(f.Name, value) // fails only for a flag that does not exist
+			// fails only for a flag that does not exist
+			root.RegisterFlagCompletionFunc(f.Name, value)
 		}
 	})
 }
@@ -78,7 +81,7 @@ func names(c *cli, kind api.Kind) cobra.CompletionFunc {
 	}
 }
 
-// name completes one reference; for what follows it the shell does what rest says.
+// name completes one reference. The directive rest applies to any further arguments.
 func name(c *cli, kind api.Kind, rest cobra.ShellCompDirective) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(given) > 0 {
@@ -97,9 +100,12 @@ func keys(words []string) cobra.CompletionFunc {
 	return cobra.FixedCompletions(out, noFiles|cobra.ShellCompDirectiveNoSpace)
 }
 
-// references returns the names of a kind's objects that begin so, and the IDs of those that have none, or one that is not plain.
+// references returns completions for the objects of a kind, given the prefix begun. It offers
+// names, and the IDs of tasks and tokens. For a node whose host name does not match plainWord, it
+// offers the ID.
 func (d *daemon) references(ctx context.Context, kind api.Kind, begun string) (words []string, err error) {
-	if kind == api.Kind_KIND_ZONE || kind == api.Kind_KIND_TOKEN || kind == api.Kind_KIND_NETWORK { // few
+	// These kinds have few objects, so list them all.
+	if kind == api.Kind_KIND_ZONE || kind == api.Kind_KIND_TOKEN || kind == api.Kind_KIND_NETWORK {
 		reply, err := d.list(ctx, kind, true)
 		for _, o := range reply.GetObjects() {
 			words = append(words, cmp.Or(o.GetZone().GetName(), o.GetNetwork().GetName(), o.GetToken().GetId()))
@@ -120,7 +126,7 @@ func (d *daemon) references(ctx context.Context, kind api.Kind, begun string) (w
 		}
 		o := l.GetObject()
 		if isLogin(l) {
-			continue // commands for secrets and services refuse it
+			continue // the commands for secrets and services refuse registry logins
 		}
 		word := cmp.Or(o.GetNode().GetHostname(), o.GetService().GetSpec().GetName(), o.GetSecret().GetName(), o.GetConfig().GetName(), o.GetVolume().GetName(), o.GetTask().GetId())
 		if !plainWord.MatchString(word) {

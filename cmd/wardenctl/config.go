@@ -100,7 +100,7 @@ the number of tasks that use each version. --pretty shows the content as text.`,
 	return cmd
 }
 
-// prettyConfig shows a config and its content, as far as that is text. Pure.
+// prettyConfig formats a config, including its content if the content is text. Pure.
 func prettyConfig(s *api.Secret, v *api.SecretVersion) string {
 	var b strings.Builder
 	line := func(key, value string) { fmt.Fprintf(&b, "%-12s %s\n", key+":", clean(value)) }

@@ -12,7 +12,7 @@ import (
 	"warden/internal/prompt"
 )
 
-// console is where a run reads and writes.
+// console holds the standard streams of a run.
 type console struct {
 	stdin  io.Reader
 	stdout *checkedWriter
@@ -25,7 +25,8 @@ func (c *console) warn(format string, args ...any) {
 	fmt.Fprintf(c.stderr, "wardenctl: warning: %s\n", redact(clean(fmt.Sprintf(format, args...))))
 }
 
-// noteAfter says what the command waits for, unless stop is called before. Nothing is printed after stop.
+// noteAfter prints text after the delay d, to explain what the command is waiting for. Nothing is
+// printed once stop has been called.
 func (c *console) noteAfter(d time.Duration, text string) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() { // ends with stop
@@ -39,7 +40,8 @@ func (c *console) noteAfter(d time.Duration, text string) (stop func()) {
 	return func() { close(done); <-ended }
 }
 
-// each does f for every target and prints what it returns; it goes on after a failure and returns all errors.
+// each calls f for every target and prints the result. It continues after a failure and returns all
+// errors.
 func (c *console) each(targets []string, f func(target string) (string, error)) error {
 	var failed several
 	for _, target := range targets {
@@ -76,7 +78,7 @@ func (c *console) silent(managers []string) {
 	}
 }
 
-// terminal returns what asks on standard input where that is a terminal, else nil.
+// terminal returns a prompter if standard input is a terminal, and nil otherwise.
 func (c *console) terminal() *prompt.Terminal {
 	if c.asks == nil {
 		c.asks = prompt.On(c.stdin, c.stderr)
@@ -84,7 +86,7 @@ func (c *console) terminal() *prompt.Terminal {
 	return c.asks
 }
 
-// terminalOf returns what is read or written where that is a terminal, else nil.
+// terminalOf returns the stream as a file if it is a terminal, and nil otherwise.
 func terminalOf(stream any) *os.File {
 	if file, ok := stream.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
 		return file
@@ -92,7 +94,8 @@ func terminalOf(stream any) *os.File {
 	return nil
 }
 
-// checkedWriter remembers the first failed write, so that output that never arrived is not reported as success.
+// checkedWriter remembers the first failed write, so that output that never arrived is not reported
+// as success.
 type checkedWriter struct {
 	w   io.Writer
 	err error

@@ -73,8 +73,8 @@ The list of an offline root is good for a year. Each command that has the root k
 	return cmd
 }
 
-// writeLists prints the lists that the flags ask for. The argument signed says that this command has
-// just signed the root's list.
+// writeLists prints the lists that the flags ask for. The argument signed says that this command
+// has just signed the root's list.
 func (c *cli) writeLists(ctx context.Context, d *daemon, show crlFlags, signed bool) error {
 	now, err := d.cluster(ctx)
 	if err != nil {
@@ -108,7 +108,8 @@ func (c *cli) writeLists(ctx context.Context, d *daemon, show crlFlags, signed b
 		default:
 			c.warn("the root CA's list is missing: %v; %s", refusal, cmp.Or(warden.HintOf(refusal), "sign the list where the root key is"))
 		}
-		if len(last) > 0 && !show.root && now.GetRootRotation().UnderWay() { // `swarm ca` prints the old root, too
+		// Include the old root's list, because `swarm ca` prints the old root during a rotation.
+		if len(last) > 0 && !show.root && now.GetRootRotation().UnderWay() {
 			lists = append(lists, last)
 		}
 	}

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/term"
 )
 
-// display shows a few lines on a terminal and replaces them in place. Where out is nil it shows nothing.
+// display shows a few lines on a terminal and replaces them in place. Where out is nil it shows
+// nothing.
 type display struct {
 	out  *os.File
 	last []string
@@ -28,7 +29,8 @@ func (d *display) rows() int {
 	return max(least, min(most, height-1))
 }
 
-// show replaces what was shown before. A line that is wider than the terminal ends at its edge: one that wrapped could not be replaced.
+// show replaces the previously shown lines. It truncates lines at the terminal's width, because a
+// wrapped line could not be overwritten.
 func (d *display) show(lines []string) {
 	if d.out == nil || slices.Equal(lines, d.last) {
 		return
@@ -36,7 +38,7 @@ func (d *display) show(lines []string) {
 	const noWrap, wrap, clearDown = "\x1b[?7l", "\x1b[?7h", "\x1b[J"
 	var b strings.Builder
 	switch dumb := os.Getenv("TERM") == "dumb"; {
-	case dumb: // new lines only
+	case dumb: // a dumb terminal cannot overwrite, so print only the new lines
 		for _, line := range lines {
 			if !slices.Contains(d.last, line) {
 				b.WriteString(line + "\n")

@@ -7,8 +7,9 @@ import (
 	"warden"
 )
 
-// environment returns the variables as KEY=VALUE. KEY alone has the value that it has in wardenctl's own environment; where it is not
-// set there, it is left out, with a warning. Errors: CodeUsage, which never quote a value.
+// environment returns the variables as KEY=VALUE. A bare KEY takes its value from wardenctl's
+// environment, or is dropped with a warning if it is unset. Errors: CodeUsage. No error quotes a
+// value.
 func (c *console) environment(flag string, given []string) ([]string, error) {
 	var env []string
 	for _, e := range given {
@@ -29,7 +30,8 @@ func (c *console) environment(flag string, given []string) ([]string, error) {
 	return env, nil
 }
 
-// variables returns the variables that a service is to get: first those of --env-file, so that a flag wins.
+// variables returns a service's environment variables. Those from --env-file come first, so that
+// flags override them.
 func (c *console) variables(flag string, u *serviceChange) ([]string, error) {
 	var lines []string
 	for _, path := range u.envFiles {

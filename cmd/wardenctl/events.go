@@ -79,7 +79,8 @@ func eventsCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// eventsRequest leaves to the manager what it can filter. Errors: CodeUsage. Pure.
+// eventsRequest builds a request with the filters that the manager can apply. Errors: CodeUsage.
+// Pure.
 func eventsRequest(f filters) (*api.EventsRequest, error) {
 	request := &api.EventsRequest{}
 	for _, w := range f["type"] {
@@ -97,7 +98,8 @@ func eventsRequest(f filters) (*api.EventsRequest, error) {
 	return request, nil
 }
 
-// eventFits does the rest of the filtering. A resync (changes were missed) always shows. Pure.
+// eventFits applies the remaining filters. A resync event, which reports missed changes, always
+// passes. Pure.
 func eventFits(e *api.Event, f filters) bool {
 	return e.GetAction() == "resync" || f.fits("event", word(e.GetAction())) && f.fits("id", prefix(e.GetId())) && f.fits("name", prefix(e.GetName()))
 }
@@ -111,7 +113,8 @@ func kindWord(kind api.Kind) string {
 	return "cluster"
 }
 
-// writeEvent prints one event: "TIME type action ID (name=…, detail)", or by the template. Errors: CodeUsage.
+// writeEvent prints one event: "TIME type action ID (name=…, detail)", or by the template. Errors:
+// CodeUsage.
 func writeEvent(w io.Writer, e *api.Event, format string) error {
 	if format != "" {
 		l := listing{

@@ -12,10 +12,11 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 )
 
-// explain turns what a call returned into an error with a code: why no daemon could be reached, what the daemon said, or what
-// kind of daemon it is that does not know the call.
+// explain converts a call's error into an error with a code. The result says why the daemon was
+// unreachable, what the daemon replied, or why this daemon does not serve the call.
 func (d *daemon) explain(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
@@ -42,7 +43,7 @@ func (d *daemon) explain(ctx context.Context, err error) error {
 	}
 	if st.Code() == codes.Unimplemented && len(st.Details()) == 0 {
 		if info, infoErr := d.local.Info(ctx, &api.InfoRequest{}); infoErr == nil {
-			return notServing(info)
+			return clusterhealth.NotServing(info)
 		}
 	}
 	return api.FromError(err)
@@ -76,32 +77,11 @@ func groupHint() string {
 	return hint
 }
 
-// repeat returns a hint for a call whose outcome is unknown: how to make a change again, and more.
+// repeat returns the hint for a call whose outcome is unknown. If a change was sent, the hint
+// explains how to retry it safely. The text more is always included.
 func (d *daemon) repeat(more string) string {
 	if !d.changes.Load() {
 		return more
 	}
 	return "the change may have been made; to repeat it safely, run the same command with --request-id " + d.run + "; " + more
-}
-
-// notServing says why a daemon in this state serves no Control API.
-func notServing(info *api.InfoReply) error {
-	switch info.GetState() {
-	case "uninitialized":
-		return warden.Hint(warden.Errorf(warden.CodeUninitialized, "", "this node is not in a cluster"),
-			"create a cluster with `wardenctl swarm init`, or join one with `wardenctl swarm join`")
-	case "locked":
-		return warden.Hint(warden.Errorf(warden.CodeLocked, "", "this manager is locked"), unlockHint(info))
-	case "running":
-		return warden.Hint(warden.Errorf(warden.CodeNotManager, "", "this node is not a manager"), "run the command on a manager")
-	}
-	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the daemon is %s", info.GetState()), "see `wardenctl status`")
-}
-
-func unlockHint(info *api.InfoReply) string {
-	hint := "unlock it with `wardenctl swarm unlock`"
-	if id := info.GetUnlockKeyId(); id != "" {
-		hint += " and the key " + id
-	}
-	return hint
 }

@@ -9,8 +9,9 @@ import (
 	"warden/dockerview"
 )
 
-// factsView is the facts as inspect shows records: names in Docker's spelling, times of Unix nanoseconds as stamps, what is absent as
-// null, empty lists as such. A field that is added to the message shows by itself. Nil where the daemon gave none.
+// factsView formats the facts as inspect formats records, with Docker-style names, timestamps in
+// place of Unix nanoseconds, null for absent values, and [] for empty lists. New fields of the
+// message appear automatically. It returns nil if f is nil.
 func factsView(f *api.Facts) dockerview.Object {
 	if f == nil {
 		return nil
@@ -53,7 +54,7 @@ func messageView(m protoreflect.Message) dockerview.Object {
 	return o
 }
 
-// fieldName makes "UnlockKeyID" of "unlock_key_id".
+// fieldName converts "unlock_key_id" to "UnlockKeyID".
 func fieldName(name string) string {
 	var b strings.Builder
 	for word := range strings.SplitSeq(name, "_") {

@@ -19,8 +19,8 @@ import (
 	"warden/internal/courier"
 )
 
-// fake serves Local and Control from memory: enough to see what the commands send and how they print what comes back. What a real
-// manager decides is tested against real managers.
+// fake serves Local and Control from memory: enough to see what the commands send and how they
+// print what comes back. What a real manager decides is tested against real managers.
 type fake struct {
 	api.UnimplementedControlServer
 	api.UnimplementedLocalServer
@@ -319,7 +319,8 @@ func (f *fake) UpdateService(ctx context.Context, r *api.UpdateServiceRequest) (
 	return &api.ChangeReply{Id: s.GetId(), Version: s.GetMeta().GetVersion(), Index: 8}, nil
 }
 
-// RollBackService swaps the environment for none: what the manager makes of a rollback is its own tests' matter.
+// RollBackService swaps the environment for none: what the manager makes of a rollback is its own
+// tests' matter.
 func (f *fake) RollBackService(_ context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -454,8 +455,9 @@ func (f *fake) RotateUnlockKey(_ context.Context, r *api.RotateUnlockKeyRequest)
 	return f.relock(r.GetUnlockRecipient())
 }
 
-// relock makes the recipient the cluster's, and that of every manager but those that are unreachable. What it answers, refuse and lose
-// may replace: a refusal for sure, and an answer that is lost before or after the change.
+// relock makes the recipient the cluster's, and that of every manager but those that are
+// unreachable. What it answers, refuse and lose may replace: a refusal for sure, and an answer that
+// is lost before or after the change.
 func (f *fake) relock(recipient []byte) (*api.ChangeReply, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

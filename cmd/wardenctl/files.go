@@ -13,12 +13,12 @@ import (
 	"warden/api"
 )
 
-// fileKind is what tells secrets and configs apart, which have the same commands.
+// fileKind holds the differences between secrets and configs, which share their commands.
 type fileKind struct {
 	kind   api.Kind
 	noun   string
 	get    func(*api.Object) *api.Secret
-	read   func(c *cli, ctx context.Context, what, path string) ([]byte, error) // a value
+	read   func(c *cli, ctx context.Context, what, path string) ([]byte, error) // reads a value
 	create func(api.ControlClient, context.Context, *api.CreateSecretRequest, ...grpc.CallOption) (*api.ChangeReply, error)
 	rotate func(api.ControlClient, context.Context, *api.RotateSecretRequest, ...grpc.CallOption) (*api.RotateSecretReply, error)
 	remove func(api.ControlClient, context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error)
@@ -29,7 +29,7 @@ var (
 	configFiles = fileKind{api.Kind_KIND_CONFIG, "config", (*api.Object).GetConfig, (*cli).readConfig, api.ControlClient.CreateConfig, api.ControlClient.RotateConfig, api.ControlClient.RemoveConfig}
 )
 
-// known refuses configs where managers do not know them.
+// known refuses a config command if the managers do not support configs.
 func (k fileKind) known(ctx context.Context, d *daemon, command string) error {
 	if k.kind != api.Kind_KIND_CONFIG {
 		return nil
@@ -37,12 +37,14 @@ func (k fileKind) known(ctx context.Context, d *daemon, command string) error {
 	return d.needs(ctx, warden.ContainersVersion, "config "+command)
 }
 
-// creates completes the command "create", which has its help.
+// creates adds the arguments, flags and action to a "create" command that already has its help
+// text.
 func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 	request, labels := &api.CreateSecretRequest{}, pairs{}
 	cmd.Use, cmd.Args = "create [flags] NAME FILE|-", takes(2, 2)
 	cmd.ValidArgsFunction = func(_ *cobra.Command, given []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		return nil, map[bool]cobra.ShellCompDirective{true: noFiles, false: files}[len(given) == 0] // NAME is new, FILE is there
+		// NAME is new and has no completions. FILE completes to file names.
+		return nil, map[bool]cobra.ShellCompDirective{true: noFiles, false: files}[len(given) == 0]
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		data, err := k.read(c, cmd.Context(), "value of the "+k.noun, args[1])
@@ -69,7 +71,7 @@ func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// rotates completes the command "rotate", which has its help.
+// rotates adds the arguments and action to a "rotate" command that already has its help text.
 func rotates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 	cmd.Use, cmd.Args, cmd.ValidArgsFunction = "rotate NAME FILE|-", takes(2, 2), name(c, k.kind, files)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -8,7 +8,8 @@ import (
 	"warden"
 )
 
-// filters holds --filter KEY=VALUE flags: different keys must all fit, of several values of one key any.
+// filters holds the --filter KEY=VALUE flags. An object must match every key, and matches a key if
+// it matches any of the key's values.
 type filters map[string][]string
 
 // parseFilters parses flags; only the allowed keys are known. Errors: CodeUsage.
@@ -45,17 +46,17 @@ func (f filters) fits(key string, test func(want string) bool) bool {
 	return len(f[key]) == 0 || slices.ContainsFunc(f[key], test)
 }
 
-// prefix is the test of IDs and names: Docker's filters match the beginning.
+// prefix returns a test for IDs and names, which match by prefix as in Docker.
 func prefix(have string) func(string) bool {
 	return func(want string) bool { return strings.HasPrefix(have, want) }
 }
 
-// word is the test of a closed set of words.
+// word returns a test for a case-insensitive match of a whole word.
 func word(have string) func(string) bool {
 	return func(want string) bool { return strings.EqualFold(have, want) }
 }
 
-// label is the test of "key" or "key=value" against labels.
+// label returns a test that matches "key" or "key=value" against labels.
 func label(labels map[string]string) func(string) bool {
 	return func(want string) bool {
 		key, value, exact := strings.Cut(want, "=")

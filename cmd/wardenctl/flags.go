@@ -14,7 +14,8 @@ import (
 	"warden/api"
 )
 
-// parsed is a flag whose text is parsed while the command line is read, so that a mistake is a usage error.
+// parsed is a flag whose text is parsed while the command line is read, so that a mistake is a
+// usage error.
 type parsed[T any] struct {
 	value *T
 	text  string
@@ -22,7 +23,7 @@ type parsed[T any] struct {
 	parse func(string) (T, error)
 }
 
-// flagOf declares a flag that parse understands; kind is the word in the help.
+// flagOf declares a flag whose value is read by parse. kind is the type name shown in the help.
 func flagOf[T any](flags *pflag.FlagSet, value *T, name, kind, help string, parse func(string) (T, error)) {
 	flags.Var(&parsed[T]{value: value, kind: kind, parse: parse}, name, help)
 }
@@ -43,7 +44,7 @@ func (p *parsed[T]) Set(text string) error {
 	return nil
 }
 
-// parseDuration parses Go's spelling of a length of time and whole days ("90d"); it must be positive.
+// parseDuration parses a positive Go duration, or a number of whole days such as "90d".
 func parseDuration(s string) (time.Duration, error) {
 	if days, ok := strings.CutSuffix(s, "d"); ok {
 		n, err := strconv.ParseUint(days, 10, 16)
@@ -58,7 +59,8 @@ func parseDuration(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// zeroOr makes a flag understand nought, which takes back what was set: "0", also with what else parse understands ("0s", "0m").
+// zeroOr extends parse to accept zero, which clears a setting. Zero may be written as "0" or with
+// any unit that parse accepts, such as "0s".
 func zeroOr[T ~int64](parse func(string) (T, error)) func(string) (T, error) {
 	return func(s string) (T, error) {
 		if strings.Contains(s, "0") && !strings.ContainsAny(s, "123456789") {
@@ -70,7 +72,8 @@ func zeroOr[T ~int64](parse func(string) (T, error)) func(string) (T, error) {
 	}
 }
 
-// parseMemory parses Docker's spelling of sizes: bytes, or a number with b, k, m, g or t (1024 each; "mb" and "mib" too).
+// parseMemory parses a size as Docker does: a number with an optional unit b, k, m, g or t, in
+// powers of 1024. Forms such as "mb" and "mib" are also accepted.
 func parseMemory(s string) (int64, error) {
 	bad := errors.New(`want a size such as "512m" or "1.5g"`)
 	number := strings.TrimRight(strings.ToLower(s), "bikmgt")
@@ -88,7 +91,8 @@ func parseCPUs(s string) (int64, error) {
 	return scaled(s, 1e9, false, errors.New(`want a number of processors such as "0.5" or "2", at most 9 decimals`))
 }
 
-// scaled returns number times factor: positive, decimal, in range, and whole unless round.
+// scaled returns the decimal number multiplied by factor. It returns the error bad unless the
+// result is positive and in range. The result must also be whole, unless round is set.
 func scaled(number string, factor int64, round bool, bad error) (int64, error) {
 	if number == "" || len(number) > 32 || strings.Trim(number, "0123456789.") != "" {
 		return 0, bad
@@ -170,7 +174,8 @@ func (p pairs) Set(text string) error {
 	return nil
 }
 
-// plainNumber says what is wrong with the value of a flag that takes a count, where pflag quotes strconv. Other errors stay as they are. Pure.
+// plainNumber replaces strconv's error for a count flag with a readable message. It returns other
+// errors unchanged. Pure.
 func plainNumber(err error) error {
 	number, ok := errors.AsType[*strconv.NumError](err)
 	if !ok || number.Func != "ParseUint" {

@@ -38,8 +38,8 @@ func (leads) Managers() *api.ManagerList { return &api.ManagerList{} }
 
 func (leads) AwaitManagers(context.Context, uint64) []string { return nil }
 
-// real serves a real manager's Control over a store with the objects, and returns the sockets of one that knows Browse and of one that
-// does not, as released managers.
+// real serves a real manager's Control over a store with the objects, and returns the sockets of
+// one that knows Browse and of one that does not, as released managers.
 func real(t testing.TB, objects []*api.Object) (now, old string) {
 	t.Helper()
 	clusterID, self := warden.NewID(), warden.NewID()
@@ -108,7 +108,8 @@ func (w *weighed) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// crowd returns a cluster with one service of so many tasks, and so many nodes, other services and secrets; each secret has a user.
+// crowd returns a cluster with one service of so many tasks, and so many nodes, other services and
+// secrets; each secret has a user.
 func crowd(tasks, others int) []*api.Object {
 	var objects []*api.Object
 	add := func(r store.Record) { objects = append(objects, store.Wrap(r)) }
@@ -142,7 +143,8 @@ func crowd(tasks, others int) []*api.Object {
 
 // TestFullSize: every list works at the sizes that the limits allow.
 func TestFullSize(t *testing.T) {
-	const tasks, others = warden.ReplicasMax, warden.NodesMax - 1 // the manager is a node, and web a service
+	// the manager is a node, and web a service
+	const tasks, others = warden.ReplicasMax, warden.NodesMax - 1
 	now, _ := real(t, crowd(tasks, others))
 	for _, c := range []struct {
 		args  string
@@ -178,8 +180,9 @@ func TestFullSize(t *testing.T) {
 	}
 }
 
-// BenchmarkList runs the lists of a cluster with so many tasks, from the call to the first line and to the last, and weighs what
-// wardenctl and the manager, which are one process here, hold meanwhile.
+// BenchmarkList runs the lists of a cluster with so many tasks, from the call to the first line and
+// to the last, and weighs what wardenctl and the manager, which are one process here, hold
+// meanwhile.
 func BenchmarkList(b *testing.B) {
 	for _, size := range []int{1_000, 10_000, 100_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {

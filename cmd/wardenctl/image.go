@@ -17,7 +17,8 @@ func imageCommand(c *cli) *cobra.Command {
 	return group("image", "Manage the images of nodes", "  wardenctl image ls --node w1\n  wardenctl image prune --node w1", imageListCommand(c), imagePruneCommand(c))
 }
 
-// nodeImages asks each node for its images, or to remove some; none: the node that the command runs on.
+// nodeImages asks each node to list its images or, with prune, to remove the unused ones. If nodes
+// is empty, it asks the local node.
 func (d *daemon) nodeImages(ctx context.Context, nodes []string, prune bool, each func(node string, reply *api.ImagesReply)) error {
 	if err := d.needs(ctx, warden.ContainersVersion, "wardenctl image"); err != nil {
 		return err
@@ -125,7 +126,8 @@ removes images by itself once nothing has needed them for a week.`,
 					fmt.Fprintf(c.stdout, "%s: removed %s\n", clean(node), clean(strings.Join(append(i.GetNames(), i.GetId()), " ")))
 				}
 			})
-			if freed > 0 || removed == 0 && err == nil { // a Docker Engine does not say how much it was
+			// A Docker Engine does not report the reclaimed space.
+			if freed > 0 || removed == 0 && err == nil {
 				fmt.Fprintf(c.stdout, "Total reclaimed space: %s\n", units.HumanSizeWithPrecision(float64(freed), 3))
 			}
 			return err

@@ -15,8 +15,9 @@ import (
 	"warden"
 )
 
-// readSecret reads a secret text or value of at most limit bytes from the file at path, or from standard input where path is
-// "-": if that is a terminal it is asked for, without echo. Errors: CodeTooLarge, CodeNotFound, CodeInvalid. The bytes are never part of an error.
+// readSecret reads at most limit bytes of secret data from the file at path, or from standard input
+// if path is "-". At a terminal it prompts without echo. Errors: CodeTooLarge, CodeNotFound,
+// CodeInvalid. No error contains the data.
 func (c *console) readSecret(ctx context.Context, what, path string, limit int) ([]byte, error) {
 	op := "reading the " + what
 	if path == "-" {
@@ -48,7 +49,8 @@ func (c *console) readValue(ctx context.Context, what, path string) ([]byte, err
 	return value, err
 }
 
-// readConfig reads the content of a config, which stays as it is, byte for byte. It is typed like that of any file.
+// readConfig reads the content of a config, byte for byte. At a terminal, the input is echoed and
+// ends at end of file.
 func (c *console) readConfig(_ context.Context, what, path string) ([]byte, error) {
 	op := "reading the " + what
 	value, err := []byte(nil), error(nil)
@@ -69,8 +71,8 @@ func (c *console) warnOfMark(value []byte) {
 	}
 }
 
-// readText reads a key or a token, which is one line of text, as readSecret reads a value, and returns what plainText finds in it. The
-// caller wipes it. Errors: as of readSecret, and CodeUsage where there is none.
+// readText reads a one-line key or token with readSecret, and cleans it with plainText. The caller
+// wipes the result. Errors: those of readSecret, and CodeUsage if the input is empty.
 func (c *console) readText(ctx context.Context, what, path string, limit int) ([]byte, error) {
 	raw, err := c.readSecret(ctx, what, path, textSlack*limit)
 	if err != nil {
@@ -88,11 +90,13 @@ func (c *console) readText(ctx context.Context, what, path string, limit int) ([
 	return text, nil
 }
 
-// textSlack is how much larger than a text its file may be: UTF-16 and white space.
+// textSlack is the factor by which a file may exceed the limit of its text, to allow for UTF-16 and
+// white space.
 const textSlack = 4
 
-// plainText returns a copy of a text without what editors, shells and web pages put around it: a byte order mark, UTF-16 (in which
-// PowerShell writes files), white space and invisible characters. Pure.
+// plainText returns a copy of a text without what editors, shells and web pages put around it: a
+// byte order mark, UTF-16 (in which PowerShell writes files), white space and invisible characters.
+// Pure.
 func plainText(raw []byte) []byte {
 	text := bytes.Clone(raw)
 	if order := utf16Order(raw); order != nil {
@@ -101,7 +105,8 @@ func plainText(raw []byte) []byte {
 			units[i] = order.Uint16(raw[2*i:])
 		}
 		clear(text)
-		text = make([]byte, 0, utf8.UTFMax*len(units)) // never grows, so that nothing is left behind
+		// The buffer is never reallocated, so no copy of the secret is left in memory.
+		text = make([]byte, 0, utf8.UTFMax*len(units))
 		for i := 0; i < len(units); i++ {
 			r := rune(units[i])
 			if utf16.IsSurrogate(r) && i+1 < len(units) {
@@ -115,7 +120,8 @@ func plainText(raw []byte) []byte {
 	return bytes.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unprintable(r) })
 }
 
-// utf16Order returns the byte order of a text in UTF-16, with or without a mark, and nil of another text: it has no zero bytes.
+// utf16Order returns the byte order of UTF-16 text, with or without a byte order mark. It returns
+// nil for other text, which it recognises by the absence of zero bytes.
 func utf16Order(raw []byte) binary.ByteOrder {
 	switch {
 	case len(raw) < 2:

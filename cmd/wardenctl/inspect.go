@@ -13,8 +13,9 @@ import (
 	"warden/dockerview"
 )
 
-// inspecting makes an inspect command's action: each reference is looked up on its own; what was found is printed even where
-// another was not. The facts are what --pretty prints.
+// inspecting returns the action of an inspect command. The action looks up each reference
+// separately, and prints the objects that it finds even if others are missing. facts are the lines
+// that --pretty prints.
 func inspecting(c *cli, format *string, view func(ctx context.Context, d *daemon, reference string) (dockerview.Object, error), facts ...fact) action {
 	return inspectingAll(c, format, func(ctx context.Context, d *daemon, ref string) ([]dockerview.Object, error) {
 		o, err := view(ctx, d, ref)
@@ -22,7 +23,7 @@ func inspecting(c *cli, format *string, view func(ctx context.Context, d *daemon
 	}, facts...)
 }
 
-// inspectingAll is inspecting for references that can mean several objects.
+// inspectingAll is like inspecting, for references that can name several objects.
 func inspectingAll(c *cli, format *string, view func(ctx context.Context, d *daemon, reference string) ([]dockerview.Object, error), facts ...fact) action {
 	return func(ctx context.Context, d *daemon, args []string) error {
 		var found []dockerview.Object
@@ -44,8 +45,9 @@ func formatFlag(cmd *cobra.Command, format *string) {
 	cmd.Flags().StringVarP(format, "format", "f", "", "format the output with a Go `TEMPLATE`, such as \"{{.ID}}\", or as \"json\"")
 }
 
-// writeObjects prints an indented JSON array, or each object by the template ("json": each on one line; "pretty": the facts, where the kind
-// has some). Errors: CodeUsage.
+// writeObjects prints the objects as an indented JSON array, or by the template in format. The
+// format "json" prints one object per line, and "pretty" prints the facts if there are any. Errors:
+// CodeUsage.
 func writeObjects(w io.Writer, objects []dockerview.Object, format string, facts ...fact) error {
 	if format == prettyFormat && len(facts) > 0 {
 		return writeFacts(w, objects, facts)

@@ -17,11 +17,12 @@ import (
 	"warden/api"
 )
 
-// row holds the cells of one line by placeholder: strings, but for a few booleans.
+// row holds the cells of one line, keyed by placeholder. Most cells are strings; a few are
+// booleans.
 type row map[string]any
 
-// listing is a list to print: every placeholder that --format may use, those that the default table shows, and the rows, piece by piece
-// as they come. An error ends them.
+// listing is a list to print. fields names the placeholders that --format may use, and shown names
+// the columns of the default table. The rows arrive in pieces, and an error ends them.
 type listing struct {
 	fields []string
 	shown  []string
@@ -29,7 +30,7 @@ type listing struct {
 	rows   iter.Seq2[[]row, error]
 }
 
-// rowsOf returns rows that are all there, as one piece.
+// rowsOf returns a sequence that yields all rows as one piece.
 func rowsOf(rows []row) iter.Seq2[[]row, error] {
 	return func(yield func([]row, error) bool) { yield(rows, nil) }
 }
@@ -39,7 +40,7 @@ type listFlags struct {
 	format  string
 	quiet   bool
 	noTrunc bool
-	ids     bool // of services and nodes, not their names: only lists of tasks have the flag
+	ids     bool // --no-resolve: show IDs instead of names; only for lists of tasks
 	local   bool
 	filters []string
 }
@@ -77,7 +78,7 @@ func (f *listFlags) print(c *cli, l listing) error {
 	return l.write(c.stdout, f.format)
 }
 
-// request returns what asks for a list of the kind as the flags want it. Errors: CodeUsage.
+// request builds the BrowseRequest for a kind from the flags. Errors: CodeUsage.
 func (f *listFlags) request(kind api.Kind) (*api.BrowseRequest, error) {
 	wanted, err := parseFilters(f.filters, api.FilterKeys(kind)...)
 	if err == nil && kind == api.Kind_KIND_TASK {
@@ -96,9 +97,9 @@ func (f *listFlags) request(kind api.Kind) (*api.BrowseRequest, error) {
 	return r, err
 }
 
-// write prints by a template, as a table where format is empty or starts with "table", as one JSON object a line where it is
-// "json". A placeholder that does not exist is refused even where there are no rows. Each piece is written as it comes. Errors: CodeUsage,
-// those of the rows.
+// write prints the rows by a template. It prints a table if format is empty or starts with "table",
+// and one JSON object per line if format is "json". An unknown placeholder is an error even if
+// there are no rows. Each piece is written as it arrives. Errors: CodeUsage, and those of the rows.
 func (l listing) write(w io.Writer, format string) error {
 	if format == "json" {
 		format = "{{json .}}"
@@ -133,7 +134,7 @@ func (l listing) write(w io.Writer, format string) error {
 			safe := make(row, len(r))
 			for k, v := range r {
 				if s, ok := v.(string); ok && format != "{{json .}}" {
-					v = clean(s) // JSON escapes by itself
+					v = clean(s) // JSON output does its own escaping
 				}
 				safe[k] = v
 			}
@@ -147,7 +148,7 @@ func (l listing) write(w io.Writer, format string) error {
 			_, err = w.Write(out.Bytes())
 		case widths == nil:
 			widths = widthsOf(out.Bytes())
-			var table bytes.Buffer // it is written cell by cell
+			var table bytes.Buffer // buffered, because the table is written cell by cell
 			tw := tabwriter.NewWriter(&table, columnMin, 1, columnGap, ' ', 0)
 			tw.Write(out.Bytes())
 			tw.Flush()
@@ -163,13 +164,13 @@ func (l listing) write(w io.Writer, format string) error {
 	return nil
 }
 
-// The least width of a table's column, and the least space behind its widest cell.
+// The minimum width of a table's column, and the minimum gap after its widest cell.
 const (
 	columnMin = 10
 	columnGap = 3
 )
 
-// widthsOf returns how wide the columns of a table are that a tabwriter makes of the lines. Pure.
+// widthsOf returns the column widths that a tabwriter would choose for the lines. Pure.
 func widthsOf(lines []byte) []int {
 	widths := []int{}
 	for line := range bytes.Lines(lines) {
@@ -184,7 +185,8 @@ func widthsOf(lines []byte) []int {
 	return widths
 }
 
-// align puts the lines of a table below those that had the widths. A cell that is wider pushes the rest of its line. Pure.
+// align pads further lines of a table to the given column widths. A wider cell shifts the rest of
+// its line to the right. Pure.
 func align(lines []byte, widths []int) []byte {
 	var out bytes.Buffer
 	for line := range bytes.Lines(lines) {
@@ -215,7 +217,8 @@ func writeFailed(err error) error {
 	return nil
 }
 
-// headerOf makes a column's head of its placeholder: "ManagerStatus" gives "MANAGER STATUS", "CreatedAt" "CREATED".
+// headerOf returns the column header for a placeholder: "MANAGER STATUS" for "ManagerStatus", and
+// "CREATED" for "CreatedAt".
 func headerOf(field string) string {
 	var b strings.Builder
 	runes := []rune(field)

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// A new unlock key that could not be written, as nobody reads it or the disk is full, is said to be lost: a broken pipe does not end the
-// program without a word, and what the cluster took is named.
+// A new unlock key that could not be written, as nobody reads it or the disk is full, is said to be
+// lost: a broken pipe does not end the program without a word, and what the cluster took is named.
 func TestNewKeyThatNobodyReads(t *testing.T) {
 	f := newFakeManager(testNow)
 	f.lock("key0000001")

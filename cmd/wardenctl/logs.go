@@ -51,8 +51,8 @@ tasks have ended and are not restarted.`,
 	return cmd
 }
 
-// parseSince parses what Docker's --since takes: a length of time before now, a time or day (the local one unless it has a zone), or seconds
-// since 1970. It returns nanoseconds since 1970.
+// parseSince parses --since as Docker does, and returns Unix nanoseconds. It accepts a duration
+// before now, a time or date (local unless it has a time zone), or Unix seconds.
 func parseSince(s string, now time.Time) (int64, error) {
 	if d, err := zeroOr(parseDuration)(s); err == nil {
 		return now.Add(-d).UnixNano(), nil
@@ -65,7 +65,7 @@ func parseSince(s string, now time.Time) (int64, error) {
 	return scaled(s, 1e9, true, errors.New(`want a time such as "2026-01-31T13:23:37Z", or a duration such as "42m"`))
 }
 
-// logFlags are how lines are shown.
+// logFlags control how log lines are shown.
 type logFlags struct{ timestamps, details, raw, noResolve, noTrunc bool }
 
 // copyLogs prints lines until the stream ends.
@@ -90,7 +90,7 @@ func copyLogs(c *cli, ctx context.Context, d *daemon, request *api.ControlLogsRe
 			}
 			c.warn("%s", chunk.GetData())
 			continue
-		case chunk.GetTimeNs() < request.GetSinceNs(): // an older manager sends them
+		case chunk.GetTimeNs() < request.GetSinceNs(): // older managers ignore SinceNs
 			continue
 		case show.raw && chunk.GetEnd() == api.LineEnd_LINE_END_UNKNOWN && !p.unsure:
 			p.unsure = true
@@ -108,13 +108,14 @@ type logPrinter struct {
 	logFlags
 	stdout, stderr io.Writer
 	origin         func(context.Context, *api.LogChunk) origin
-	unsure         bool // the caller knows that line ends may be wrong
+	unsure         bool // the user has been warned that line ends may be wrong
 
-	open   io.Writer // where the last line goes on; else nil
-	openOf string    // and whose it is
+	open   io.Writer // the stream with an unfinished last line, or nil
+	openOf string    // ID of the task that wrote the unfinished line
 }
 
-// breakLine ends a line that goes on, where others follow it or nothing does. Raw output is left as it is.
+// breakLine ends an unfinished line, before other output or at the end of the logs. It does nothing
+// for raw output.
 func (p *logPrinter) breakLine() error {
 	if p.open == nil || p.raw {
 		return nil
@@ -145,7 +146,7 @@ func (p *logPrinter) print(ctx context.Context, chunk *api.LogChunk) error {
 	return writeFailed(err)
 }
 
-// head returns what is shown before a line.
+// head returns the prefix of a line.
 func (p *logPrinter) head(ctx context.Context, chunk *api.LogChunk) (head []byte) {
 	if !p.raw {
 		head = append(head, p.origin(ctx, chunk).name+"    | "...)
@@ -173,7 +174,7 @@ type origin struct {
 	labels string // of the task
 }
 
-// of returns who wrote a line. A task that was not seen before is looked up once.
+// of returns the origin of a line. It looks up each task once and caches the result.
 func (o *origins) of(ctx context.Context, chunk *api.LogChunk) origin {
 	id := chunk.GetTaskId()
 	if known, ok := o.known[id]; ok {
@@ -191,7 +192,8 @@ func (o *origins) of(ctx context.Context, chunk *api.LogChunk) origin {
 	return o.known[id]
 }
 
-// writer names the task and the node of a line. task is nil and hostname empty where the record is gone. Pure.
+// writer names the task and the node of a line. task is nil and hostname empty where the record is
+// gone. Pure.
 func (f logFlags) writer(chunk *api.LogChunk, task *api.Task, hostname string) string {
 	id := shortID
 	if f.noTrunc {

@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
+	"iter"
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 )
 
 // list returns the records of a kind that the references name, or all where there are none.
@@ -47,7 +49,7 @@ func (d *daemon) self(ctx context.Context, reference string) (string, error) {
 		return "", err
 	}
 	if info.GetNodeId() == "" {
-		return "", notServing(info)
+		return "", clusterhealth.NotServing(info)
 	}
 	return info.GetNodeId(), nil
 }
@@ -89,7 +91,7 @@ func (d *daemon) service(ctx context.Context, ref string, local bool) (*api.Serv
 	return services[0], nil
 }
 
-// rollout returns how far a service is.
+// rollout returns the progress of a service's rollout.
 func (d *daemon) rollout(ctx context.Context, id string) (*api.Rollout, error) {
 	services, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Services: []string{id}})
 	if err != nil {
@@ -111,4 +113,35 @@ func (d *daemon) cluster(ctx context.Context) (*api.Cluster, error) {
 		return nil, err
 	}
 	return found[0], nil
+}
+
+// needs refuses a feature unless the cluster has at least the given apply version, because older
+// managers would ignore the feature or not know it. Errors: CodeUnsupported.
+func (d *daemon) needs(ctx context.Context, version uint32, feature string) error {
+	cluster, err := d.cluster(ctx)
+	if err != nil || cluster.GetApplyVersion() >= version {
+		return err
+	}
+	return notUpgraded(feature)
+}
+
+func notUpgraded(feature string) error {
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "%s becomes available when all managers are upgraded", feature),
+		"`wardenctl status` names the managers that are not upgraded yet")
+}
+
+// NodesOf yields the nodes of a zone. It implements servicespec.NodeLister.
+func (d *daemon) NodesOf(ctx context.Context, zone string) iter.Seq2[*api.Node, error] {
+	return func(yield func(*api.Node, error) bool) {
+		found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Filters: []*api.Filter{{Key: "zone", Values: []string{zone}}}})
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		for line, err := range found.each() {
+			if !yield(line.GetObject().GetNode(), err) {
+				return
+			}
+		}
+	}
 }

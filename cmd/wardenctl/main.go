@@ -1,14 +1,17 @@
-// Command wardenctl is the operator's command line: it turns arguments into calls on the Unix socket of a Warden daemon and
-// replies into Docker-like tables, templates and JSON.
+// Command wardenctl is the operator's command line. It turns arguments into calls on the Unix
+// socket of a Warden daemon, and prints the replies as Docker-like tables, templates and JSON.
 //
-// It decides nothing: names, bounds, permissions and placement are judged by the daemon, and what is checked here only makes
-// a mistyped command fail sooner. It keeps no state and reads no configuration but --host, WARDEN_HOST and the variables that --env names.
+// The daemon decides about names, limits, permissions and placement. The checks here only make a
+// mistyped command fail sooner. wardenctl keeps no state, and reads no configuration except --host,
+// WARDEN_HOST and the variables that --env names.
 //
-// Invariants: no secret is taken from an environment variable, echoed, or printed (but for a join token and an unlock key when
-// they are made); what nodes report is cleaned of control characters before it reaches a table; inspect shows only fields that
-// a view names. It trusts the daemon behind the socket, and the files it is told to read.
+// wardenctl never takes a secret from an environment variable, and never echoes or prints one,
+// except for a newly created join token or unlock key. It escapes control characters in text from
+// nodes before the text reaches a table. Inspect shows only the fields that a view names. wardenctl
+// trusts the daemon behind the socket, and the files that it is told to read.
 //
-// Scripts rely on its commands, flags, output fields and exit codes: they keep working. Reference: the docker command line.
+// Scripts rely on the commands, flags, output fields and exit codes, so these must keep working.
+// They are modelled on the docker command line.
 package main
 
 import (
@@ -33,16 +36,17 @@ func main() {
 	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// cli is what the commands of one run share: where they read and write, and how they reach the daemon.
+// cli is what the commands of one run share: where they read and write, and how they reach the
+// daemon.
 type cli struct {
 	console
 	host      string
 	timeout   time.Duration
 	requestID string // of this run: see changeID
-	noHelp    error  // why --help was not answered
+	noHelp    error  // the error if --help was given for an unknown command
 }
 
-// run does one command line and returns the exit code: 0 done, 1 failed, 2 usage, 3 refused.
+// run executes one command line and returns the exit code: 0 done, 1 failed, 2 usage, 3 refused.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	c := &cli{console: console{stdin: stdin, stdout: &checkedWriter{w: stdout}, stderr: stderr}}
 	root := newRoot(c)
@@ -60,7 +64,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	return report(stderr, cmd, err)
 }
 
-// root returns the whole tree of commands.
+// newRoot returns the whole tree of commands.
 func newRoot(c *cli) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "wardenctl",
@@ -80,14 +84,16 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 	asGroup(root)
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), "{{if .Runnable}}", "{{if and .Runnable (not .HasAvailableSubCommands)}}"))
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 { // the flag is one of a command that does not exist
+		// If the command is unknown, report the command instead of its flag.
+		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
 			return cmd.Args(cmd, words)
 		}
 		return usage(cmd, "%w", plainNumber(err))
 	})
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
-		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 { // --help of a command that does not exist
+		// --help for an unknown command is an error.
+		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
 			c.noHelp = cmd.Args(cmd, words)
 			return
 		}

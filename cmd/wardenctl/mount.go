@@ -36,10 +36,11 @@ const mountHelp = `
   tmpfs-mode=MODE              octal (default 1777)
 An operator must allow bind mounts: wardenctl zone update --bind-mount-add /PATH ZONE`
 
-// mountKeys are spellings that mean the same as another key.
+// mountKeys maps the aliases of keys to their canonical names.
 var mountKeys = map[string]string{"src": "source", "dst": "target", "destination": "target", "ro": "readonly"}
 
-// parseMount parses a mount as docker service create does: a line of CSV with KEY=VALUE fields. A relative source is a path here, as in Docker.
+// parseMount parses a mount as `docker service create` does: one CSV line of KEY=VALUE fields. As
+// in Docker, a source that is "." or starts with "./" is relative to the current directory.
 func parseMount(text string) (*api.Mount, error) {
 	if strings.ContainsAny(text, "\r\n") {
 		return nil, fmt.Errorf("%q has a line break", warden.Clip(text))
@@ -151,7 +152,8 @@ func setMountType(m *api.Mount, word string) error {
 	return fmt.Errorf("%q is not volume, bind or tmpfs", warden.Clip(word))
 }
 
-// setRecursive takes Docker's words. A read-only mount is so with all that is below it, or the task does not start: enabled and readonly are the same.
+// setRecursive parses Docker's values for bind-recursive. "enabled" and "readonly" mean the same
+// here, because a task does not start unless its read-only mounts are recursively read-only.
 func setRecursive(m *api.Mount, word string) error {
 	switch word {
 	case "enabled", "readonly":
@@ -173,13 +175,13 @@ func parseYes(s string) (bool, error) {
 	return yes, nil
 }
 
-// mountChange is what flags change of a task's mounts.
+// mountChange holds the flags that change a task's mounts.
 type mountChange struct {
 	add    []*api.Mount
 	remove []string // targets
 }
 
-// take adds one that was typed.
+// take parses a flag's value and adds the mount.
 func (c *mountChange) take(text string) error {
 	m, err := parseMount(text)
 	if err != nil {
@@ -196,7 +198,8 @@ func at(target string) func(*api.Mount) bool {
 	return func(m *api.Mount) bool { return m.GetTarget() == target }
 }
 
-// change makes the change. A mount takes the place of another with its target.
+// change applies the flags to t, and returns the mounts to remove that it did not find. A new mount
+// replaces any mount with the same target.
 func (c *mountChange) change(t *api.TaskSpec) (missing []string) {
 	for _, target := range c.remove {
 		target = path.Clean(target)

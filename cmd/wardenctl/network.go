@@ -69,7 +69,8 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 	return cmd
 }
 
-// dockerFlag is a flag of Docker's that has a meaning here with some values alone. The others are refused, with the reason.
+// dockerFlag is a Docker flag of which Warden supports only the values in takes. Any other value is
+// refused with the given reason.
 type dockerFlag struct {
 	name, short string
 	takes       []string
@@ -99,7 +100,7 @@ func (dockerFlag) String() string { return "" }
 // Type returns the word for the help, which does not show the flag.
 func (dockerFlag) Type() string { return "value" }
 
-// Set refuses other values than those that it takes.
+// Set refuses any value that is not in f.takes.
 func (f dockerFlag) Set(text string) error {
 	if slices.Contains(f.takes, text) {
 		return nil
@@ -135,7 +136,7 @@ func networkListCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// networkListing sorts by name. Pure.
+// networkListing returns the table of networks, sorted by name. Pure.
 func networkListing(reply *api.ListReply, flags *listFlags, f filters, now time.Time) listing {
 	uses := map[string]*api.NetworkUse{}
 	for _, u := range reply.GetNetworks() {

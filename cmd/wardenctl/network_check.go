@@ -43,7 +43,8 @@ Notes at the end name addresses that only a node itself reports. The exit code i
 	}
 }
 
-// writeFindings prints each finding with the node that it is about, and what to do. What is wrong is an error, too, for the exit code.
+// writeFindings prints each finding with its node and its hint. It returns an error if there are
+// problems, so that the exit code is not zero.
 func writeFindings(w io.Writer, reply *api.DiagnoseNetworkReply) error {
 	found := reply.GetFindings()
 	if len(found) == 0 {

@@ -10,10 +10,11 @@ import (
 	"warden/api"
 )
 
-// networkForm is what the hints say of a network.
+// networkForm is the hint for a malformed --network.
 const networkForm = "write NAME or name=NAME,alias=ALIAS; host, none and bridge cannot be combined with other networks"
 
-// parseNetwork parses NAME or name=NAME[,alias=A]…. The words host, none and bridge give a mode and no network.
+// parseNetwork parses NAME or name=NAME[,alias=A]…. The words host, none and bridge give a mode and
+// no network.
 func parseNetwork(s string) (mode api.NetworkMode, network *api.NetworkAttachment, err error) {
 	network = &api.NetworkAttachment{NetworkName: s}
 	if strings.ContainsAny(s, "=,") {

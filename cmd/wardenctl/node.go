@@ -55,7 +55,8 @@ func nodeListCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// nodeListing marks the node that was asked, and shows where nodes move beside their zone, unless it is to be bare.
+// nodeListing returns the table of nodes. Unless bare is set, it marks the local node and shows a
+// pending zone move next to the zone.
 func nodeListing(nodes *lines, self string, bare bool) listing {
 	return listing{
 		fields: []string{"ID", "Self", "Hostname", "Status", "Availability", "ManagerStatus", "Role", "Zone", "Moving", "Address", "Labels", "EngineVersion", "Message"},
@@ -86,7 +87,8 @@ func nodeRow(line *api.Line, self string, bare bool) row {
 	}
 }
 
-// managerStatus returns Docker's word, "" for a worker. Reachable is who counts: a manager that has no vote yet is not.
+// managerStatus returns the manager status in Docker's terms, or "" for a worker. A manager that
+// has no vote yet does not count as reachable.
 func managerStatus(n *api.Node, st *api.NodeState) string {
 	switch {
 	case n.EffectiveRole() != api.Role_ROLE_MANAGER:
@@ -114,7 +116,8 @@ func nodeInspectCommand(c *cli) *cobra.Command {
 				return nil, err
 			}
 			var blocks []*api.AddressBlock
-			if n.GetNetwork() != nil { // else it has none, and the manager may not know them
+			// otherwise the node has no address blocks, and the manager may be too old to list them
+			if n.GetNetwork() != nil {
 				if blocks, err = listed(ctx, d, api.Kind_KIND_ADDRESS_BLOCK, false, (*api.Object).GetAddressBlock, n.GetId()); err != nil {
 					return nil, err
 				}

@@ -52,7 +52,8 @@ it connects from. An approval is good for one renewal, within a day.`,
 	return cmd
 }
 
-// waiting returns the IDs of the nodes that wait for an approval, and says if more may come.
+// waiting returns the IDs of the nodes that wait for approval. It tells the user if more nodes may
+// follow.
 func (c *cli) waiting(ctx context.Context, d *daemon) (ids []string, err error) {
 	nodes, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE})
 	if err != nil {

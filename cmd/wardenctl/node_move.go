@@ -7,10 +7,13 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/convergence"
 )
 
-// node waits until a node has moved to the zone. It does so when service would wait for tasks, and shows what the move waits for. At a terminal it ends if
-// the node is down, since that may last. Errors: CodeTimeout and CodeUnavailable, with what the move waits for; CodeConflict where the node was sent elsewhere.
+// node waits until a node has moved to the zone, and shows what blocks the move. It waits under the
+// same conditions as awaiting.service. At a terminal it gives up if the node is down, because the
+// outage may be long. Errors: CodeTimeout and CodeUnavailable, which name the blocker; CodeConflict
+// if the node was sent to another zone.
 func (a *awaiting) node(ctx context.Context, d *daemon, id, name, zone string) error {
 	w := a.begin(ctx, d)
 	if w == nil {
@@ -37,7 +40,7 @@ func (a *awaiting) node(ctx context.Context, d *daemon, id, name, zone string) e
 				now, gained = next, time.Now()
 			}
 			shown.show([]string{clean(name + ": " + now)})
-			if w.attended && st.GetLiveness() == api.Liveness_LIVENESS_DOWN && time.Since(gained) >= settledAfter {
+			if w.attended && st.GetLiveness() == api.Liveness_LIVENESS_DOWN && time.Since(gained) >= convergence.SettleTime {
 				return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%s", now), goesOn)}
 			}
 		}

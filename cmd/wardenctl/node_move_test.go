@@ -9,7 +9,8 @@ import (
 	"warden/api"
 )
 
-// TestNodeMovesAtATerminal: there the command shows each step, and ends with the last, or where the node is down.
+// TestNodeMovesAtATerminal: there the command shows each step, and ends with the last, or where the
+// node is down.
 func TestNodeMovesAtATerminal(t *testing.T) {
 	os.Unsetenv("TERM")
 	for _, c := range []struct {

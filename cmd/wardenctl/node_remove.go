@@ -45,7 +45,8 @@ asking. A random value has 32 bytes, written as base64url text, and is not shown
 	return cmd
 }
 
-// removeNodes evicts all nodes first, which protects, and then sees to the secrets. A failure keeps nothing else from being done.
+// removeNodes first evicts all nodes, which protects the cluster, and then handles their secrets.
+// It continues after a failure.
 func removeNodes(c *cli, cmd *cobra.Command, args []string, f *removeFlags) error {
 	switch {
 	case f.rotate && !f.compromised:
@@ -79,8 +80,9 @@ func removeNodes(c *cli, cmd *cobra.Command, args []string, f *removeFlags) erro
 	return join(err, rotateSeen(c, cmd, evicted, f.generate))
 }
 
-// writeRemoval prints what a removed node held, what was done and what is left to do; nothing where there is none of it. The
-// command may go on to give new values to the secrets: then that is not left.
+// writeRemoval prints the secrets that a removed node held, the steps that were taken, and the
+// steps that remain. It omits empty sections. If rotates is set, the command rotates the secrets
+// itself, so that step is not listed.
 func writeRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates bool) error {
 	name := fmt.Sprintf("%s (%s, %s)", clean(cmp.Or(reply.GetHostname(), reply.GetId())), shortID(reply.GetId()), reply.GetRole().Word())
 	if compromised || len(reply.GetExposures()) > 0 || reply.GetAllSecrets() {

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -20,9 +19,9 @@ import (
 // seenSecret is a secret that evicted nodes had.
 type seenSecret struct {
 	secret   *api.Secret
-	upTo     uint64   // all versions until this one
-	versions []uint64 // and these
-	earlier  bool     // only one of its name, which was removed
+	upTo     uint64   // the nodes had all versions up to this one
+	versions []uint64 // further versions that they had
+	earlier  bool     // they had only a removed secret of the same name
 }
 
 func (s *seenSecret) had(version uint64) bool {
@@ -31,7 +30,7 @@ func (s *seenSecret) had(version uint64) bool {
 
 func (s *seenSecret) current() bool { return s.had(s.secret.GetCurrentVersion()) }
 
-// seenBy returns the secrets, still there, of which evicted nodes had a version, by name. Pure.
+// seenBy returns the existing secrets of which an evicted node had a version, sorted by name. Pure.
 func seenBy(evicted []*api.RemoveNodeReply, secrets []*api.Secret) []*seenSecret {
 	all := slices.ContainsFunc(evicted, (*api.RemoveNodeReply).GetAllSecrets)
 	had, names := map[string]*seenSecret{}, map[string]bool{}
@@ -44,7 +43,7 @@ func seenBy(evicted []*api.RemoveNodeReply, secrets []*api.Secret) []*seenSecret
 			}
 			names[e.GetSecretName()] = true
 			x.versions = append(x.versions, e.GetVersion())
-			if r.GetOlderExposures() > 0 { // which ones is not said
+			if r.GetOlderExposures() > 0 { // the reply does not list the older versions
 				x.upTo = max(x.upTo, e.GetVersion())
 			}
 		}
@@ -66,8 +65,9 @@ func seenBy(evicted []*api.RemoveNodeReply, secrets []*api.Secret) []*seenSecret
 	return seen
 }
 
-// rotateSeen gives a new value to each secret whose current one an evicted node had, and says what still uses an old one. What
-// fails is named with the command that does it, and keeps nothing else from being done.
+// rotateSeen rotates each secret whose current value an evicted node had, and reports the services
+// that still use an old value. It continues after a failure, and names the command that completes
+// each failed step.
 func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, generate bool) error {
 	var secrets []*api.Secret
 	if err := c.with(func(ctx context.Context, d *daemon, _ []string) error {
@@ -94,7 +94,7 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 	made := false
 	for _, s := range seen {
 		name, login := s.secret.GetName(), s.secret.GetLogin()
-		if login != nil && !s.current() { // which password it was, nobody can tell: it is gone
+		if login != nil && !s.current() { // the old password is destroyed, so it cannot be compared
 			fmt.Fprintf(c.stdout, "  %s: the node had an earlier password for this registry; if it is still valid, change it at the registry\n", clean(login.GetRegistry()))
 			continue
 		}
@@ -129,7 +129,8 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 	return join(append(failed, stillPinned(c, cmd, seen))...)
 }
 
-// newValue asks for a value on the terminal, and makes one at random where the answer is empty or with generate.
+// newValue prompts for a value at the terminal. It generates a random value if generate is set or
+// the answer is empty.
 func newValue(c *cli, ctx context.Context, name string, generate bool) (value []byte, random bool, err error) {
 	if !generate {
 		t := c.terminal()
@@ -142,7 +143,7 @@ func newValue(c *cli, ctx context.Context, name string, generate bool) (value []
 				break
 			}
 			if e, ok := errors.AsType[*warden.Error](err); ok && e.Err != nil {
-				err = e.Err // the question says what was read
+				err = e.Err // the prompt already names the secret
 			}
 			c.warn("secret %s: %v; try again", name, err)
 		}
@@ -166,7 +167,8 @@ func rotateOne(c *cli, cmd *cobra.Command, name string, value []byte) error {
 	})(cmd, nil)
 }
 
-// stillPinned names the services that pin a version which an evicted node had: no new value reaches them.
+// stillPinned names the services that pin a version that an evicted node had. A rotation does not
+// reach these services.
 func stillPinned(c *cli, cmd *cobra.Command, seen []*seenSecret) error {
 	byID := make(map[string]*seenSecret, len(seen))
 	for _, x := range seen {
@@ -187,7 +189,7 @@ func stillPinned(c *cli, cmd *cobra.Command, seen []*seenSecret) error {
 					}
 					pinned = append(pinned, warden.Hint(
 						warden.Errorf(warden.CodeInUse, "", "service %s pins %s@%d, which the node had", spec.GetName(), r.GetSecretName(), r.GetVersion()),
-						fmt.Sprintf("let it follow the new value with `wardenctl service update --secret-rm %s@%d --secret-add %s %s`", r.GetSecretName(), r.GetVersion(), following(r), spec.GetName())))
+						fmt.Sprintf("let it follow the new value with `wardenctl service update --secret-rm %s@%d --secret-add %s %s`", r.GetSecretName(), r.GetVersion(), following(r, spec.GetTask()), spec.GetName())))
 				}
 			}
 		}
@@ -198,9 +200,9 @@ func stillPinned(c *cli, cmd *cobra.Command, seen []*seenSecret) error {
 	})(cmd, nil)
 }
 
-// leftToDo adds to an error's hint what is left to the operator.
+// leftToDo appends a step for the operator to an error's hint.
 func leftToDo(err error, what string) error {
-	if hint := warden.HintOf(err); hint != "" && !strings.Contains(hint, what) {
+	if hint := warden.HintOf(err); hint != "" {
 		what = hint + "; " + what
 	}
 	return warden.Hint(err, what)

@@ -12,6 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 func TestParseMemory(t *testing.T) {
@@ -141,13 +142,14 @@ func TestFollowingIsTheInverse(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ref.Target, ref.Mode = cmp.Or(ref.Target, ref.SecretName), cmp.Or(ref.Mode, defaultSecretMode) // as the daemon does
-		got := following(ref)
+		// as the daemon does
+		ref.Target, ref.Mode = cmp.Or(ref.Target, ref.SecretName), cmp.Or(ref.Mode, taskspec.SecretFileMode)
+		got := following(ref, &api.TaskSpec{})
 		again, err := parseSecretReference(got)
 		if got != want || err != nil {
 			t.Errorf("following(%s) = %s, %v, want %s", text, got, err, want)
 		}
-		ref.Version, again.Target, again.Mode = 0, cmp.Or(again.Target, again.SecretName), cmp.Or(again.Mode, defaultSecretMode)
+		ref.Version, again.Target, again.Mode = 0, cmp.Or(again.Target, again.SecretName), cmp.Or(again.Mode, taskspec.SecretFileMode)
 		if !proto.Equal(ref, again) {
 			t.Errorf("following(%s) means %v", text, again)
 		}
@@ -301,16 +303,32 @@ func TestEventFilters(t *testing.T) {
 	}
 }
 
-func TestPlainConstraint(t *testing.T) {
-	for text, want := range map[string]string{
-		"node.hostname == Web1":       "node.hostname==web1",
-		"node.platform.arch!=X86_64":  "node.platform.arch!=amd64",
-		"node.platform.arch==aarch64": "node.platform.arch==arm64",
-		"node.labels.disk==SSD":       "node.labels.disk==SSD",
-		"nonsense":                    "nonsense",
+func TestSameConstraint(t *testing.T) {
+	for _, c := range []struct {
+		a, b string
+		want bool
+	}{
+		{"node.hostname == Web1", "node.hostname==web1", true},
+		{"node.platform.arch!=X86_64", "node.platform.arch!=amd64", true},
+		{"node.platform.arch==aarch64", "node.platform.arch==arm64", true},
+		{"node.ip==2001:DB8:0::1", "node.ip==2001:db8::1", true},
+		{"node.labels.disk==SSD", "node.labels.disk==ssd", false},
+		{"node.role==worker", "node.role!=worker", false},
+		{"nonsense", "nonsense", true},
+		{"nonsense", "other nonsense", false},
 	} {
-		if got := plainConstraint(text); got != want {
-			t.Errorf("plainConstraint(%q) = %q, want %q", text, got, want)
+		if got := sameConstraint(c.a, c.b); got != c.want {
+			t.Errorf("sameConstraint(%q, %q) = %t, want %t", c.a, c.b, got, c.want)
+		}
+	}
+}
+
+// Under ordinary confinement the default mode is 0444, so the bare name would widen a mode of 0400.
+func TestFollowingKeepsTheMode(t *testing.T) {
+	ordinary := &api.TaskSpec{Container: &api.Container{Confinement: api.Confinement_CONFINEMENT_ORDINARY}}
+	for mode, want := range map[uint32]string{0o400: "source=db,target=db,uid=0,gid=0,mode=0400", 0o444: "db"} {
+		if got := following(&api.SecretReference{SecretName: "db", Target: "db", Mode: mode}, ordinary); got != want {
+			t.Errorf("following(mode %04o) = %s, want %s", mode, got, want)
 		}
 	}
 }

@@ -17,15 +17,17 @@ import (
 // prettyFormat is the --format that --pretty stands for, as in Docker.
 const prettyFormat = "pretty"
 
-// fact is a line of --pretty: its label, and the path of its value in what inspect shows as JSON. What is not set has no line.
+// fact is one line of --pretty output. It has a label, and the path of its value in the JSON that
+// inspect prints. A value that is not set gets no line.
 type fact struct {
-	label string           // "": the path
-	path  string           // "": the object itself
-	text  func(any) string // nil: textOf
-	below []fact           // of the object there, or of each in a list
+	label string           // if empty, the path is the label
+	path  string           // if empty, the value is the object itself
+	text  func(any) string // formats the value; the default is textOf
+	below []fact           // nested facts of the value, or of each element if it is a list
 }
 
-// The facts of each kind are in Docker's order and have Docker's words; those that only Warden has are beside their like.
+// The facts of each kind use Docker's order and labels. Facts that only Warden has stand next to
+// related ones.
 var (
 	serviceFacts = []fact{
 		{path: "ID"},
@@ -98,7 +100,7 @@ func fileFacts(source string) []fact {
 	return []fact{{label: "Target", path: "File.Name"}, {label: "Source", path: source}, {path: "Version", text: notZero}}
 }
 
-// prettyFlag adds --pretty, which is refused beside --format.
+// prettyFlag adds --pretty, which conflicts with --format.
 func prettyFlag(cmd *cobra.Command, format *string, help string) {
 	pretty := cmd.Flags().Bool("pretty", false, help)
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
@@ -132,7 +134,7 @@ func writeFacts(w io.Writer, objects []dockerview.Object, facts []fact) error {
 	return writeFailed(err)
 }
 
-// factLines returns labels and values. Pure, as all below.
+// factLines returns the label and value of each line. This function and those below are pure.
 func factLines(o dockerview.Object, facts []fact) (lines [][2]string) {
 	for _, f := range facts {
 		v, label := valueAt(o, f.path), cmp.Or(f.label, f.path)+":"
@@ -170,7 +172,8 @@ func factLines(o dockerview.Object, facts []fact) (lines [][2]string) {
 	return lines
 }
 
-// valueAt returns what is at the path, nil for nothing; below a list, the texts of all its elements.
+// valueAt returns the value at the path, or nil. If the path passes through a list, it returns the
+// texts of all elements.
 func valueAt(v any, path string) any {
 	if path == "" {
 		return v

@@ -85,7 +85,8 @@ func TestInterruptedPromptGivesTheEchoBack(t *testing.T) {
 	}
 }
 
-// A shell reads what a command leaves on the terminal: of a paste, nothing may be left, and no part of it may be stored.
+// A shell reads what a command leaves on the terminal: of a paste, nothing may be left, and no part
+// of it may be stored.
 func TestPasteReachesTheShellNever(t *testing.T) {
 	f := newFakeManager(testNow)
 	dir := t.TempDir()

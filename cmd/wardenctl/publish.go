@@ -13,13 +13,14 @@ import (
 	"warden/api"
 )
 
-// publishForm is what the hints say of a published port.
+// publishForm is the hint for a malformed --publish.
 const publishForm = "write [PUBLISHED:]TARGET[/udp], such as 80:8080, or published=80,target=8080,protocol=tcp,mode=ingress,zone=NAME; only target is required"
 
 const portMax = 65535
 
-// parsePublish parses [PUBLISHED:]TARGET[/PROTOCOL], where both ports may be ranges, or the long form target=N[,published=N][,protocol=P][,mode=M]
-// [,zone=NAME]…. Without a published port the cluster chooses one.
+// parsePublish parses [PUBLISHED:]TARGET[/PROTOCOL], where both ports may be ranges, or the long
+// form target=N[,published=N][,protocol=P][,mode=M] [,zone=NAME]…. Without a published port the
+// cluster chooses one.
 func parsePublish(s string) ([]*api.PortConfig, error) {
 	if strings.ContainsAny(s, "\r\n") {
 		return nil, fmt.Errorf("%q has a line break", warden.Clip(s))
@@ -98,14 +99,14 @@ func parseLongPublish(s string) ([]*api.PortConfig, error) {
 	return pairPorts(given["published"], given["target"], port)
 }
 
-// pairPorts returns a port like the given one for each published port. Of two ranges the first published port leads to the first target, and
-// so on; several ports may lead to one.
+// pairPorts returns a copy of like for each published port. Two ranges are paired in order. Several
+// published ports may also share one target.
 func pairPorts(published, target string, like *api.PortConfig) ([]*api.PortConfig, error) {
 	first, last, err := parsePortRange(target)
 	if err != nil {
 		return nil, err
 	}
-	from, to := uint32(0), last-first // for the cluster to choose
+	from, to := uint32(0), last-first // the cluster chooses the published ports
 	if published != "" {
 		if from, to, err = parsePortRange(published); err != nil {
 			return nil, err
@@ -187,7 +188,7 @@ func parseHostPort(s string) (*api.HostPort, error) {
 	return port, err
 }
 
-// parsePorts parses several flags, and refuses what cannot be meant: one published port for two.
+// parsePorts parses the values of several flags. It refuses a published port that is used twice.
 func parsePorts(texts []string) ([]*api.PortConfig, error) {
 	var all []*api.PortConfig
 	taken := map[string]string{}

@@ -5,7 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"warden"
 	"warden/api"
+	"warden/servicespec"
 )
 
 // portsText returns ports as one text: "80>8080/tcp ingress", with further zones at the end.
@@ -78,7 +80,8 @@ func TestParseNetwork(t *testing.T) {
 	}
 }
 
-// TestConnect tells how flags change the network of a service. "host …" is one with the image "host"; a field that is absent is "-".
+// TestConnect tells how flags change the network of a service. "host …" is one with the image
+// "host"; a field that is absent is "-".
 func TestConnect(t *testing.T) {
 	show := func(spec *api.ServiceSpec) string {
 		n := spec.GetTask().GetNetwork()
@@ -132,8 +135,17 @@ func TestConnect(t *testing.T) {
 			if err := u.checkNetwork(); err != nil {
 				t.Fatal(err)
 			}
-			u.network.has = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Target: 7, Published: 30007}} // chosen by the cluster
+			// chosen by the cluster
+			u.network.has = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Target: 7, Published: 30007}}
+			opt := servicespec.Options{ApplyVersion: warden.ApplyVersion}
+			if !create {
+				opt.Current = api.Clone(spec)
+			}
 			u.connect(spec)
+			var err error
+			if spec, _, err = servicespec.Complete(t.Context(), spec, opt); err != nil {
+				t.Fatal(err)
+			}
 		}
 		if c.create != "old" {
 			change(true, c.create)

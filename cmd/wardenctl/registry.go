@@ -125,7 +125,7 @@ func registryLogoutCommand(c *cli) *cobra.Command {
 			ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 			defer cancel()
 			var words []string
-			logins, _ := d.logins(ctx, true) // none where nobody answers
+			logins, _ := d.logins(ctx, true) // offer no completions if the daemon does not answer
 			for registry := range logins {
 				if strings.HasPrefix(registry, begun) && !slices.Contains(given, registry) {
 					words = append(words, registry)
@@ -182,7 +182,8 @@ func isLogin(line *api.Line) bool { return line.GetObject().GetSecret().GetLogin
 
 func isNoLogin(line *api.Line) bool { return !isLogin(line) }
 
-// checkLogin honours --with-registry-auth: nodes log in by themselves where the cluster has a login.
+// checkLogin implements --with-registry-auth. It only checks for a stored login, because nodes use
+// the cluster's login automatically.
 func (u *serviceChange) checkLogin(ctx context.Context, d *daemon, image string) error {
 	registry := taskspec.Registry(image)
 	if !u.withLogin || registry == "" {

@@ -20,12 +20,12 @@ const (
 	exitRefused = 3
 )
 
-// several is what commands with many targets return: one error for each that failed.
+// several is the error of a command with several targets. It holds one error per failed target.
 type several []error
 
 func (s several) Error() string { return errors.Join(s...).Error() }
 
-// join returns the errors as one; of none, nil.
+// join combines the errors into one. It returns nil if there are none.
 func join(errs ...error) error {
 	var all several
 	for _, err := range errs {
@@ -44,7 +44,7 @@ func join(errs ...error) error {
 	return nil
 }
 
-// exitError forces an exit code that is not the one of its error's code.
+// exitError overrides the exit code that its error's code would give.
 type exitError struct {
 	error
 	exit int
@@ -52,7 +52,8 @@ type exitError struct {
 
 func (e exitError) Unwrap() error { return e.error }
 
-// report prints err and returns the exit code. Errors that no Warden made come from the command line parser.
+// report prints err and returns the exit code. An error without a Warden code is taken to come from
+// the command-line parser.
 func report(stderr io.Writer, cmd *cobra.Command, err error) int {
 	if err == nil {
 		return exitDone
@@ -86,7 +87,8 @@ func report(stderr io.Writer, cmd *cobra.Command, err error) int {
 
 var secretText = regexp.MustCompile(`(WDNTKN|WDNKEY)-[0-9A-Za-z-]+`)
 
-// redact takes join tokens and unlock keys out of a message: a user may have typed one where a name belongs. How they all begin stays.
+// redact removes join tokens and unlock keys from a message, because a user may have typed one in
+// place of a name. It keeps their fixed prefix.
 func redact(s string) string {
 	return secretText.ReplaceAllStringFunc(s, func(found string) string {
 		kind, rest, _ := strings.Cut(found, "-")

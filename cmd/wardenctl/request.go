@@ -15,17 +15,20 @@ import (
 	"warden/api"
 )
 
-// A manager makes a change once for each request ID, however often it is asked. One run of wardenctl may change several objects, so each
-// change has an ID of its own, which follows from that of the run, the call and the object. The same command with the same --request-id
-// thus sends the same IDs again.
+// A manager makes a change only once per request ID, however often the request is sent. One run of
+// wardenctl may change several objects, so each change has its own ID, derived from the run's ID,
+// the method and the object. Repeating a command with the same --request-id therefore sends the
+// same IDs.
 
 const (
-	requestTries = 3 // how often one call is sent
+	requestTries = 3 // maximum attempts per call
 	requestPause = 200 * time.Millisecond
-	requestSoon  = 2 * time.Second // a call that took longer to fail is not sent again: the manager has tried for long enough
+	// A call that takes longer than requestSoon to fail is not retried, because the manager has
+	// already retried it.
+	requestSoon = 2 * time.Second
 )
 
-// requestIDMax leaves room for what changeID adds, and for the manager's own marks.
+// requestIDMax leaves room for the suffixes that changeID and the manager add.
 const requestIDMax = warden.RequestIDMax - 18
 
 // checkRequestID checks --request-id. Errors: CodeUsage.
@@ -37,7 +40,8 @@ func checkRequestID(id string) error {
 	return nil
 }
 
-// changeID returns the request ID of one change of the run; again counts earlier ones that were the same. Pure.
+// changeID returns the request ID of one change in a run. again is the number of identical earlier
+// changes. Pure.
 func changeID(run, method string, request any, again int) string {
 	what := method + "\x00" + target(request)
 	if again > 0 {
@@ -47,8 +51,8 @@ func changeID(run, method string, request any, again int) string {
 	return run + "." + warden.Base36(sum[:6], 10)
 }
 
-// newChange returns the request ID of the next change. A command that names one object twice asks for two changes, so that "service rm web web"
-// says that the second web is not there.
+// newChange returns the request ID of the next change. An object that is named twice gets two IDs,
+// so that "service rm web web" reports that the second web does not exist.
 func (d *daemon) newChange(method string, request any) string {
 	for again := 0; ; again++ {
 		id := changeID(d.run, method, request, again)
@@ -58,12 +62,14 @@ func (d *daemon) newChange(method string, request any) string {
 	}
 }
 
-// target returns what a request names as the object to change: a reference, the name of what it creates, or a new unlock key.
+// target returns what a request names as the object to change: a reference, the name of what it
+// creates, or a new unlock key.
 func target(request any) string {
 	switch r := request.(type) {
-	case interface{ GetUnlockRecipient() []byte }: // a run that makes another unlock key makes another change: it shows that key
+	case interface{ GetUnlockRecipient() []byte }:
+		// A new unlock key is a different change, because the run shows that key to the user.
 		return string(r.GetUnlockRecipient())
-	case interface{ GetRootCert() []byte }: // … or another root: it has written that key to a file
+	case interface{ GetRootCert() []byte }: // so is a new root, whose key the run has saved
 		return string(r.GetRootCert())
 	case interface{ GetReference() string }:
 		return r.GetReference()
@@ -77,7 +83,8 @@ func target(request any) string {
 	return "" // the cluster, or a new join token
 }
 
-// once sends a change with its request ID. It sends it again with the same ID if the answer was lost, or if there was no leader for a moment.
+// once sends a change with its request ID. It sends it again with the same ID if the answer was
+// lost, or if there was no leader for a moment.
 func (d *daemon) once(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	d.changes.Store(true)
 	id := d.newChange(method, request)
@@ -103,7 +110,7 @@ func lost(err error) bool {
 	return err != nil && api.Transient(err) && warden.CodeOf(api.FromError(err)) != warden.CodeConflict
 }
 
-// isChange reports whether a method of one answer changes the cluster.
+// isChange reports whether a unary method changes the cluster.
 func isChange(method string) bool {
 	switch method {
 	case api.Control_List_FullMethodName, api.Control_Status_FullMethodName, api.Control_DiagnoseNetwork_FullMethodName, api.Control_ResolveImage_FullMethodName, api.Control_Images_FullMethodName,

@@ -13,7 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A command that is run again with its request ID has its effect once; with another ID, it is another change.
+// A command that is run again with its request ID has its effect once; with another ID, it is
+// another change.
 func TestSameRequestIDChangesOnce(t *testing.T) {
 	db := storetest.Secret("db")
 	host, _ := real(t, []*api.Object{store.Wrap(db), store.Wrap(storetest.SecretVersion(db, 1)), store.Wrap(storetest.Service("old", warden.DefaultZone))})
@@ -76,7 +77,8 @@ func TestLostAnswerIsAskedForAgain(t *testing.T) {
 	}
 }
 
-// No run shows an unlock key that the cluster does not have: a repeated rotation makes a new key, and is another change.
+// No run shows an unlock key that the cluster does not have: a repeated rotation makes a new key,
+// and is another change.
 func TestNewUnlockKeysAreNewChanges(t *testing.T) {
 	id := func(recipient string) string {
 		return changeID("x", api.Control_RotateUnlockKey_FullMethodName, &api.RotateUnlockKeyRequest{UnlockRecipient: []byte(recipient)}, 0)

@@ -11,11 +11,12 @@ import (
 	"warden/api"
 )
 
-// Times of waiting for managers to follow a rotation.
+// Timing of the wait for managers to complete a rotation.
 const (
 	resealPatience = 30 * time.Second
 	resealLook     = 250 * time.Millisecond
-	lookUpPatience = 5 * time.Second // for what became of a call whose answer was lost
+	// timeout for checking the outcome of a call whose reply was lost
+	lookUpPatience = 5 * time.Second
 )
 
 // managerSeal is a manager and what the leader knows of it.
@@ -39,13 +40,14 @@ func (d *daemon) managers(ctx context.Context) (out []managerSeal, err error) {
 	return out, nil
 }
 
-// follows reports whether a manager is sealed as the cluster says, with nothing on its disk under older keys, and has a node key of the
-// same generation.
+// follows reports whether a manager has completed the rotation. It must be sealed under the
+// cluster's current keys, have nothing on disk under older keys, and have a node key of the current
+// generation.
 func (m managerSeal) follows(now *api.Cluster) bool {
 	return m.GetLeafDekGeneration() == now.GetDekGeneration() && len(m.GetNextKeyHash()) == 0 && m.state.GetLockState() == "unlocked" && m.state.GetUnlockKeyId() == now.GetUnlockKeyId() && m.state.GetDekGeneration() == now.GetDekGeneration()
 }
 
-// needs says what a manager that has not followed yet needs.
+// needs describes what a manager still needs to complete the rotation.
 func (m managerSeal) needs(oldKey string) string {
 	why := "has not renewed and resealed all of its keys yet"
 	if !m.state.GetReachable() {
@@ -86,8 +88,9 @@ func sealListing(managers []managerSeal, now *api.Cluster) listing {
 	return listing{fields: shown, shown: shown, rows: rowsOf(rows)}
 }
 
-// awaitResealed waits until every manager that can be reached follows the cluster's lock and DEK generation, and says what is left to
-// do. oldKey is the ID of the unlock key that a manager may still need; "" where there was none.
+// awaitResealed waits until every reachable manager has adopted the cluster's lock and DEK
+// generations, and prints the remaining steps. oldKey is the ID of the previous unlock key, which a
+// manager may still need, or "" if there was none.
 func awaitResealed(c *cli, ctx context.Context, d *daemon, oldKey string, quiet bool) error {
 	deadline := time.Now().Add(resealPatience)
 	tick := time.NewTicker(resealLook)

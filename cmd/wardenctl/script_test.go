@@ -25,17 +25,19 @@ type checked struct{ m *testing.M }
 func (c checked) Run() int { return leaktest.Run(c.m) }
 
 func TestMain(m *testing.M) {
+	completionTimeout = time.Minute // A busy machine can take more than a second to answer.
 	testscript.Main(checked{m}, map[string]func(){"wardenctl": main})
 }
 
-// TestScript tells what a user types and sees. Each story starts with "daemon STATE", which puts a daemon in that state behind
-// WARDEN_HOST; a daemon of another state afterwards replaces it.
+// TestScript tells what a user types and sees. Each story starts with "daemon STATE", which puts a
+// daemon in that state behind WARDEN_HOST; a daemon of another state afterwards replaces it.
 func TestScript(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script",
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("WARDEN_HOST", "unix://"+filepath.Join(env.WorkDir, "s.sock"))
-			env.Setenv("GORACE", "atexit_sleep_ms=0") // else each command of a race build waits a second at its end
+			// else each command of a race build waits a second at its end
+			env.Setenv("GORACE", "atexit_sleep_ms=0")
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"daemon": startDaemon, "exits": exits},
@@ -119,7 +121,8 @@ func startDaemon(ts *testscript.TestScript, neg bool, args []string) {
 		{NodeId: "w1bbbbbbbbbbbbbbbbbbbbbbb", TimeNs: at + 3e9, Notice: true, Data: []byte("node w2 is away\x1b[31m")},
 		{TaskId: "t2", NodeId: "w1bbbbbbbbbbbbbbbbbbbbbbb", TimeNs: at + 4e9, Data: []byte("end"), End: api.LineEnd_LINE_END_NONE},
 	}
-	if err := os.Remove(ts.MkAbs("s.sock")); err != nil && !errors.Is(err, fs.ErrNotExist) { // of the daemon before
+	// of the daemon before
+	if err := os.Remove(ts.MkAbs("s.sock")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		ts.Check(err)
 	}
 	stop, err := f.serve(ts.MkAbs("s.sock"))

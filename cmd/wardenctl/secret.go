@@ -69,7 +69,7 @@ func secretListCommand(c *cli) *cobra.Command {
 	return lists(c, secretFiles, "  wardenctl secret ls\n  wardenctl secret ls --filter label=team=payments -q")
 }
 
-// secretListing has whole IDs, as Docker's.
+// secretListing returns the table of secrets. As in Docker, IDs are not shortened.
 func secretListing(secrets *lines, now time.Time) listing {
 	return listing{
 		fields: []string{"ID", "Name", "Zones", "Version", "Versions", "Users", "Labels", "CreatedAt", "UpdatedAt"},
@@ -85,7 +85,8 @@ func secretListing(secrets *lines, now time.Time) listing {
 	}
 }
 
-// users names the services that use a secret or config, in whatever version; where only tasks do, how many. Pure.
+// users names the services that use any version of a secret or config. If only tasks use it, users
+// gives their number. Pure.
 func users(u *api.SecretUsers) string {
 	names := strings.Join(u.GetNames(), ",")
 	switch more := int(u.GetServices()) - len(u.GetNames()); {

@@ -9,19 +9,17 @@ import (
 	"strings"
 
 	"warden/api"
+	"warden/servicespec"
 	"warden/taskspec"
 )
 
-// defaultSecretMode is the mode of a secret's file where none is asked for and the confinement is strict.
-const defaultSecretMode = 0o400
-
-// secretForm is what the hints say of a reference to a secret.
+// secretForm is the hint for a malformed reference to a secret.
 const secretForm = "write NAME or NAME@VERSION, or source=NAME,target=FILE,uid=N,gid=N,mode=0400,on-change=restart|signal:HUP|none; only source is required"
 
-// configForm is the same of a config.
+// configForm is the hint for a malformed reference to a config.
 const configForm = "write NAME or NAME@VERSION, or source=NAME,target=/PATH,uid=N,gid=N,mode=0444,on-change=restart|signal:HUP|none; only source is required"
 
-// cutVersion parses NAME or NAME@VERSION; version 0 is none.
+// cutVersion parses NAME or NAME@VERSION. It returns version 0 for NAME alone.
 func cutVersion(s string) (name string, version uint64, err error) {
 	name, number, pinned := strings.Cut(s, "@")
 	if !pinned {
@@ -34,8 +32,10 @@ func cutVersion(s string) (name string, version uint64, err error) {
 	return name, version, nil
 }
 
-// parseSecretReference parses NAME or source=S[,target=T][,uid=N][,gid=N][,mode=OCTAL][,on-change=restart|signal:SIGNAL|none]; NAME and S may be pinned to a version, as
-// db@3. S is a secret or a config. Its name goes into secret_name; the daemon resolves it and, where no target is given, uses the name.
+// parseSecretReference parses NAME or
+// source=S[,target=T][,uid=N][,gid=N][,mode=OCTAL][,on-change=restart|signal:SIGNAL|none]; NAME and
+// S may be pinned to a version, as db@3. S is a secret or a config. Its name goes into secret_name;
+// the daemon resolves it and, where no target is given, uses the name.
 func parseSecretReference(s string) (*api.SecretReference, error) {
 	ref := &api.SecretReference{}
 	if !strings.ContainsAny(s, "=,") {
@@ -72,10 +72,11 @@ func parseSecretReference(s string) (*api.SecretReference, error) {
 	return ref, nil
 }
 
-// following returns the text of a reference that is like r, and follows the secret. parseSecretReference is its inverse.
-func following(r *api.SecretReference) string {
-	mode := cmp.Or(r.GetMode(), defaultSecretMode)
-	if r.GetTarget() == r.GetSecretName() && r.GetUid() == 0 && r.GetGid() == 0 && mode == defaultSecretMode {
+// following returns the value for --secret-add that gives tasks of t the same file as r, but
+// follows the secret's current version. parseSecretReference is its inverse.
+func following(r *api.SecretReference, t *api.TaskSpec) string {
+	mode := cmp.Or(r.GetMode(), taskspec.SecretFileMode)
+	if r.GetTarget() == r.GetSecretName() && r.GetUid() == 0 && r.GetGid() == 0 && mode == servicespec.DefaultFileMode(api.Kind_KIND_SECRET, t) {
 		return r.GetSecretName()
 	}
 	return fmt.Sprintf("source=%s,target=%s,uid=%d,gid=%d,mode=%04o", r.GetSecretName(), r.GetTarget(), r.GetUid(), r.GetGid(), mode)

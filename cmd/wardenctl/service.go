@@ -46,7 +46,8 @@ func serviceListCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// serviceListing says how many tasks are up to date while some of a service that it shows are not.
+// serviceListing returns the table of services. If any listed service has outdated tasks, it adds
+// columns for the progress of updates.
 func serviceListing(services *lines, flags *listFlags, now time.Time) listing {
 	l := listing{
 		fields: []string{"ID", "Name", "Mode", "Replicas", "UpToDate", "Update", "Image", "Zone", "Ports", "Labels", "CreatedAt", "UpdatedAt"},
@@ -99,7 +100,7 @@ func serviceTasksCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// sayPaused tells of an update of the service that is paused.
+// sayPaused warns if the service's last update is paused or was rolled back.
 func sayPaused(c *cli, s *api.Service) {
 	if st := s.GetUpdateStatus(); st.GetState().Paused() {
 		c.warn("the update of service %s is paused: %s; continue it with `wardenctl service update %s`", s.GetSpec().GetName(), st.GetMessage(), s.GetSpec().GetName())

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -11,24 +12,25 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/scheduler"
+	"warden/servicespec"
 	"warden/taskspec"
 )
 
-// defaultParallelism is how many tasks of a service are replaced at once where it has no update policy.
-const defaultParallelism = 1
-
-// emptyService is what "service create" changes: its fields are the defaults of the flags.
+// emptyService returns the spec that "service create" starts from. Its fields are the defaults of
+// the flags.
 func emptyService() *api.ServiceSpec {
-	return &api.ServiceSpec{Replicas: 1, Task: &api.TaskSpec{Resources: &api.Resources{}}}
+	return &api.ServiceSpec{Replicas: 1, Task: &api.TaskSpec{}}
 }
 
-// serviceChange is what the flags of "service create" and "service update" change in a spec. Create changes an empty service. A scalar
-// counts where its flag was given. What create adds by --env, update adds by --env-add and removes by --env-rm, as in Docker.
+// serviceChange holds the flags of "service create" and "service update". Create applies them to an
+// empty service. A scalar field applies only if its flag was given. As in Docker, a list flag of
+// create, such as --env, becomes --env-add and --env-rm on update.
 type serviceChange struct {
 	create                       bool
 	name                         string // of a new service
 	image, args, zone            string
-	command                      []string        // nil: it stays
+	command                      []string        // nil keeps the current command
 	mode                         api.ServiceMode // of a new service
 	replicas, maxConcurrent      uint64
 	envAdd, envRemove            []string
@@ -46,14 +48,14 @@ type serviceChange struct {
 	restartWindow                time.Duration
 	update, rollback             policyChange
 	force                        bool
-	asIs                         bool // the image gets no digest
+	asIs                         bool // do not pin the image to a digest
 	withLogin                    bool // --with-registry-auth
 	nothing                      bool // no flag names a change: continue a paused update
 	network                      networkChange
 	container                    containerChange
 	mounts                       mountChange
 	placement                    placementChange
-	platforms                    *api.ImagePlatforms // of the image, as its registry names them
+	resolver                     imageResolver
 	health                       healthChange
 	envFiles                     []string
 	wait                         awaiting
@@ -107,7 +109,7 @@ func (u *serviceChange) addLists(flags *pflag.FlagSet) {
 	flags.Var(u.taskLabelAdd, u.adds("container-label"), "set a label of its tasks (repeatable)")
 }
 
-// addRemovals declares what only a service that exists can have changed.
+// addRemovals declares the flags that only "service update" has.
 func (u *serviceChange) addRemovals(flags *pflag.FlagSet) {
 	flags.StringVar(&u.image, "image", "", "`IMAGE` to run")
 	flags.StringVar(&u.args, "args", "", "`COMMAND` as one string: it is split at spaces outside quotes; an empty string runs the image's default command")
@@ -122,7 +124,8 @@ func (u *serviceChange) addRemovals(flags *pflag.FlagSet) {
 }
 
 func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
-	preset, byDefault := &api.ServiceSpec{}, func(string) string { return "" } // an update keeps what is not given
+	// An update has no defaults, because it keeps the values that are not given.
+	preset, byDefault := &api.ServiceSpec{}, func(string) string { return "" }
 	if u.create {
 		preset, byDefault = emptyService(), func(value string) string { return " (default " + value + ")" }
 	}
@@ -144,7 +147,7 @@ func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 	u.rollback.add(flags, "rollback", "rolled back", u.create)
 }
 
-// check refuses what is wrong whatever the service is. Errors: CodeUsage.
+// check validates the flags without looking at the service. Errors: CodeUsage.
 func (u *serviceChange) check(cmd *cobra.Command) error {
 	something := u.command != nil
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
@@ -176,7 +179,7 @@ func (u *serviceChange) check(cmd *cobra.Command) error {
 	return u.checkNetwork()
 }
 
-// checkFiles refuses what names no secrets, or configs.
+// checkFiles refuses malformed references to secrets or configs.
 func (u *serviceChange) checkFiles(noun, form string, add, remove []string) error {
 	for _, s := range add {
 		if _, err := parseSecretReference(s); err != nil {
@@ -191,16 +194,17 @@ func (u *serviceChange) checkFiles(noun, form string, add, remove []string) erro
 	return nil
 }
 
-// apply makes the change in spec, and returns what it should have removed and did not find. secrets and configs are those to add, by the
-// reference as it was typed; the manager resolves those that are not in them. Pure.
+// apply applies the flags to spec, and returns the entries to remove that it did not find. secrets
+// and configs hold the objects to add, keyed by the reference as typed. The manager resolves any
+// reference that is not in these maps. Pure.
 func (u *serviceChange) apply(spec *api.ServiceSpec, secrets, configs map[string]*api.Secret) (missing []string) {
 	t := spec.GetTask()
 	if t.Resources == nil && slices.ContainsFunc([]string{"reserve-cpu", "reserve-memory", "limit-cpu", "limit-memory"}, u.given) {
 		t.Resources = &api.Resources{}
 	}
 	set(u, "image", &t.Image, u.image)
-	set(u, "zone", &t.Zone, u.zone)
-	set(u, "mode", &spec.Mode, unlessFirst(u.mode))
+	set(u, "zone", &t.Zone, cmp.Or(u.zone, warden.DefaultZone))
+	set(u, "mode", &spec.Mode, u.mode)
 	set(u, "replicas", &spec.Replicas, u.replicas)
 	set(u, "max-concurrent", &spec.MaxConcurrent, u.maxConcurrent)
 	if spec.GetMode().Global() && !u.given("replicas") {
@@ -225,8 +229,8 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secrets, configs map[string
 	}
 	spec.Update, spec.Rollback = u.update.change(u, spec.Update), u.rollback.change(u, spec.Rollback)
 	missing = append(missing, u.env(t)...)
-	missing = append(missing, changeFiles(&t.Secrets, "secret", u.secretRemove, u.secretAdd, secrets)...)
-	missing = append(missing, changeFiles(&t.Configs, "config", u.configRemove, u.configAdd, configs)...)
+	missing = append(missing, changeFiles(&t.Secrets, secretFiles, u.secretRemove, u.secretAdd, secrets)...)
+	missing = append(missing, changeFiles(&t.Configs, configFiles, u.configRemove, u.configAdd, configs)...)
 	missing = append(missing, u.mounts.change(t)...)
 	missing = append(missing, u.constraints(t)...)
 	missing = append(missing, u.contain(t)...)
@@ -264,14 +268,14 @@ func (u *serviceChange) env(t *api.TaskSpec) (missing []string) {
 }
 
 // changeFiles changes the references to secrets, or to configs.
-func changeFiles(refs *[]*api.SecretReference, noun string, remove, add []string, found map[string]*api.Secret) (missing []string) {
+func changeFiles(refs *[]*api.SecretReference, k fileKind, remove, add []string, found map[string]*api.Secret) (missing []string) {
 	for _, s := range remove {
 		name, version, _ := cutVersion(s) // checked before
 		fits := func(r *api.SecretReference) bool {
 			return (r.GetSecretName() == name || r.GetSecretId() == name) && (version == 0 || r.GetVersion() == version)
 		}
 		if !slices.ContainsFunc(*refs, fits) {
-			missing = append(missing, noun+" "+s)
+			missing = append(missing, k.noun+" "+s)
 		}
 		*refs = slices.DeleteFunc(*refs, fits)
 	}
@@ -283,12 +287,7 @@ func changeFiles(refs *[]*api.SecretReference, noun string, remove, add []string
 			continue
 		}
 		ref.SecretId, ref.SecretName = file.GetId(), file.GetName()
-		if ref.Target == "" {
-			ref.Target = file.GetName()
-			if file.GetConfig() {
-				ref.Target = "/" + file.GetName()
-			}
-		}
+		ref.Target = cmp.Or(ref.Target, servicespec.DefaultTarget(k.kind, file.GetName()))
 		if i := slices.IndexFunc(*refs, func(r *api.SecretReference) bool { return r.GetTarget() == ref.GetTarget() }); i >= 0 {
 			(*refs)[i] = ref
 			continue
@@ -300,7 +299,7 @@ func changeFiles(refs *[]*api.SecretReference, noun string, remove, add []string
 
 func (u *serviceChange) constraints(t *api.TaskSpec) (missing []string) {
 	same := func(want string) func(string) bool {
-		return func(c string) bool { return plainConstraint(c) == plainConstraint(want) }
+		return func(c string) bool { return sameConstraint(c, want) }
 	}
 	for _, c := range u.constraintRemove {
 		if !slices.ContainsFunc(t.Constraints, same(c)) {
@@ -316,24 +315,12 @@ func (u *serviceChange) constraints(t *api.TaskSpec) (missing []string) {
 	return missing
 }
 
-// plainConstraint returns one spelling of the constraints that mean the same, as the scheduler reads them. Pure.
-func plainConstraint(c string) string {
-	for _, op := range []string{"!=", "=="} {
-		key, value, ok := strings.Cut(c, op)
-		if !ok {
-			continue
-		}
-		key, value = strings.TrimSpace(key), strings.TrimSpace(value)
-		switch key {
-		case "node.hostname", "node.role", "node.platform.os", "node.platform.arch":
-			value = strings.ToLower(value)
-		}
-		if key == "node.platform.arch" {
-			value = strings.NewReplacer("x86_64", "amd64", "x86-64", "amd64", "aarch64", "arm64").Replace(value)
-		}
-		return key + op + value
-	}
-	return c
+// sameConstraint reports whether two constraints mean the same to the scheduler. A constraint that
+// does not parse equals only its own text. White space around a constraint is ignored.
+func sameConstraint(a, b string) bool {
+	x, errX := scheduler.ParseConstraint(strings.TrimSpace(a))
+	y, errY := scheduler.ParseConstraint(strings.TrimSpace(b))
+	return a == b || errX == nil && errY == nil && x.Equal(y)
 }
 
 func relabel[V any](labels *map[string]V, what string, remove []string, add map[string]V) (missing []string) {

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,7 +15,7 @@ import (
 	"warden/taskspec"
 )
 
-// containerChange is what flags change of a task's container.
+// containerChange holds the flags that change a task's container.
 type containerChange struct {
 	confinement                            api.Confinement
 	readOnly, tty, init                    bool
@@ -35,7 +33,8 @@ type containerChange struct {
 // listChange adds to a list of texts and removes from it.
 type listChange struct{ add, remove []string }
 
-// containerFlags are the flags that change a task's container; the lists exist with "-add" or "-rm" on update.
+// containerFlags are the flags that change a task's container; the lists exist with "-add" or "-rm"
+// on update.
 var containerFlags = []string{"confinement", "read-only", "tty", "user", "hostname", "workdir", "stop-signal", "entrypoint", "limit-pids", "cap-add", "cap-drop",
 	"group", "dns", "dns-search", "dns-option", "sysctl", "ulimit", "host"}
 
@@ -74,7 +73,8 @@ func (u *serviceChange) addContainer(c *cli, flags *pflag.FlagSet) {
 	host := &eachOf{kind: "host", take: k.addHost}
 	if u.create {
 		host.take = func(text string) error {
-			if strings.Contains(text, "://") { // the daemon's socket, as for every other command
+			// a URL is the global --host flag, which names the daemon's socket
+			if strings.Contains(text, "://") {
 				c.host = text
 				return nil
 			}
@@ -89,7 +89,7 @@ func (u *serviceChange) addContainer(c *cli, flags *pflag.FlagSet) {
 	flags.StringArrayVar(&k.ulimitRemove, "ulimit-rm", nil, "remove the limit `NAME` (repeatable)")
 }
 
-// eachOf is a flag that may be given several times, each text being taken at once.
+// eachOf is a repeatable flag that passes each value to take as it is parsed.
 type eachOf struct {
 	kind string
 	all  []string
@@ -120,7 +120,8 @@ func parseSignal(s string) (string, error) {
 	return name, nil
 }
 
-// parseEntrypoint returns one empty word for no entrypoint: none at all would be the image's.
+// parseEntrypoint splits an entrypoint into words. An empty entrypoint becomes one empty word,
+// because an empty list would select the image's entrypoint.
 func parseEntrypoint(s string) ([]string, error) {
 	words, err := splitWords(s)
 	if err == nil && len(words) == 0 {
@@ -146,7 +147,8 @@ func (k *containerChange) addUlimit(text string) error {
 	return nil
 }
 
-// addHost takes NAME:ADDRESS; an address of IPv6 has colons of its own, and may stand in brackets.
+// addHost parses NAME:ADDRESS or NAME=ADDRESS. An IPv6 address contains colons, and may be written
+// in brackets.
 func (k *containerChange) addHost(text string) error {
 	name, address, ok := strings.Cut(strings.TrimSpace(text), ":")
 	if equal := strings.IndexByte(text, '='); !ok || equal >= 0 && equal < len(name) {
@@ -160,12 +162,12 @@ func (k *containerChange) addHost(text string) error {
 	return nil
 }
 
-// contains returns the flag that names a change of the container; "" where none does.
+// contains returns the first given flag that changes the container, or "".
 func (u *serviceChange) contains() string {
 	for _, flag := range containerFlags {
 		for _, name := range []string{flag, flag + "-add", flag + "-rm"} {
 			if name == "host" && len(u.container.hosts) == 0 {
-				continue // it was the daemon's socket
+				continue // --host named the daemon's socket
 			}
 			if u.given(name) {
 				return name
@@ -175,7 +177,8 @@ func (u *serviceChange) contains() string {
 	return ""
 }
 
-// refreshes returns the flag that asks for a secret or config to be replaced in place; "" where none does.
+// refreshes returns the flag that asks for a secret or config to be replaced in place; "" where
+// none does.
 func (u *serviceChange) refreshes() string {
 	for noun, refs := range map[string][]string{"secret": u.secretAdd, "config": u.configAdd} {
 		for _, s := range refs {
@@ -187,7 +190,7 @@ func (u *serviceChange) refreshes() string {
 	return ""
 }
 
-// checkContainer refuses what no service can have. Errors: CodeUsage.
+// checkContainer refuses container flags that Warden does not support. Errors: CodeUsage.
 func (u *serviceChange) checkContainer() error {
 	if u.given("init") && !u.container.init {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "tasks always run under an init process"), "leave out --init=false; a program that is an init itself works, too")
@@ -195,7 +198,8 @@ func (u *serviceChange) checkContainer() error {
 	return nil
 }
 
-// contain changes what the tasks find around them, and returns what it should have removed and did not find. Pure.
+// contain applies the container flags to t, and returns the entries to remove that it did not find.
+// Pure.
 func (u *serviceChange) contain(t *api.TaskSpec) (missing []string) {
 	if u.contains() == "" {
 		return nil
@@ -255,7 +259,7 @@ func (u *serviceChange) contain(t *api.TaskSpec) (missing []string) {
 	return missing
 }
 
-// change makes the change in a list.
+// change applies the change to list, and returns the entries to remove that it did not find.
 func (l listChange) change(list *[]string, what string) (missing []string) {
 	for _, s := range l.remove {
 		if !slices.Contains(*list, s) {
@@ -269,19 +273,4 @@ func (l listChange) change(list *[]string, what string) (missing []string) {
 		}
 	}
 	return missing
-}
-
-// knowsContainers reports whether the cluster's managers give a task's container a meaning. Where they do not, flags that ask for it are refused.
-func (u *serviceChange) knowsContainers(ctx context.Context, d *daemon) (bool, error) {
-	if len(u.mounts.add) > 0 {
-		return true, d.needs(ctx, warden.ContainersVersion, "--"+u.adds("mount"))
-	}
-	if flag := cmp.Or(u.contains(), u.checks(), u.refreshes(), u.replaces(), u.places()); flag != "" {
-		return true, d.needs(ctx, warden.ContainersVersion, "--"+flag)
-	}
-	if !u.create {
-		return false, nil
-	}
-	cluster, err := d.cluster(ctx)
-	return cluster.GetApplyVersion() >= warden.ContainersVersion, err
 }

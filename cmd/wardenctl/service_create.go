@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/servicespec"
 )
 
 func serviceCreateCommand(c *cli) *cobra.Command {
@@ -37,7 +38,7 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
   wardenctl service create --name backup --restart-delay 1h host /usr/local/bin/backup
   wardenctl service create --name job --restart-condition on-failure --constraint node.labels.disk==ssd --reserve-memory 512m host /usr/bin/job`,
 		Args:              func(cmd *cobra.Command, args []string) error { return createArgs(c, cmd, args) },
-		ValidArgsFunction: fileNames, // of programs
+		ValidArgsFunction: fileNames, // complete the path of a program
 	}
 	cmd.Flags().SetInterspersed(false) // what follows IMAGE belongs to the command
 	u := newServiceChange(c, cmd, true)
@@ -53,31 +54,14 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 		spec := emptyService()
 		spec.Name, spec.Task.Image, spec.Task.Command = u.name, args[0], args[1:]
 		u.apply(spec, nil, nil)
+		u.connect(spec)
 		return c.with(func(ctx context.Context, d *daemon, _ []string) error {
-			known, err := u.knowsNetworks(ctx, d)
+			version, err := u.checkVersion(ctx, d)
 			if err != nil {
 				return err
 			}
-			if known {
-				u.connect(spec)
-				if why := u.unconnected(ctx, d, spec); why != "" {
-					spec.Task.Network = nil
-					c.warn("%s, so the tasks of service %s use the default network of their Docker Engine, where others reach them", why, spec.GetName())
-				}
-			}
-			if known, err = u.knowsContainers(ctx, d); err != nil {
-				return err
-			}
-			if known && args[0] != hostImage && !u.given("confinement") {
-				if spec.Task.Container == nil {
-					spec.Task.Container = &api.Container{}
-				}
-				spec.Task.Container.Confinement = api.Confinement_CONFINEMENT_ORDINARY
-			}
-			if err := u.checkLogin(ctx, d, args[0]); err != nil {
-				return err
-			}
-			if err := u.pin(c, ctx, d, spec.GetTask()); err != nil {
+			spec, err := u.complete(c, ctx, d, spec, servicespec.Options{ApplyVersion: version, Nodes: d})
+			if err != nil {
 				return err
 			}
 			if dry {
@@ -96,8 +80,9 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 	return cmd
 }
 
-// createArgs checks what follows the flags of "service create". A flag after the image is a word of the command there, as in Docker:
-// where that cannot be meant it is refused, and where it may be, there is a warning.
+// createArgs checks the arguments of "service create". As in Docker, a flag after the image becomes
+// part of the task's command. createArgs refuses such a flag if it is clearly a mistake, and warns
+// if it may be intended.
 func createArgs(c *cli, cmd *cobra.Command, args []string) error {
 	flag := ""
 	if len(args) > 1 && isFlagOf(cmd, args[1]) {
@@ -115,15 +100,12 @@ func createArgs(c *cli, cmd *cobra.Command, args []string) error {
 	}
 	flag, _, _ = strings.Cut(flag, "=")
 	const what = "%s comes after the image, so it is part of the command that the tasks run"
-	if !cmd.Flags().Changed("name") || args[0] == hostImage {
+	if !cmd.Flags().Changed("name") || args[0] == warden.HostImage {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", what, flag), fmt.Sprintf("put flags before the image: `%s --name NAME … %s`", cmd.CommandPath(), args[0]))
 	}
 	c.warn(what+"; to set the flag of `%s`, put it before the image", flag, cmd.CommandPath())
 	return nil
 }
-
-// hostImage is the image whose command is a program of the node's host, which no flag can be.
-const hostImage = "host"
 
 // isFlagOf reports whether the word is a flag that the command knows.
 func isFlagOf(cmd *cobra.Command, word string) bool {

@@ -10,7 +10,7 @@ import (
 	"warden/api"
 )
 
-// explainShown is how many nodes are printed unless asked otherwise: those that matter come first.
+// explainShown is the default number of nodes to print. The most relevant nodes come first.
 const explainShown = 20
 
 func serviceExplainCommand(c *cli) *cobra.Command {
@@ -31,7 +31,7 @@ they would get tasks. Then come those that do not fit, with the first reason: th
 		}),
 	}
 	flags.add(cmd, explainKeys...)
-	cmd.Flags().Lookup("local").Hidden = true // the leader knows which nodes are up
+	cmd.Flags().Lookup("local").Hidden = true // only the leader knows which nodes are up
 	cmd.Flags().IntVar(&limit, "limit", explainShown, "show the first `N` nodes (0: all)")
 	return cmd
 }

@@ -11,7 +11,7 @@ import (
 	"warden/taskspec"
 )
 
-// healthChange is what flags change of the health check of a service's tasks.
+// healthChange holds the flags that change a service's health check.
 type healthChange struct {
 	command                                       string
 	interval, timeout, startPeriod, startInterval time.Duration
@@ -34,7 +34,7 @@ func (u *serviceChange) addHealth(flags *pflag.FlagSet) {
 	flags.BoolVar(&h.none, noHealthFlag, false, "do not check the health of tasks, whatever the image says")
 }
 
-// checks returns the flag that names a change of the health check; "" where none does.
+// checks returns the first given flag that changes the health check, or "".
 func (u *serviceChange) checks() string {
 	for _, flag := range healthFlags {
 		if u.given(flag) {
@@ -55,7 +55,7 @@ func (u *serviceChange) checkHealth() error {
 	return nil
 }
 
-// watch changes how the tasks are checked. Pure.
+// watch applies the health check flags to t. Pure.
 func (u *serviceChange) watch(t *api.TaskSpec) {
 	if u.checks() == "" {
 		return
@@ -67,7 +67,7 @@ func (u *serviceChange) watch(t *api.TaskSpec) {
 	if u.health.none {
 		h.Test = []string{taskspec.HealthNone}
 	} else if len(h.Test) == 1 {
-		h.Test = nil // it was off
+		h.Test = nil // the health check was disabled
 	}
 	if u.given("health-cmd") {
 		if h.Test = nil; u.health.command != "" {
@@ -79,7 +79,7 @@ func (u *serviceChange) watch(t *api.TaskSpec) {
 	set(u, "health-retries", &h.Retries, u.health.retries)
 	set(u, "health-start-period", &h.StartPeriodNs, int64(u.health.startPeriod))
 	set(u, "health-start-interval", &h.StartIntervalNs, int64(u.health.startInterval))
-	if t.Health = h; proto.Size(h) == 0 { // that of the image
+	if t.Health = h; proto.Size(h) == 0 { // no settings are left, so use the image's check
 		t.Health = nil
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,7 +13,7 @@ import (
 	"warden/api"
 )
 
-// networkChange is what flags change in how a service is connected.
+// networkChange holds the flags that change a service's networks and ports.
 type networkChange struct {
 	add, remove               []string
 	publishAdd, publishRemove []string
@@ -25,7 +24,8 @@ type networkChange struct {
 	unport []*api.PortConfig // publishRemove, parsed
 }
 
-// networkFlags are the flags that change a service's network; each exists with "-add" or "-rm" on update.
+// networkFlags are the flags that change a service's network; each exists with "-add" or "-rm" on
+// update.
 var networkFlags = []string{"network", "network-add", "network-rm", "publish", "publish-add", "publish-rm", "endpoint-mode"}
 
 func (u *serviceChange) addNetwork(flags *pflag.FlagSet) {
@@ -50,7 +50,7 @@ func parseEndpointMode(s string) (api.EndpointMode, error) {
 	return 0, errors.New("want vip or dnsrr")
 }
 
-// checkNetwork refuses what is wrong whatever the service is. Errors: CodeUsage.
+// checkNetwork validates the network flags without looking at the service. Errors: CodeUsage.
 func (u *serviceChange) checkNetwork() (err error) {
 	n := &u.network
 	if n.ports, err = parsePorts(n.publishAdd); err != nil {
@@ -86,18 +86,23 @@ func (u *serviceChange) checkNetwork() (err error) {
 	return nil
 }
 
-// connects reports whether a flag names a change of the service's network.
-func (u *serviceChange) connects() bool { return slices.ContainsFunc(networkFlags, u.given) }
+// connects returns the first given flag that changes the service's network, or "".
+func (u *serviceChange) connects() string {
+	if i := slices.IndexFunc(networkFlags, u.given); i >= 0 {
+		return networkFlags[i]
+	}
+	return ""
+}
 
-// connect changes how the service is connected, and returns what it should have removed and did not find. A service that is not asked for a
-// network shares its node's if it runs the image "host", and else has one of its own. Pure.
+// connect applies the network flags to spec, and returns the entries that the flags should have
+// removed but did not find. If the flags do not decide the network mode, servicespec.Complete does.
 func (u *serviceChange) connect(spec *api.ServiceSpec) (missing []string) {
-	if !u.create && !u.connects() {
+	if u.connects() == "" {
 		return nil
 	}
 	n, t := &u.network, spec.GetTask()
 	has := t.GetNetwork()
-	if has == nil && t.GetImage() == hostImage {
+	if has == nil && t.SharesHostNetwork() {
 		has = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_HOST}
 	}
 	net := api.Clone(has)
@@ -110,16 +115,14 @@ func (u *serviceChange) connect(spec *api.ServiceSpec) (missing []string) {
 		net.Mode = api.NetworkMode_NETWORK_MODE_OWN
 	}
 	set(u, "endpoint-mode", &spec.EndpointMode, n.endpoint)
-	if u.create && net.GetMode() == 0 {
-		net.Mode = api.NetworkMode_NETWORK_MODE_OWN
-	}
-	if u.create || len(n.add) > 0 || net.GetMode() != 0 && !proto.Equal(net, has) {
+	if len(n.add) > 0 || net.GetMode() != 0 && !proto.Equal(net, has) {
 		t.Network = net
 	}
 	return missing
 }
 
-// checkConnected refuses a service that is to be in networks and have none of its own. Errors: CodeUsage.
+// checkConnected refuses a service that joins networks although its tasks have no network namespace
+// of their own. Errors: CodeUsage.
 func checkConnected(spec *api.ServiceSpec) error {
 	net := spec.GetTask().GetNetwork()
 	if net == nil || net.GetMode() == api.NetworkMode_NETWORK_MODE_OWN || len(net.GetNetworks()) == 0 {
@@ -146,7 +149,7 @@ func (n *networkChange) leave(net *api.TaskNetwork) (missing []string) {
 	return missing
 }
 
-// join adds networks. One that is there already gets the aliases.
+// join adds networks. If the service is already in a network, join updates its aliases there.
 func (n *networkChange) join(net *api.TaskNetwork) {
 	for _, text := range n.add {
 		mode, network, _ := parseNetwork(text) // checked before
@@ -162,7 +165,8 @@ func (n *networkChange) join(net *api.TaskNetwork) {
 	}
 }
 
-// publish changes the ports. One that is added takes the place of one with the same published port.
+// publish applies the port flags to spec. A new port replaces any port with the same published
+// number.
 func (n *networkChange) publish(spec *api.ServiceSpec) (missing []string) {
 	for _, gone := range n.unport {
 		same := func(p *api.PortConfig) bool {
@@ -189,7 +193,8 @@ func (n *networkChange) publish(spec *api.ServiceSpec) (missing []string) {
 	return missing
 }
 
-// parseRemovedPorts parses what --publish-rm takes: all forms of --publish, of which mode and zones do not count.
+// parseRemovedPorts parses --publish-rm, which accepts every form of --publish. The mode and the
+// zones are ignored.
 func parseRemovedPorts(texts []string) (all []*api.PortConfig, err error) {
 	for _, text := range texts {
 		ports, err := parsePublish(text)
@@ -208,66 +213,4 @@ func portText(p *api.PortConfig) string {
 		text = fmt.Sprintf("%d:%s", p.GetPublished(), text)
 	}
 	return text
-}
-
-// knowsNetworks reports whether the cluster's managers give networks and ports a meaning. Where they do not, flags that ask for it are refused.
-func (u *serviceChange) knowsNetworks(ctx context.Context, d *daemon) (bool, error) {
-	if !u.create && !u.connects() {
-		return false, nil
-	}
-	for _, flag := range networkFlags {
-		if u.given(flag) {
-			return true, d.needs(ctx, warden.NetworksVersion, "--"+flag)
-		}
-	}
-	cluster, err := d.cluster(ctx)
-	return cluster.GetApplyVersion() >= warden.NetworksVersion, err
-}
-
-// unconnected says why no node can give tasks of a new service a network of their own; "" where one may, or where a flag asks for the network.
-// An image that ran there before there were networks then still does.
-func (u *serviceChange) unconnected(ctx context.Context, d *daemon, spec *api.ServiceSpec) string {
-	if u.connects() || !spec.GetTask().OwnNetwork() {
-		return ""
-	}
-	zone := &api.Filter{Key: "zone", Values: []string{cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone)}}
-	found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Filters: []*api.Filter{zone}})
-	if err != nil {
-		return ""
-	}
-	var nodes []*api.Node
-	for line, err := range found.each() {
-		n := line.GetObject().GetNode()
-		if err != nil || mayConnect(n) {
-			return ""
-		}
-		nodes = append(nodes, n)
-	}
-	return whyUnconnected(nodes)
-}
-
-// mayConnect reports whether an active node connects tasks, or has not said yet that it cannot. Pure.
-func mayConnect(n *api.Node) bool {
-	d := n.GetDescription()
-	return n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE && (n.Connects() || d.GetApplyVersion() >= warden.NetworksVersion && d.GetNetwork().GetTrouble() == "")
-}
-
-// whyUnconnected says why none of these nodes can connect tasks; "" where none is active, and others are to come. Pure.
-func whyUnconnected(nodes []*api.Node) string {
-	for _, n := range nodes {
-		if n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE {
-			return fmt.Sprintf("no node of zone %s can connect tasks to networks (%s: %s)", n.GetZone(), n.GetHostname(), cmp.Or(n.GetDescription().GetNetwork().GetTrouble(), "its warden is older"))
-		}
-	}
-	return ""
-}
-
-// needs refuses what managers of an older apply version would ignore, or not know. Errors: CodeUnsupported.
-func (d *daemon) needs(ctx context.Context, version uint32, what string) error {
-	cluster, err := d.cluster(ctx)
-	if err != nil || cluster.GetApplyVersion() >= version {
-		return err
-	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "%s becomes available when all managers are upgraded", what),
-		"`wardenctl status` names the managers that are not upgraded yet")
 }

@@ -14,7 +14,7 @@ import (
 	"warden/taskspec"
 )
 
-// placementChange is what flags change of where a service's tasks run.
+// placementChange holds the flags that change where a service's tasks run.
 type placementChange struct {
 	preferences, affinities, antiAffinities listChange
 	maxPerNode                              uint32
@@ -23,7 +23,7 @@ type placementChange struct {
 	strategy                                api.PlacementStrategy
 }
 
-// placementFlags are these flags; the lists exist with "-add" or "-rm" on update.
+// placementFlags names the placement flags. On update, the list flags end in "-add" or "-rm".
 var placementFlags = []string{"placement-pref", "affinity", "anti-affinity", "replicas-max-per-node", "placement-strategy", "generic-resource"}
 
 func (u *serviceChange) addPlacement(flags *pflag.FlagSet) {
@@ -50,7 +50,7 @@ func (u *serviceChange) addPlacement(flags *pflag.FlagSet) {
 	flagOf(flags, &p.strategy, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task (default: that of the cluster)", parseStrategy)
 }
 
-// take returns what adds the text of a flag to the list, in its one spelling.
+// take returns a function that appends a flag's value to list, in canonical form.
 func (listChange) take(list *[]string, flag string) func(string) error {
 	return func(text string) error {
 		if flag == "placement-pref" {
@@ -88,7 +88,8 @@ func (u *serviceChange) places() string {
 	return ""
 }
 
-// place changes where the tasks run, and returns what it should have removed and did not find.
+// place applies the placement flags to spec, and returns the entries to remove that it did not
+// find.
 func (u *serviceChange) place(spec *api.ServiceSpec) (missing []string) {
 	if u.places() == "" {
 		return nil
@@ -115,7 +116,8 @@ func (u *serviceChange) place(spec *api.ServiceSpec) (missing []string) {
 	return missing
 }
 
-// strangers warns of services that an affinity names and that do not exist: a name may be mistyped, or the service come later.
+// strangers warns if an affinity names a service that does not exist. The name may be a typo, but
+// the service may also be created later.
 func (u *serviceChange) strangers(c *cli, ctx context.Context, d *daemon, name string) {
 	for _, a := range slices.Concat(u.placement.affinities.add, u.placement.antiAffinities.add) {
 		if other, ok := strings.CutPrefix(a, "service=="); ok && other != name {

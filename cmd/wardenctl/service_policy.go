@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
+	"warden/servicespec"
 	"warden/taskspec"
 )
 
-// policyChange is what the flags of one kind, "update" or "rollback", change of how tasks are replaced.
+// policyChange holds the flags of one policy for replacing tasks. kind is "update" or "rollback".
 type policyChange struct {
 	kind           string
 	parallelism    uint32
@@ -25,9 +25,10 @@ type policyChange struct {
 
 func (p *policyChange) add(flags *pflag.FlagSet, kind, when string, create bool) {
 	p.kind = kind
-	byDefault, parallelism := func(string) string { return "" }, uint32(0) // an update of the service keeps what is not given
+	// An update has no defaults, because it keeps the values that are not given.
+	byDefault, parallelism := func(string) string { return "" }, uint32(0)
 	if create {
-		byDefault, parallelism = func(value string) string { return " (default " + value + ")" }, defaultParallelism
+		byDefault, parallelism = func(value string) string { return " (default " + value + ")" }, servicespec.DefaultPolicy().GetParallelism()
 	}
 	actions, parse := "pause|continue", parseOne("want pause or continue", api.FailureAction.Word, api.FailureAction_FAILURE_ACTION_PAUSE, api.FailureAction_FAILURE_ACTION_CONTINUE)
 	if kind == "update" {
@@ -43,7 +44,8 @@ func (p *policyChange) add(flags *pflag.FlagSet, kind, when string, create bool)
 		parseOne("want stop-first or start-first", api.UpdateOrder.Word, api.UpdateOrder_UPDATE_ORDER_STOP_FIRST, api.UpdateOrder_UPDATE_ORDER_START_FIRST))
 }
 
-// replaces returns the flag about how tasks are replaced that older managers would ignore; "" where none is given.
+// replaces returns the first given mode, restart, update or rollback flag that older managers would
+// ignore, or "".
 func (u *serviceChange) replaces() string {
 	for _, flag := range []string{"mode", "max-concurrent", "restart-window", "update-monitor", "update-max-failure-ratio", "update-failure-action", "update-order",
 		"rollback-parallelism", "rollback-delay", "rollback-monitor", "rollback-max-failure-ratio", "rollback-failure-action", "rollback-order"} {
@@ -54,33 +56,21 @@ func (u *serviceChange) replaces() string {
 	return ""
 }
 
-// change makes the change in a policy, and returns nil for the one that a service without any has.
+// change applies the flags to a policy and returns it. A nil policy stands for the default policy.
 func (p *policyChange) change(u *serviceChange, policy *api.UpdatePolicy) *api.UpdatePolicy {
-	plain := &api.UpdatePolicy{Parallelism: defaultParallelism}
 	if policy == nil {
-		policy = api.Clone(plain)
+		policy = servicespec.DefaultPolicy()
 	}
 	set(u, p.kind+"-parallelism", &policy.Parallelism, p.parallelism)
 	set(u, p.kind+"-delay", &policy.DelayNs, int64(p.delay))
 	set(u, p.kind+"-monitor", &policy.MonitorNs, int64(p.monitor))
 	set(u, p.kind+"-max-failure-ratio", &policy.MaxFailureRatio, p.failureRatio)
-	set(u, p.kind+"-failure-action", &policy.FailureAction, unlessFirst(p.action))
-	set(u, p.kind+"-order", &policy.Order, unlessFirst(p.order))
-	if proto.Equal(policy, plain) {
-		return nil
-	}
+	set(u, p.kind+"-failure-action", &policy.FailureAction, p.action)
+	set(u, p.kind+"-order", &policy.Order, p.order)
 	return policy
 }
 
-// unlessFirst gives the default its one spelling in specs, which is to be left out.
-func unlessFirst[T ~int32](value T) T {
-	if value == 1 {
-		return 0
-	}
-	return value
-}
-
-// parseOne understands the words of the values.
+// parseOne returns a parser that accepts the word of any of the values.
 func parseOne[T any](want string, word func(T) string, values ...T) func(string) (T, error) {
 	return func(s string) (T, error) {
 		for _, v := range values {

@@ -8,9 +8,11 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/servicespec"
 )
 
-// updateTries is how often an update is made anew from the service's current state after others changed it meanwhile.
+// updateTries is the maximum number of attempts of an update that conflicts with concurrent
+// changes.
 const updateTries = 5
 
 func serviceUpdateCommand(c *cli) *cobra.Command {
@@ -55,7 +57,8 @@ The first new tasks must run for ` + warden.UpdateMonitor.String() + ` (--update
 	return cmd
 }
 
-// updateArgs wants one service, and a command only after "--": a flag that was mistyped must not become part of it.
+// updateArgs accepts one service, and a command only after "--", so that a mistyped flag cannot
+// become part of the command.
 func updateArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 || len(args) > 1 && cmd.ArgsLenAtDash() != 1 {
 		return usage(cmd, `%q takes one service, and a command after "--"`, cmd.CommandPath())
@@ -83,7 +86,7 @@ func (d *daemon) files(ctx context.Context, k fileKind, references []string) (ma
 	return all, nil
 }
 
-// updateService makes the change from a fresh look at the service, again where somebody else was faster.
+// updateService reads the service and applies the change. It retries after a conflict.
 func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *serviceChange) error {
 	secrets, err := d.files(ctx, secretFiles, u.secretAdd)
 	if err != nil {
@@ -98,10 +101,8 @@ func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *servic
 	if err != nil {
 		return err
 	}
-	if _, err := u.knowsNetworks(ctx, d); err != nil {
-		return err
-	}
-	if _, err := u.knowsContainers(ctx, d); err != nil {
+	version, err := u.checkVersion(ctx, d)
+	if err != nil {
 		return err
 	}
 	for try := 1; ; try++ {
@@ -119,20 +120,17 @@ func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *servic
 		if err := checkConnected(spec); err != nil {
 			return err
 		}
-		if err := u.checkLogin(ctx, d, spec.GetTask().GetImage()); err != nil {
+		if spec, err = u.complete(c, ctx, d, spec, servicespec.Options{ApplyVersion: version, Current: s.GetSpec()}); err != nil {
 			return err
-		}
-		if u.given("image") {
-			if err := u.pin(c, ctx, d, spec.GetTask()); err != nil {
-				return err
-			}
 		}
 		reply, err := d.control.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.GetId(), Version: s.GetMeta().GetVersion(), Spec: spec})
 		if err != nil && warden.CodeOf(api.FromError(err)) == warden.CodeConflict && try < updateTries {
 			continue
 		}
 		if try > 1 && try < updateTries && warden.CodeOf(api.FromError(err)) == warden.CodeNotFound {
-			d.run = fmt.Sprintf("%s.%d", c.requestID, try) // a released manager keeps this refusal under the ID of a call that met a conflict
+			// Use a new request ID, because a manager of an earlier release stores the conflict
+			// under the old ID.
+			d.run = fmt.Sprintf("%s.%d", c.requestID, try)
 			continue
 		}
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/dockerview"
 )
 
@@ -57,16 +58,17 @@ not run, with the reason. The exit code is 1 if something is unwell; a locked ma
 	return cmd
 }
 
-// health is what status knows: the daemon itself and, of a running manager, the cluster.
+// health holds the status of the daemon and, if the daemon is a running manager, of the cluster.
 type health struct {
 	info       *api.InfoReply
 	cluster    *api.StatusReply // nil: no running manager, or it did not answer
 	clusterErr error
-	nodes      []*api.Line // those to show
+	nodes      []*api.Line // the nodes to show
 	more       int         // nodes that are not shown
 }
 
-// nodesShown keeps status to a screen: of a larger cluster it shows managers and nodes that are not ready.
+// nodesShown keeps the output of status short. In a larger cluster, status shows only the managers
+// and the nodes that are not ready.
 const nodesShown = 100
 
 func (d *daemon) health(ctx context.Context) (*health, error) {
@@ -87,7 +89,8 @@ func (d *daemon) health(ctx context.Context) (*health, error) {
 	return h, nil
 }
 
-// nodesToShow returns the nodes that status shows, with their states, and how many others there are; none where they cannot be listed.
+// nodesToShow returns the nodes that status shows, with their states, and the number of omitted
+// nodes. It returns nothing if the nodes cannot be listed.
 func (d *daemon) nodesToShow(ctx context.Context, states map[string]*api.NodeState) (shown []*api.Line, more int) {
 	nodes, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true})
 	if err != nil {
@@ -114,71 +117,26 @@ func (d *daemon) nodesToShow(ctx context.Context, states map[string]*api.NodeSta
 	return notable, n - len(notable)
 }
 
-// unwell returns why this daemon or the cluster is unwell; nothing where it is well. Pure.
-func (h *health) unwell(now time.Time) []string {
-	var reasons []string
-	switch h.info.GetState() {
-	case "running":
-	case "locked":
-		reasons = append(reasons, "this manager is locked")
-	case "uninitialized":
-		reasons = append(reasons, "this node is not in a cluster")
-	case "evicted":
-		reasons = append(reasons, "this node was removed from its cluster")
-	default:
-		reasons = append(reasons, "the daemon is "+h.info.GetState())
+// unwell returns the texts of the findings about this daemon and the cluster.
+func (h *health) unwell(now time.Time) (reasons []string) {
+	for _, f := range clusterhealth.Judge(h.info, h.cluster, h.clusterErr, now).Findings {
+		reasons = append(reasons, f.Text)
 	}
-	if len(reasons) > 0 && h.info.GetMessage() != "" {
-		reasons[0] += ": " + h.info.GetMessage()
-	}
-	for _, trouble := range h.info.GetTroubles() {
-		reasons = append(reasons, trouble.GetText())
-	}
-	if h.clusterErr != nil {
-		reasons = append(reasons, "the cluster's status is unknown: "+h.clusterErr.Error())
-	}
-	if h.info.GetState() == "running" {
-		if h.info.GetSessionManager() == "" && h.info.GetRole() == api.Role_ROLE_WORKER {
-			reasons = append(reasons, "this node is not connected to any manager")
-		}
-		if h.info.GetNeedsApproval() {
-			reasons = append(reasons, "this node waits for approval, since its certificate expired more than 90 days ago or the root CA was replaced: run `wardenctl node approve "+h.info.GetNodeId()+"` on a manager")
-		}
-		if begin := h.info.GetLeafNotBeforeNs(); begin > now.UnixNano() {
-			reasons = append(reasons, "this node's certificate is valid from "+moment(begin)+", but this host's clock says "+moment(now.UnixNano())+
-				": correct the clock. If it is right and was ahead before, run `wardenctl swarm reset-time` on a manager")
-		}
-		if end := h.info.GetLeafNotAfterNs(); end != 0 && end < now.UnixNano() {
-			reasons = append(reasons, "this node's certificate expired at "+moment(end)+"; this host's clock says "+moment(now.UnixNano()))
-		}
-	}
-	return append(reasons, h.cluster.GetUnwell()...)
+	return reasons
 }
 
-// verdict is the error that gives an unwell status its exit code, 1 whatever the reason; nil where all is well.
+// verdict returns nil if all is well. Otherwise it returns an error with exit code 1, whatever the
+// reason is.
 func (h *health) verdict(now time.Time) error {
-	reasons := h.unwell(now)
-	if len(reasons) == 0 {
+	v := clusterhealth.Judge(h.info, h.cluster, h.clusterErr, now)
+	if v.Well() {
 		return nil
 	}
-	code, hint := warden.CodeUnavailable, "see the reasons under Unwell"
-	switch h.info.GetState() {
-	case "running":
-		if h.info.GetNeedsApproval() {
-			hint = "on a manager, run `wardenctl node approve " + h.info.GetNodeId() + "`"
-		} else if troubles := h.info.GetTroubles(); len(troubles) > 0 {
-			hint = troubles[0].GetHint()
-		} else if h.info.GetSessionManager() == "" && h.info.GetRole() == api.Role_ROLE_WORKER {
-			hint = "start a manager; if all managers have new addresses, give this node one of them with `wardenctl swarm reconnect`"
-		}
-	case "locked":
-		code, hint = warden.CodeLocked, unlockHint(h.info)
-	case "uninitialized":
-		code, hint = warden.CodeUninitialized, "create a cluster with `wardenctl swarm init`, or join one with `wardenctl swarm join`"
-	case "evicted":
-		code, hint = warden.CodeEvicted, "to use this host again, join it as a new node"
+	hint := "see the reasons under Unwell"
+	if v.Cause != nil {
+		hint = v.Cause.Hint
 	}
-	return exitError{warden.Hint(warden.Errorf(code, "", "unwell: %s", reasons[0]), hint), exitFailed}
+	return exitError{warden.Hint(warden.Errorf(v.Code, "", "unwell: %s", v.Findings[0].Text), hint), exitFailed}
 }
 
 // name returns "host (short ID)" of a node.
@@ -194,7 +152,7 @@ func (h *health) name(id string) string {
 	return shortID(id)
 }
 
-// write prints the screen. Pure but for w.
+// write prints the status to w, and has no other effect.
 func (h *health) write(w io.Writer, now time.Time) error {
 	info, tw := h.info, tabwriter.NewWriter(w, 0, 1, 2, ' ', 0)
 	line := func(name, format string, args ...any) {
@@ -210,7 +168,7 @@ func (h *health) write(w io.Writer, now time.Time) error {
 	}
 	line("Zone", "%s", info.GetZone())
 	line("Cluster", "%s", info.GetClusterId())
-	if info.GetRole() == api.Role_ROLE_MANAGER { // workers open no port
+	if info.GetRole() == api.Role_ROLE_MANAGER { // Only managers listen on a TCP port.
 		line("Address", "%s", info.GetAddress())
 	}
 	line("Version", "%s", info.GetVersion())
@@ -320,7 +278,7 @@ func problemLines(problems []*api.TaskProblem) []string {
 	return lines
 }
 
-// view is the screen for --format.
+// view returns the status as an object for --format.
 func (h *health) view(now time.Time) dockerview.Object {
 	info, st := h.info, h.cluster
 	reasons := h.unwell(now)

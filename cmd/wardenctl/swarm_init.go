@@ -57,7 +57,9 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 				}
 				return writeInit(c.stdout, reply, firstToken(ctx, d), takesTasks(), nil)
 			}
-			if _, err := d.local.Info(ctx, &api.InfoRequest{}); err != nil { // nobody there: a key would only confuse
+			// Check that the daemon answers first, because showing a key for a cluster that was
+			// never created would confuse the user.
+			if _, err := d.local.Info(ctx, &api.InfoRequest{}); err != nil {
 				return err
 			}
 			var reply *api.InitReply
@@ -89,7 +91,8 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 // firstTokenWait is how long a new cluster may take for its first change.
 const firstTokenWait = 10 * time.Second
 
-// firstToken returns a token for the first workers of a new cluster; nil where none could be made, which is no failure of the init.
+// firstToken returns a join token for the first workers of a new cluster. It returns nil if minting
+// fails, which does not fail the init.
 func firstToken(ctx context.Context, d *daemon) *api.CreateTokenReply {
 	ctx, cancel := context.WithTimeout(ctx, firstTokenWait)
 	defer cancel()
@@ -100,7 +103,8 @@ func firstToken(ctx context.Context, d *daemon) *api.CreateTokenReply {
 	return reply
 }
 
-// writeInit prints what was made and what to do next; the unlock key is shown here and nowhere else. takesTasks: this node does. Pure but for w.
+// writeInit prints the result of the init and the next steps. The unlock key is shown only here.
+// takesTasks says whether this node accepts tasks.
 func writeInit(w io.Writer, reply *api.InitReply, worker *api.CreateTokenReply, takesTasks bool, unlockKey []byte) error {
 	fmt.Fprintf(w, "Swarm initialized: current node (%s) is now a manager.\n\n", reply.GetNodeId())
 	if worker == nil {

@@ -76,7 +76,8 @@ terminal does not show it.`,
 	return cmd
 }
 
-// withPort returns HOST:PORT; a missing port is the default one. Errors: CodeUsage, without the text: it could be a token.
+// withPort returns HOST:PORT, adding the default port if necessary. Errors: CodeUsage. The error
+// does not quote the address, which could be a misplaced token.
 func withPort(address string) (string, error) {
 	bad := warden.Hint(warden.Errorf(warden.CodeUsage, "reading the address of a manager", "want HOST or HOST:PORT"), `such as "192.0.2.1:2377" or "[2001:db8::1]:2377"`)
 	if address == "" || len(address) > warden.HostnameMax+8 {

@@ -57,9 +57,10 @@ func printTasks(c *cli, ctx context.Context, d *daemon, flags *listFlags, r *api
 	return flags.print(c, taskListing(tasks, flags, time.Now()))
 }
 
-// taskListing has the tasks as api.CompareTasks sorts them; in the default table the older ones of a slot hang below the newest, as
-// Docker draws them. The table says which tasks are up to date while some that it shows are not, and where they are if
-// one of the first has an address: last, where it moves no column that scripts know.
+// taskListing returns the table of tasks, in the order of api.CompareTasks. As in Docker, the
+// default table indents a slot's older tasks below the newest. It adds the column UpToDate if any
+// listed task is outdated. It adds Address if a task in the first piece has an address. Address
+// comes last, so that it moves no column that scripts rely on.
 func taskListing(tasks *lines, flags *listFlags, now time.Time) listing {
 	l := listing{
 		fields: []string{"ID", "Name", "Image", "Node", "NodeID", "Service", "Slot", "Zone", "DesiredState", "CurrentState", "UpToDate", "Address", "Error"},

@@ -31,7 +31,7 @@ func parseTemplate(text string) (*template.Template, error) {
 	return tmpl, nil
 }
 
-// templateReason takes the engine's position out of a template's error.
+// templateReason returns a template error's message without the position prefix.
 func templateReason(err error) string {
 	s := err.Error()
 	if i := strings.LastIndex(s, ">: "); i >= 0 {
@@ -43,7 +43,7 @@ func templateReason(err error) string {
 	return s
 }
 
-// unescape makes the two escapes of a format that shells pass on literally.
+// unescape expands \t and \n in a format, because shells pass them on literally.
 func unescape(format string) string {
 	return strings.NewReplacer(`\t`, "\t", `\n`, "\n").Replace(format)
 }

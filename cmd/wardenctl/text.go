@@ -22,8 +22,9 @@ func shortID(id string) string {
 	return id
 }
 
-// clean replaces what could drive a terminal or break a table (control and format characters, invalid UTF-8) by escapes. Host
-// names, versions and messages are reported by nodes, which are not trusted. Pure.
+// clean replaces what could drive a terminal or break a table (control and format characters,
+// invalid UTF-8) by escapes. Host names, versions and messages are reported by nodes, which are not
+// trusted. Pure.
 func clean(s string) string {
 	if strings.IndexFunc(s, unprintable) < 0 && utf8.ValidString(s) {
 		return s
@@ -74,8 +75,8 @@ func title(s string) string {
 	return string(unicode.ToUpper(r)) + s[size:]
 }
 
-// ago returns how long before now the moment was, in Docker's words. 0 is no moment: "". A moment in the future (the clock of
-// another host) counts as now. Pure.
+// ago returns the time since ns in Docker's words, or "" if ns is 0. A time in the future, from
+// another host's clock, counts as now. Pure.
 func ago(ns int64, now time.Time) string {
 	if ns == 0 {
 		return ""
@@ -136,7 +137,7 @@ func plural(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// writeLines prints a head and one indented line for each; nothing where there are none.
+// writeLines prints a heading and the indented lines. It prints nothing if there are no lines.
 func writeLines(w io.Writer, head string, lines []string) {
 	if len(lines) == 0 {
 		return

@@ -64,7 +64,7 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 	return cmd
 }
 
-// writeToken prints a new token as Docker does, and its limits. Pure but for w.
+// writeToken prints a new token as Docker does, followed by its limits.
 func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateTokenReply, now time.Time) error {
 	role := request.GetRole().Word()
 	if request.GetRotate() {
@@ -146,7 +146,7 @@ func tokenListCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// tokenListing sorts by the end of the tokens. Pure.
+// tokenListing returns the table of tokens, sorted by expiry. Pure.
 func tokenListing(tokens []*api.Token, f filters, now time.Time) listing {
 	l := listing{
 		fields: []string{"ID", "Role", "Zone", "Uses", "BoundTo", "Status", "ExpiresAt", "CreatedAt"},

@@ -38,7 +38,8 @@ input or --key-file. The key cannot be an argument, because other users of this 
 					return err
 				}
 				request := &api.UnlockRequest{}
-				if to := info.GetUnlockInbox(); len(to) > 0 { // else it is not locked, and says so itself
+				// Without an inbox the daemon is not locked, and its reply will say so.
+				if to := info.GetUnlockInbox(); len(to) > 0 {
 					if request.SealedKey, err = courier.Seal(to, text); err != nil {
 						return err
 					}
@@ -118,7 +119,7 @@ while the managers are running.
 	return sealListing(managers, now).write(c.stdout, "")
 }
 
-// updateAutolock is "swarm update" where --autolock was given; request has what else is to change.
+// updateAutolock implements "swarm update --autolock". request holds the other changes.
 func updateAutolock(c *cli, ctx context.Context, d *daemon, request *api.UpdateClusterRequest, on bool) error {
 	now, err := d.cluster(ctx)
 	if err != nil {
@@ -155,14 +156,15 @@ func updateAutolock(c *cli, ctx context.Context, d *daemon, request *api.UpdateC
 
 const keepNewKey = "Keep this key in a password manager. It is shown only once, and without it you cannot unlock a manager that has restarted."
 
-// rotationReach is what a new unlock key, or DEK, protects and what not.
+// rotationReach is the help text about what a new unlock key or DEK does and does not protect.
 const rotationReach = `Every running manager creates a new data key (DEK) and a new node key, and reseals all of its state. After that, the old key cannot open new copies
 of a manager's disk. It still opens backups and copies that were made earlier. Whoever has read such a copy knows the values of secrets, the
 cluster keyset and the CA keys: replace them with "wardenctl secret rotate" and "wardenctl swarm ca --rotate-issuing".`
 
-// withNewKey makes an unlock key and has send hand its public half on: the private half leaves this process by show alone. Where
-// send fails for sure, show is not called. Where nobody knows, the key is shown with a warning: the cluster may be sealed under it.
-// taken, where not nil, finds out what became of a call whose answer was lost.
+// withNewKey creates an unlock key and passes its public half to send. The private half leaves this
+// process only through show. If send definitely fails, show is not called. If the outcome is
+// unknown, the key is shown with a warning, because the cluster may be sealed under it. taken, if
+// not nil, checks whether the cluster accepted the key after a lost reply.
 func withNewKey(c *cli, ctx context.Context, d *daemon, send func(recipient []byte) error, taken func(context.Context, string) bool, show func(id string, text []byte) error) error {
 	key, err := autolock.NewUnlockKey()
 	if err != nil {
@@ -184,7 +186,7 @@ func withNewKey(c *cli, ctx context.Context, d *daemon, send func(recipient []by
 		}
 		cancel()
 	}
-	signal.Ignore(syscall.SIGPIPE) // where nobody reads the key, that is to be said
+	signal.Ignore(syscall.SIGPIPE) // report a closed pipe instead of dying silently
 	serr := text.Use(func(b []byte) error { return show(to.KeyID(), b) })
 	if serr != nil {
 		return warden.Hint(errors.Join(serr, err), "unlock key "+to.KeyID()+" could not be printed, and the cluster may be sealed under it: run `wardenctl swarm unlock-key --rotate` before a manager restarts")
@@ -196,7 +198,8 @@ func withNewKey(c *cli, ctx context.Context, d *daemon, send func(recipient []by
 	return nil
 }
 
-// certain reports whether a refusal with this code is the last word: others may come after the change was made.
+// certain reports whether an error with this code proves that the change was not made. Other errors
+// can occur after the change.
 func certain(code warden.Code) bool {
 	switch code {
 	case warden.CodeInvalid, warden.CodeDenied, warden.CodeExists, warden.CodeInitialized, warden.CodeUninitialized, warden.CodeLocked, warden.CodeNotManager,
@@ -212,7 +215,7 @@ func (d *daemon) hasKey(ctx context.Context, id string) bool {
 	return err == nil && now.GetUnlockKeyId() == id
 }
 
-// writeNewKey shows a new unlock key. Pure but for w.
+// writeNewKey prints a new unlock key.
 func writeNewKey(w io.Writer, id string, key []byte) error {
 	_, err := fmt.Fprintf(w, `
 To unlock a manager after it restarts, run "wardenctl swarm unlock" and provide the following key (%s):

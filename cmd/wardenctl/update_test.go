@@ -52,7 +52,8 @@ func TestUpdateIsMadeAgainAfterAConflict(t *testing.T) {
 	}
 }
 
-// On a terminal "node rm --rotate" asks for each value without showing it; an empty answer makes one.
+// On a terminal "node rm --rotate" asks for each value without showing it; an empty answer makes
+// one.
 func TestNodeRotateAsks(t *testing.T) {
 	f := newFakeManager(testNow)
 	ctl := served(t, f)
@@ -63,7 +64,8 @@ func TestNodeRotateAsks(t *testing.T) {
 	}
 	user, program := ptytest.Open(t)
 	watch := &promptWatch{}
-	for _, answer := range []string{"line of a paste\nCANARY-LINE\nCANARY-END\n", "CANARY-TYPED\n", "\n", "\n"} { // the first is refused, and asked for again
+	// the first is refused, and asked for again
+	for _, answer := range []string{"line of a paste\nCANARY-LINE\nCANARY-END\n", "CANARY-TYPED\n", "\n", "\n"} {
 		watch.prompted = append(watch.prompted, func() { io.WriteString(user, answer) })
 	}
 	var stdout bytes.Buffer
@@ -110,7 +112,8 @@ func TestSeenBy(t *testing.T) {
 	other := &api.RemoveNodeReply{Exposures: []*api.Exposure{{SecretId: "2", Version: 2}}}
 	for want, evicted := range map[string][]*api.RemoveNodeReply{
 		"ab-": {worker}, "ab": {worker, other}, "b": {other}, "abc": {{AllSecrets: true}}, "": {{}},
-		"c?": {{Exposures: []*api.Exposure{{SecretId: "gone", SecretName: "c", Version: 1}}}}, // it was created again since
+		// it was created again since
+		"c?": {{Exposures: []*api.Exposure{{SecretId: "gone", SecretName: "c", Version: 1}}}},
 		"a-": {{OlderExposures: 1, Exposures: []*api.Exposure{{SecretId: "1", Version: 2}}}},
 	} {
 		if got := show(evicted...); got != want {

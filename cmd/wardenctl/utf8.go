@@ -24,8 +24,8 @@ func (s checkedStream) SendMsg(m any) error {
 	return s.ClientStream.SendMsg(m)
 }
 
-// checkText refuses a message with text that is not UTF-8, which protobuf does not carry, and names that text: a value behind a "=", or
-// a key, is never quoted. Errors: CodeInvalid.
+// checkText refuses a message that contains invalid UTF-8, which protobuf cannot carry. The error
+// names the text, but never quotes a key or a value after "=". Errors: CodeInvalid.
 func checkText(message any) error {
 	m, ok := message.(proto.Message)
 	if !ok {

@@ -2,8 +2,9 @@ package main
 
 import "fmt"
 
-// splitWords splits a command at spaces. Single quotes hold all together, double quotes all but a backslash before '"' or '\\';
-// outside of quotes a backslash takes the next character as it is. Nothing is expanded. Never nil. Pure.
+// splitWords splits a command at spaces, without expanding anything. Text in single quotes is
+// literal. In double quotes, a backslash escapes only '"' and '\\'. Outside quotes, a backslash
+// escapes any character. On success, the result is never nil. Pure.
 func splitWords(s string) ([]string, error) {
 	words, word, in := []string{}, []rune(nil), false
 	quote, escaped := rune(0), false

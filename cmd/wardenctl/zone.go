@@ -219,7 +219,7 @@ func zoneListCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// zoneListing sorts by name. Pure.
+// zoneListing returns the table of zones, sorted by name. Pure.
 func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
 	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt"}}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })

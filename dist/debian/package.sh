@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Makes the Debian package of the programs in the folder BIN and puts it into the folder OUT: package.sh BIN OUT.
-# The same commit and the same programs give the same bytes. PACKAGE_VERSION and MAINTAINER replace the defaults.
+# Makes the Debian package of the programs in the folder BIN and puts it into the folder OUT:
+# package.sh BIN OUT. The same commit and the same programs give the same bytes. PACKAGE_VERSION and
+# MAINTAINER replace the defaults.
 set -euo pipefail
 BIN=$(realpath "$1") OUT=$(realpath "$2")
 cd "$(dirname "$0")/../.."

@@ -1,12 +1,16 @@
-// Package confine is what keeps the tasks of every executor to themselves: the filter of their system calls, uids that nobody else
-// has, and the wait of their process 1.
+// Package confine holds the isolation code that all executors share: the seccomp filter, the choice
+// of uids that belong to one task only, and the reaping of children by a task's process 1.
 //
-// It makes no namespaces, users or cgroups and knows no task: executors do.
+// The package creates no namespaces, users or cgroups and does not know about tasks. The executors
+// do that work.
 //
-// Invariants: a filter can't be undone and holds for all that the process starts; filters stack, so an engine's own goes on to count;
-// a call that this package does not know does not exist for a task; no uid that is drawn belongs to a user of the host.
+// Invariants:
+//   - The filter cannot be removed, and every child process inherits it.
+//   - Filters stack, so the filter of a container engine still applies.
+//   - A system call that is newer than this package fails with ENOSYS.
+//   - DrawIDs never returns a uid that belongs to a user of the host.
 //
-// It trusts the kernel. References: seccomp(2), clone(2), subuid(5).
+// The package trusts the kernel. References: seccomp(2), clone(2), subuid(5).
 package confine
 
 import (
@@ -15,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// newestCall is the highest system call number that the deny list was checked against (Linux 6.17); what is newer does not
-// exist for a task.
+// newestCall is the highest system call number that the deny list was checked against (Linux 6.17).
+// Calls with a higher number fail with ENOSYS.
 const newestCall = 469
 
 const (
@@ -25,13 +29,14 @@ const (
 	seccompAllow = 0x7fff0000 // SECCOMP_RET_ALLOW
 )
 
-// newNamespaces are the bits of clone(2)'s flags that make a namespace. CLONE_NEWTIME is none of them: in clone(2) its bit
-// belongs to the exit signal.
+// newNamespaces holds the flags of clone(2) that create a namespace. CLONE_NEWTIME is left out
+// because clone(2) uses its bit for the exit signal.
 const newNamespaces = unix.CLONE_NEWNS | unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWIPC |
 	unix.CLONE_NEWUTS | unix.CLONE_NEWCGROUP
 
-// deniedCalls answer EPERM: what reaches into other processes, mounts, namespaces, the kernel's code and clocks, keys, and
-// interfaces whose past holes make them too dear for what tasks need them for. archDeniedCalls adds those of one architecture.
+// deniedCalls lists the system calls that fail with EPERM. They give access to other processes,
+// mounts, namespaces, kernel code, clocks or keys, or they have had too many vulnerabilities to be
+// worth their use to tasks. archDeniedCalls adds the calls of one architecture.
 var deniedCalls = []uint32{
 	unix.SYS_ACCT, unix.SYS_ADD_KEY, unix.SYS_ADJTIMEX, unix.SYS_BPF, unix.SYS_CHROOT, unix.SYS_CLOCK_ADJTIME, unix.SYS_CLOCK_SETTIME,
 	unix.SYS_DELETE_MODULE, unix.SYS_FANOTIFY_INIT, unix.SYS_FINIT_MODULE, unix.SYS_FSCONFIG, unix.SYS_FSMOUNT, unix.SYS_FSOPEN,
@@ -46,15 +51,17 @@ var deniedCalls = []uint32{
 	unix.SYS_USERFAULTFD, unix.SYS_VHANGUP, openTreeAttr,
 }
 
-// openTreeAttr is open_tree_attr(2) (Linux 6.15), which x/sys lacks on some architectures; listns and others after it are
-// above newestCall.
+// openTreeAttr is the number of open_tree_attr(2) (Linux 6.15), which x/sys lacks on some
+// architectures. Later calls such as listns need no entry because they are above newestCall.
 const openTreeAttr = 467
 
-// deniedFamilies are socket(2) families that reach the hypervisor or the kernel's cryptography.
+// deniedFamilies lists the socket(2) families that give access to the hypervisor or to the kernel's
+// crypto API.
 var deniedFamilies = []uint32{unix.AF_VSOCK, unix.AF_ALG}
 
-// program returns the filter: other architectures are killed, denied calls get EPERM, clone3 (whose flags a filter cannot
-// read) and unknown calls ENOSYS, so that libraries fall back.
+// program returns the seccomp filter. The filter kills a process that uses the system calls of
+// another architecture, and fails denied calls with EPERM. Unknown calls and clone3, whose flags a
+// filter cannot read, fail with ENOSYS so that libraries fall back to older calls.
 func program() []unix.SockFilter {
 	const (
 		load   = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
@@ -77,7 +84,8 @@ func program() []unix.SockFilter {
 	add(equal, auditArch, 1, 0)
 	add(ret, seccompKill, 0, 0)
 	add(load, nr, 0, 0)
-	if foreignCallBit != 0 { // x32 comes under the same architecture
+	// x32 system calls report the same architecture as x86-64 and differ only in this bit.
+	if foreignCallBit != 0 {
 		add(set, foreignCallBit, 0, 1)
 		add(ret, seccompKill, 0, 0)
 	}
@@ -111,8 +119,10 @@ func program() []unix.SockFilter {
 	return p
 }
 
-// Apply puts the filter and no_new_privs on all threads of this process, and so on all that it starts. It needs no privilege and can't
-// be undone. What an init needs after it, to fork, exec, signal, wait and write, is allowed. Errors: the kernel's, where it has no such filters.
+// Apply installs the seccomp filter and sets no_new_privs on all threads of this process. Child
+// processes inherit both. Apply needs no privileges and cannot be undone. The filter allows
+// everything that an init process needs afterwards: fork, exec, signal, wait and write. Apply
+// returns the kernel's error if the kernel does not support seccomp filters.
 func Apply() error {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return err

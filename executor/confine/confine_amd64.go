@@ -7,7 +7,8 @@ const (
 	foreignCallBit = 0x40000000 // __X32_SYSCALL_BIT
 )
 
-// foreignMachines are those of 32-bit programs that this kernel may run too (elf(5)): EM_386 and, for x32, EM_X86_64.
+// foreignMachines lists the ELF machine types (elf(5)) of the 32-bit programs that an amd64 kernel
+// may also run: EM_386, and EM_X86_64 for x32.
 var foreignMachines = []uint16{3, 62}
 
 var archDeniedCalls = []uint32{

@@ -16,7 +16,8 @@ import (
 	"warden/test/leaktest"
 )
 
-// applyVerb makes the test binary a process that applies the filter and says what it can't do any more.
+// applyVerb is the argument that makes the test binary apply the seccomp filter to itself and check
+// which system calls the filter refuses.
 const applyVerb = "test-apply"
 
 func TestMain(m *testing.M) {
@@ -30,7 +31,8 @@ func TestMain(m *testing.M) {
 	leaktest.Main(m)
 }
 
-// applied applies the filter, tries calls on a thread that was there before and one that was not, and starts a program.
+// applied applies the filter and checks it both on a thread that existed earlier and on the calling
+// goroutine. It then runs a program and applies the filter a second time.
 func applied() error {
 	old, run := make(chan func() error), make(chan error)
 	go func() { // ends with the process
@@ -39,7 +41,7 @@ func applied() error {
 			run <- f()
 		}
 	}()
-	old <- func() error { return nil } // the thread is there
+	old <- func() error { return nil } // waits until the thread exists
 	<-run
 	if err := confine.Apply(); err != nil {
 		return err
@@ -51,7 +53,8 @@ func applied() error {
 	return errors.Join(refuses(), exec.Command("/bin/true").Run(), confine.Apply())
 }
 
-// refuses wants calls to be refused that are open to everybody without a filter, or would fail otherwise.
+// refuses checks the errno of several system calls under the filter. Without the filter, the calls
+// that it blocks would succeed or fail with a different errno.
 func refuses() error {
 	for _, c := range []struct {
 		name    string
@@ -61,11 +64,13 @@ func refuses() error {
 	}{
 		{"ptrace", unix.EPERM, unix.SYS_PTRACE, ^uintptr(0), 0, 0},
 		{"unshare", unix.EPERM, unix.SYS_UNSHARE, 0, 0, 0},
-		{"clone of a namespace", unix.EPERM, unix.SYS_CLONE, unix.CLONE_NEWUSER | unix.CLONE_THREAD, 0, 0}, // EINVAL
+		// EINVAL without the filter
+		{"clone of a namespace", unix.EPERM, unix.SYS_CLONE, unix.CLONE_NEWUSER | unix.CLONE_THREAD, 0, 0},
 		{"clone3", unix.ENOSYS, unix.SYS_CLONE3, 0, 0, 0},
 		{"socket AF_ALG", unix.EPERM, unix.SYS_SOCKET, unix.AF_ALG, ^uintptr(0), 0},
 		{"socket AF_VSOCK", unix.EPERM, unix.SYS_SOCKET, unix.AF_VSOCK, ^uintptr(0), 0},
-		{"socket AF_UNIX", unix.EINVAL, unix.SYS_SOCKET, unix.AF_UNIX, ^uintptr(0), 0}, // the kernel's own answer
+		// allowed, so the error comes from the kernel
+		{"socket AF_UNIX", unix.EINVAL, unix.SYS_SOCKET, unix.AF_UNIX, ^uintptr(0), 0},
 		{"TIOCSTI", unix.EPERM, unix.SYS_IOCTL, ^uintptr(0), unix.TIOCSTI, 0},
 		{"TIOCLINUX", unix.EPERM, unix.SYS_IOCTL, ^uintptr(0), unix.TIOCLINUX, 0},
 		{"another ioctl", unix.EBADF, unix.SYS_IOCTL, ^uintptr(0), unix.TCGETS, 0},
@@ -79,7 +84,8 @@ func refuses() error {
 	return nil
 }
 
-// TestApply: the filter holds on all threads, needs no privilege, lets an init work, and may be applied once more.
+// TestApply checks that the filter covers all threads, needs no privilege, lets an init process
+// start programs, and can be applied twice.
 func TestApply(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
@@ -91,7 +97,8 @@ func TestApply(t *testing.T) {
 }
 
 func TestForeign(t *testing.T) {
-	machines := map[string][2]uint16{"amd64": {62, 3}, "arm64": {183, 40}}[runtime.GOARCH] // elf(5): of 64 bits, of 32
+	// These are the ELF machine numbers of the 64-bit and the 32-bit architecture. See elf(5).
+	machines := map[string][2]uint16{"amd64": {62, 3}, "arm64": {183, 40}}[runtime.GOARCH]
 	header := func(class byte, machine uint16) []byte {
 		b := make([]byte, 64)
 		copy(b, "\x7fELF")
@@ -105,7 +112,7 @@ func TestForeign(t *testing.T) {
 	}{
 		"64 bits":           {header(2, machines[0]), false},
 		"32 bits":           {header(1, machines[1]), true},
-		"32 bits, emulated": {header(1, 8), false}, // MIPS: what runs is its emulator
+		"32 bits, emulated": {header(1, 8), false}, // MIPS, which would run in a native emulator
 		"cut short":         {header(1, machines[1])[:19], false},
 		"script":            {[]byte("#!/bin/sh\nexit 0 # and some more\n"), false},
 		"empty":             {nil, false},
@@ -129,11 +136,12 @@ func TestForeign(t *testing.T) {
 	}
 }
 
-// TestDrawIDs: slots that are used are not drawn, nor any that has an id of a user of the host.
+// TestDrawIDs checks that DrawIDs never picks a slot that is in use or that contains an ID of a
+// host user.
 func TestDrawIDs(t *testing.T) {
 	const all = int64(confine.IDSlots) * confine.IDsPerTask
 	foreign := []confine.Range{{First: 0, Count: confine.IDFirst + 1}, {First: confine.IDFirst + 4*confine.IDsPerTask - 1, Count: all}}
-	seen := map[uint32]bool{} // of the slots 0 to 3 only 1 and 2 are nobody's
+	seen := map[uint32]bool{} // the foreign ranges leave only slots 1 and 2 free
 	for range 2 {
 		seen[confine.DrawIDs(foreign, func(base uint32) bool { return seen[base] })] = true
 	}

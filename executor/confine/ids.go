@@ -9,11 +9,12 @@ import (
 	"strings"
 )
 
-// Uids and gids of tasks lie where systemd keeps those of containers (systemd.io/UIDS-GIDS), a slot of IDsPerTask each.
+// Tasks get their uids and gids from the range that systemd reserves for containers
+// (systemd.io/UIDS-GIDS). The range is divided into slots of IDsPerTask ids, one for each task.
 const (
 	IDsPerTask = 1 << 16
 	IDFirst    = 8 * IDsPerTask // 524288
-	IDSlots    = 28663          // up to 1879048191
+	IDSlots    = 28663          // the last id is 1879048191
 )
 
 // Range is a range of uids or gids that belongs to a user of the host.
@@ -23,7 +24,8 @@ func (r Range) overlaps(first, count int64) bool {
 	return first < r.First+r.Count && r.First < first+count
 }
 
-// DrawIDs draws the first id of a slot that used does not say is used and that has no id of foreign.
+// DrawIDs picks a free slot at random and returns its first id. A slot is free if used returns
+// false for it and it overlaps none of the foreign ranges.
 func DrawIDs(foreign []Range, used func(base uint32) bool) (base uint32) {
 	for {
 		n, err := rand.Int(rand.Reader, big.NewInt(IDSlots))
@@ -37,8 +39,9 @@ func DrawIDs(foreign []Range, used func(base uint32) bool) (base uint32) {
 	}
 }
 
-// SubordinateIDs returns the ranges of /etc/subuid and /etc/subgid, less any that would leave no ids for tasks. A line is
-// "<user>:<first>:<count>" (subuid(5)).
+// SubordinateIDs returns the ranges that /etc/subuid and /etc/subgid list. It skips a range that is
+// so large that it could leave no ids for tasks. Each line has the form "<user>:<first>:<count>"
+// (subuid(5)).
 func SubordinateIDs() (ranges []Range) {
 	for _, path := range []string{"/etc/subuid", "/etc/subgid"} {
 		b, _ := os.ReadFile(path)

@@ -8,20 +8,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reaper waits, in a task's process 1, for all children. The zero value only waits. Safe for concurrent use.
+// Reaper reaps all children of a task's process 1. The zero value can reap but does not support
+// Start. A Reaper is safe for concurrent use.
 type Reaper struct {
-	starts chan func() // what Until is to call; nil: nothing
+	// starts carries functions for Until to call. It is nil in the zero value.
+	starts chan func()
 
-	mu      sync.Mutex // guards awaited; held across the start of a child that somebody waits for
+	// mu guards awaited. It is held while Start creates a child, so that the child's exit cannot be
+	// missed.
+	mu      sync.Mutex
 	awaited map[int]chan<- syscall.WaitStatus
 }
 
-// NewReaper returns one that can start more children.
+// NewReaper returns a Reaper that supports Start.
 func NewReaper() *Reaper {
 	return &Reaper{starts: make(chan func()), awaited: map[int]chan<- syscall.WaitStatus{}}
 }
 
-// Start has start called, which returns the ID of a new child, on the thread of Until: some rights are a thread's. end gets how the child ended. Errors: those of start.
+// Start calls start, which must create a child process and return its process ID. The call runs on
+// the thread that runs Until, because some privileges belong to a single thread. The channel end
+// receives the child's wait status. Start returns the error of start.
 func (r *Reaper) Start(start func() (pid int, err error)) (pid int, end <-chan syscall.WaitStatus, err error) {
 	c, done := make(chan syscall.WaitStatus, 1), make(chan struct{})
 	r.starts <- func() {
@@ -36,13 +42,14 @@ func (r *Reaper) Start(start func() (pid int, err error)) (pid int, end <-chan s
 	return pid, c, err
 }
 
-// Until waits for children until program ends, and returns how it did. Errors: the kernel's.
+// Until reaps children until the process with the ID program exits, and returns the wait status of
+// that process. An error comes from wait4(2).
 func (r *Reaper) Until(program int) (status syscall.WaitStatus, err error) {
 	if r.starts == nil {
 		return r.wait(program)
 	}
 	over := make(chan struct{})
-	go func() { // ends with program
+	go func() { // ends when the program exits
 		defer close(over)
 		status, err = r.wait(program)
 	}()
@@ -72,7 +79,7 @@ func (r *Reaper) wait(program int) (syscall.WaitStatus, error) {
 	}
 }
 
-// tell tells whoever waits for the child.
+// tell sends a child's wait status to the caller of Start that waits for it, if there is one.
 func (r *Reaper) tell(pid int, status syscall.WaitStatus) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -15,7 +15,8 @@ func config(target, value string) executor.SecretFile {
 	return executor.SecretFile{Target: target, Mode: 0o444, Data: sensitive.New([]byte(value))}
 }
 
-// testConfigs: configs are there before the first instruction, wherever the task wants them, byte for byte, and cannot be changed.
+// testConfigs checks that configs are in place before the program's first instruction, at any
+// target path and byte for byte, and that the task cannot change them.
 func testConfigs(t *testing.T, s suite) {
 	spec := s.spec("")
 	spec.Command, spec.Configs = []string{"/bin/cat", "/etc/first.conf"}, []executor.SecretFile{config("/etc/first.conf", "first\n")}
@@ -51,5 +52,5 @@ func testConfigs(t *testing.T, s suite) {
 	}
 }
 
-// Configs runs the part of Run about configs alone, for engines that are set up otherwise.
+// Configs runs only the config case of Run. It is meant for engines with other settings.
 func Configs(t *testing.T, e executor.Executor, h Host) { testConfigs(t, suite{Host: h, e: e}) }

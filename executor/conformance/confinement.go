@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -28,14 +28,22 @@ func testLogs(t *testing.T, s suite) {
 	if stdout != want || stderr != "two\n" {
 		t.Errorf("Logs() = %q, %q", stdout, stderr)
 	}
-	for tail, want := range map[int64]string{0: "", 1: "tail", 2: "xxxxxxxxxx tail"} {
-		var got []string
-		err := task.Logs(t.Context(), executor.LogOptions{Tail: tail}, func(l executor.Line) error {
-			got = append(got, string(l.Data))
+	read := func(tail int) (lines []string) {
+		t.Helper()
+		err := task.Logs(t.Context(), executor.LogOptions{Tail: int64(tail)}, func(l executor.Line) error {
+			lines = append(lines, string(l.Data))
 			return nil
 		})
-		if err != nil || strings.Join(got, " ") != want {
-			t.Errorf("Logs(Tail: %d) = %q, %v", tail, got, err)
+		if err != nil {
+			t.Errorf("Logs(Tail: %d) = %v", tail, err)
+		}
+		return lines
+	}
+	// The two streams have separate pipes, so the line "two" can be anywhere in the log.
+	all := read(-1)
+	for tail := range 3 {
+		if got, want := read(tail), all[max(0, len(all)-tail):]; !slices.Equal(got, want) {
+			t.Errorf("Logs(Tail: %d) = %.20q, want %.20q", tail, got, want)
 		}
 	}
 	if err := task.Logs(t.Context(), executor.LogOptions{Tail: warden.TailLogMax + 1}, nil); warden.CodeOf(err) != warden.CodeInvalid {
@@ -46,7 +54,8 @@ func testLogs(t *testing.T, s suite) {
 	}
 }
 
-// testLogsByPath: programs that open their standard output and error by name, as many do that log to files, reach the task's log.
+// testLogsByPath checks that output reaches the task's log if a program opens its standard output
+// and error by path, as many programs do that log to files.
 func testLogsByPath(t *testing.T, s suite) {
 	task := s.start(t, s.spec("set -e; echo one >/dev/stdout; echo two >/dev/stderr; echo three >>/proc/self/fd/1; echo four >/dev/fd/2; test ! -s /dev/stdin"))
 	exit := wait(t, task)
@@ -55,13 +64,16 @@ func testLogsByPath(t *testing.T, s suite) {
 	}
 }
 
-// testLogsExact: what a task wrote can be put together again, byte for byte. Only the end of a line that comes in several may be unknown.
+// testLogsExact checks that a task's output can be reassembled from its log, byte for byte. Only a
+// line that arrives in several pieces may have an unknown line ending.
 func testLogsExact(t *testing.T, s suite) {
 	const out = "seq 2000; head -c 100000 /dev/zero | tr '\\0' x; printf '\\n\\r\\n\\n \\377\\000\\t\\n'; head -c 16384 /dev/zero | tr '\\0' y; echo; printf end"
 	task := s.start(t, s.spec(out+"; "+"(echo; printf 'errors, too') >&2"))
 	wait(t, task)
 	var got [2]strings.Builder
-	var goesOn [2]bool // of each output: lines of the other may come between two pieces
+	// goesOn records for each stream whether its line is unfinished, because lines of the other
+	// stream may arrive between two pieces.
+	var goesOn [2]bool
 	err := task.Logs(t.Context(), executor.LogOptions{Tail: -1}, func(l executor.Line) error {
 		i := 0
 		if l.Stderr {
@@ -95,9 +107,12 @@ func numbers(n int) string {
 	return b.String()
 }
 
-// testLogsSince: lines from before a time are left out, and the last ones are counted among the others.
+// testLogsSince checks that Since omits older lines, and that Tail counts only the remaining lines.
 func testLogsSince(t *testing.T, s suite) {
-	task := s.start(t, s.spec("for n in 1 2 3 4; do echo $n; sleep 0.05; done"))
+	// Lines that the executor reads together may get the same time. After each line, the script
+	// therefore waits until its pipe is empty.
+	task := s.start(t, s.spec(fmt.Sprintf(`perl -e '$| = 1; for (1..4) { print "$_\n"; my $unread = pack "i", 0;
+		do { select undef, undef, undef, 0.05; ioctl STDOUT, %d, $unread or die $! } while unpack "i", $unread }'`, unix.TIOCINQ)))
 	wait(t, task)
 	read := func(o executor.LogOptions) (out string, times []time.Time) {
 		t.Helper()
@@ -127,7 +142,7 @@ func testLogsSince(t *testing.T, s suite) {
 }
 
 func testLogsFollow(t *testing.T, s suite) {
-	task := s.start(t, s.spec("trap 'echo three; exit' TERM; echo one; echo two; while :; do sleep 0.01; done"))
+	task := s.start(t, s.spec("trap 'echo three; exit' TERM; echo one; echo two; "+Idle))
 	line, end := follow(t, task, -1)
 	if a, b := line(), line(); a != "one" || b != "two" {
 		t.Errorf("Logs(Follow) = %q, %q", a, b)
@@ -136,7 +151,7 @@ func testLogsFollow(t *testing.T, s suite) {
 	if got := last(); got != "two" {
 		t.Errorf("Logs(Follow, Tail: 1) = %q", got)
 	}
-	if err := task.Stop(t.Context(), warden.StopGraceDefault); err != nil {
+	if err := task.Stop(t.Context(), patience); err != nil {
 		t.Fatal(err)
 	}
 	for _, next := range []func() string{line, last} {
@@ -165,7 +180,8 @@ func testLogsFollow(t *testing.T, s suite) {
 	}
 }
 
-// testLogsBounded: of more output than is kept the newest stays, without a gap.
+// testLogsBounded checks that the newest lines are kept, without a gap, when a task writes more
+// than the log holds.
 func testLogsBounded(t *testing.T, s suite) {
 	const lines, width = 16_000, 1000 // 16 MB
 	task := s.start(t, s.spec(fmt.Sprintf("seq -f '%%0%d.0f' %d", width, lines)))
@@ -190,7 +206,8 @@ func testLogsBounded(t *testing.T, s suite) {
 func testSecrets(t *testing.T, s suite) {
 	file, canary := secret("password")
 	spec := s.spec("")
-	spec.Command, spec.Secrets = []string{"/bin/cat", "/run/secrets/password"}, []executor.SecretFile{file} // the first thing the program does
+	// the program reads the secret first
+	spec.Command, spec.Secrets = []string{"/bin/cat", "/run/secrets/password"}, []executor.SecretFile{file}
 	task := s.start(t, spec)
 	wait(t, task)
 	if out, errs := output(t, task); out != canary+"\n" {
@@ -214,7 +231,8 @@ func testSecrets(t *testing.T, s suite) {
 		}
 	}
 	file, canary = secret("other")
-	file.UID, file.GID, file.Mode = 1000, 1001, 0o440 // whom the task is not: it reads its secrets nonetheless
+	// The task does not run as this user, but must still be able to read its secret.
+	file.UID, file.GID, file.Mode = 1000, 1001, 0o440
 	if got := s.sh(t, `stat -c %a /run/secrets/other; cat /run/secrets/other`, file); got != "440\n"+canary+"\n" {
 		t.Errorf("secret of another uid = %q", got)
 	}
@@ -237,10 +255,11 @@ func testSecrets(t *testing.T, s suite) {
 	}
 }
 
-// testSecretsNowhereElse searches the host for a canary while its task runs, and when it has ended (I7, I10).
+// testSecretsNowhereElse searches the host for a secret while its task runs and after the task has
+// ended (invariants I7 and I10).
 func testSecretsNowhereElse(t *testing.T, s suite) {
 	file, canary := secret("password")
-	spec := s.spec("trap 'exit 0' TERM; cat /run/secrets/password > /dev/null && echo ready; while :; do sleep 0.01; done")
+	spec := s.spec("trap 'exit 0' TERM; cat /run/secrets/password > /dev/null && echo ready; " + Idle)
 	spec.Secrets = []executor.SecretFile{file}
 	mountsBefore := hostMounts(t)
 	task := s.start(t, spec)
@@ -250,7 +269,7 @@ func testSecretsNowhereElse(t *testing.T, s suite) {
 	}
 	for _, when := range []string{"while it runs", "after its end"} {
 		for _, path := range s.Paths(s.e) {
-			search(t, path, canary, when)
+			Search(t, path, canary, when)
 		}
 		for _, name := range []string{"environ", "cmdline"} {
 			all, _ := filepath.Glob("/proc/[0-9]*/" + name)
@@ -261,8 +280,10 @@ func testSecretsNowhereElse(t *testing.T, s suite) {
 			}
 		}
 		for line, at := range hostMounts(t) {
-			if _, before := mountsBefore[line]; !before { // of this task, or of whoever else mounts on this machine: its content says
-				search(t, at, canary, when)
+			// A new mount may belong to this task or to any other process, so its content is
+			// searched.
+			if _, before := mountsBefore[line]; !before {
+				Search(t, at, canary, when)
 				if strings.Contains(line, task.ID()) || strings.Contains(line, " /run/secrets ") {
 					t.Errorf("%s: the host has a new mount: %s", when, line)
 				}
@@ -274,7 +295,8 @@ func testSecretsNowhereElse(t *testing.T, s suite) {
 	}
 }
 
-// hostMounts returns the mounts of this process's namespace of the kind that secrets are on, and where each is.
+// hostMounts returns the tmpfs mounts in this process's mount namespace, because secrets are kept
+// on a tmpfs. The map leads from a line of mountinfo to its mount point.
 func hostMounts(t *testing.T) map[string]string {
 	t.Helper()
 	b, err := os.ReadFile("/proc/self/mountinfo")
@@ -290,43 +312,7 @@ func hostMounts(t *testing.T) map[string]string {
 	return tmpfs
 }
 
-func search(t *testing.T, root, canary, when string) {
-	t.Helper()
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() {
-			return nil // gone meanwhile, or not a file
-		}
-		if has(path, canary) {
-			t.Errorf("%s: the secret is in %s", when, path)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Errorf("searching %s: %v", root, err)
-	}
-}
-
-// has tells whether a file has the text in it. The file may be larger than the memory, as disks of tests are.
-func has(path, text string) bool {
-	f, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	b, kept := make([]byte, 1<<20), 0 // the end of the last piece, where the text may begin
-	for {
-		n, err := f.Read(b[kept:])
-		if n += kept; bytes.Contains(b[:n], []byte(text)) {
-			return true
-		}
-		if err != nil {
-			return false
-		}
-		kept = copy(b, b[max(0, n-len(text)):n])
-	}
-}
-
-// testSecretsOfOthers: a task does not see the secrets of one that runs beside it.
+// testSecretsOfOthers checks that a task cannot see the secrets of another running task.
 func testSecretsOfOthers(t *testing.T, s suite) {
 	file, canary := secret("password")
 	spec := s.spec("sleep 60")
@@ -371,7 +357,8 @@ func testIsolation(t *testing.T, s suite) {
 		test -z "$bad"`, !s.OwnFiles, hidden))
 }
 
-// testSystemCalls tries calls that the filter must refuse although a process without capabilities could make them.
+// testSystemCalls tries system calls that need no capabilities, but that the seccomp filter must
+// refuse.
 func testSystemCalls(t *testing.T, s suite) {
 	if _, err := os.Stat("/usr/bin/perl"); err != nil {
 		t.Skip("no perl on this host")
@@ -413,7 +400,7 @@ func testSystemCalls(t *testing.T, s suite) {
 		t.Errorf("ended with %+v\n%s%s", exit, out, errs)
 	}
 	if unix.SYS_GETPID != 39 {
-		return // x32 exists beside amd64 only
+		return // only amd64 has the x32 ABI
 	}
 	spec = s.spec("")
 	spec.Command = []string{"/usr/bin/perl", "-e", "syscall(0x40000000 | 39); exit 0"}
@@ -433,14 +420,22 @@ func testMemoryLimit(t *testing.T, s suite) {
 	if exit := wait(t, task); exit.Signal != "SIGKILL" || !exit.OutOfMemory {
 		t.Errorf("a task over its memory limit ended with %+v", exit)
 	}
-	spec = s.spec("perl -e 'my $x = \"x\" x (256 << 20)'; echo $?; exit 3") // a child alone is killed
+	// The OOM killer must kill only the child. Process 1 is protected from the OOM killer only
+	// after Start has returned, so the script starts the child when Stop sends SIGTERM.
+	spec = s.spec(`grow() { perl -e 'my $x = "x" x (256 << 20)'; echo $?; exit 3; }; trap grow TERM; echo ready; ` + Idle)
 	spec.LimitMemoryBytes = 64 << 20
 	task = s.start(t, spec)
+	line, _ := follow(t, task, -1)
+	line()
+	if err := task.Stop(t.Context(), patience); err != nil {
+		t.Fatal(err)
+	}
 	exit := wait(t, task)
-	if out, _ := output(t, task); exit.Code != 3 || !exit.OutOfMemory || out != "137\n" {
+	if out, _ := output(t, task); exit.Code != 3 || !exit.OutOfMemory || out != "ready\n137\n" {
 		t.Errorf("a task whose child was over the memory limit ended with %+v, output %q", exit, out)
 	}
-	spec = s.spec("dd if=/dev/zero of=/tmp/x bs=1M count=200 2>/dev/null; exit 0") // tmpfs counts too
+	// files on a tmpfs count towards the limit
+	spec = s.spec("dd if=/dev/zero of=/tmp/x bs=1M count=200 2>/dev/null; exit 0")
 	spec.LimitMemoryBytes = 64 << 20
 	if exit := wait(t, s.start(t, spec)); !exit.OutOfMemory {
 		t.Errorf("a task that filled /tmp over its memory limit ended with %+v", exit)

@@ -1,8 +1,10 @@
-// Package conformance is the suite that each executor passes: what executor.Executor promises, tried on real tasks.
+// Package conformance is the test suite that every executor must pass. It checks the promises of
+// executor.Executor with real tasks.
 //
-// It knows nothing of how an executor works; what it must know of the host it is told by Host. The programs that it runs are
-// shell scripts, so an image needs /bin/sh, coreutils, findutils, grep, util-linux and perl-base, as every Debian has. An implementation's own test
-// calls Run and adds what is particular to it. The suite needs root.
+// The suite does not know how an executor works, and learns about the host from Host. Its tasks are
+// shell scripts, so an image needs /bin/sh, coreutils, findutils, grep, util-linux and perl-base,
+// which every Debian system has. The tests of an executor call Run and add their own cases. The
+// suite needs root.
 package conformance
 
 import (
@@ -20,31 +22,40 @@ import (
 	"warden/taskspec"
 )
 
-// Host is what the suite must know of the implementation and the machine.
+// Host describes the executor under test and the machine.
 type Host struct {
-	Image   string // one that has a shell
-	NoImage string // a name that no image has, as is known for certain
-	// Reopen returns a new executor on the state of e: what a daemon has that starts again after e's died.
+	Image   string // an image that has a shell
+	NoImage string // a name that certainly belongs to no image
+	// Reopen returns a new executor on the state of e, as a daemon would open after a crash.
 	Reopen func(t *testing.T, e executor.Executor) executor.Executor
-	// Paths returns files and directories of the host that must never hold a secret, the executor's state among them.
+	// Paths returns files and directories of the host that must never hold a secret, the executor's
+	// state among them.
 	Paths func(e executor.Executor) []string
-	// Residue names all that is left of a task on this host: directories, cgroups, containers, mounts.
-	Residue  func(t *testing.T, e executor.Executor, taskID string) []string
-	OwnFiles bool // the image has files of its own; else it is the host's, of which some are hidden and the rest is not suid
-	IDs      bool // a secret can be given to another uid than the task's own
-	Memory   bool // memory limits are enforced on this machine
-	Pids     int  // processes that a task may have; 0: not enforced on this machine
-	OwnNetns bool // a task that names no network has a network namespace of its own
-	// Bridgeless: a task that names no network is refused.
+	// Residue lists the directories, cgroups, containers and mounts that a task left on this host.
+	Residue func(t *testing.T, e executor.Executor, taskID string) []string
+	// OwnFiles is true if the image has its own files. Otherwise tasks see the host's files, some
+	// of them hidden and the rest mounted with nosuid.
+	OwnFiles bool
+	IDs      bool // whether a secret can belong to a uid other than the task's
+	Memory   bool // whether this machine enforces memory limits
+	Pids     int  // maximum number of processes in a task; 0 if not enforced
+	OwnNetns bool // whether a task that names no network gets its own network namespace
+	// Bridgeless is true if the executor refuses a task that names no network.
 	Bridgeless bool
-	// Named returns what the executor calls an image of Images; nil where it has them under their names.
+	// Named returns the executor's name for an image of Images. It is nil if the names are the
+	// same.
 	Named func(t *testing.T, image string) string
 }
 
-// Run runs the suite. open returns an executor with a state of its own, which lives until the end of t.
+// Run runs the cases of the suite in parallel. open returns an executor with its own state, which
+// lives until t ends.
 func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 	if os.Geteuid() != 0 {
 		t.Skip("executors need root")
+	}
+	// Parallel tests cannot use t.Setenv, so the variable stays set until the process ends.
+	if err := os.Setenv(daemonVar, "of the daemon"); err != nil {
+		t.Fatal(err)
 	}
 	for _, c := range []struct {
 		name string
@@ -59,14 +70,25 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		{"MemoryLimit", testMemoryLimit}, {"PidsLimit", testPidsLimit}, {"Adopt", testAdopt}, {"Remove", testRemove}, {"Many", testMany},
 		{"NetworkHost", testNetworkHost}, {"NetworkNone", testNetworkNone}, {"NetworkOwn", testNetworkOwn}, {"NetworkFails", testNetworkFails},
 	} {
-		t.Run(c.name, func(t *testing.T) { c.test(t, suite{Host: h, e: open(t)}) })
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			c.test(t, suite{Host: h, e: open(t)})
+		})
 	}
 }
 
-// patience is how long a task has to end or to write its next line, on the slowest host that runs the suite.
+// patience is how long a task may take to end or to write its next line, on the slowest host that
+// runs the suite.
 const patience = 5 * time.Minute
 
-// suite is one test's executor and its helpers.
+// daemonVar is an environment variable of the test process that no task may inherit.
+const daemonVar = "WARDEN_CANARY"
+
+// Idle is a shell command that never ends and uses no CPU. A trap runs as soon as its signal
+// arrives, because signals interrupt the shell's wait.
+const Idle = "while :; do sleep 1000 & wait $!; done"
+
+// suite holds the executor of one case and provides helper methods.
 type suite struct {
 	Host
 	e executor.Executor
@@ -80,7 +102,7 @@ func (s suite) spec(script string) executor.Spec {
 	return executor.Spec{TaskID: warden.NewID(), ServiceName: "conformance", Program: taskspec.Program{Image: s.Image, Command: []string{"/bin/sh", "-c", script}, Network: network}}
 }
 
-// secret returns a secret file with a value that is found nowhere by chance.
+// secret returns a secret file and its value, which is random so that no search finds it by chance.
 func secret(target string) (executor.SecretFile, string) {
 	canary := "canary-" + warden.NewID()
 	return executor.SecretFile{Target: target, Mode: 0o400, Data: sensitive.New([]byte(canary))}, canary
@@ -93,7 +115,7 @@ func (s suite) start(t *testing.T, spec executor.Spec) executor.Task {
 	if err != nil {
 		t.Fatalf("Start(%q) = %v (hint: %s)", spec.Command, err, warden.HintOf(err))
 	}
-	t.Cleanup(func() { // t.Context is done by then
+	t.Cleanup(func() { // t.Context is canceled before cleanups run
 		if err := task.Remove(context.Background()); err != nil {
 			t.Errorf("Remove() = %v", err)
 		}
@@ -102,6 +124,22 @@ func (s suite) start(t *testing.T, spec executor.Spec) executor.Task {
 		}
 	})
 	return task
+}
+
+// adopt returns the tasks that a reopened executor adopts, and stops them at the end of the test.
+//
+// Unlike after a real restart, the first executor is still alive. Both executors record how a task
+// ended, so the second must have finished writing before the first removes the task's folder.
+func adopt(t *testing.T, e executor.Executor) ([]executor.Task, error) {
+	tasks, err := e.Adopt(t.Context())
+	t.Cleanup(func() {
+		for _, task := range tasks {
+			if err := task.Stop(context.Background(), 0); err != nil {
+				t.Errorf("Stop() of an adopted task = %v", err)
+			}
+		}
+	})
+	return tasks, err
 }
 
 func wait(t *testing.T, task executor.Task) executor.Exit {
@@ -136,7 +174,7 @@ func output(t *testing.T, task executor.Task) (stdout, stderr string) {
 	return out.String(), errs.String()
 }
 
-// sh runs a script to its end and wants exit code 0; it returns its output.
+// sh runs a script to its end, expects exit code 0, and returns the standard output.
 func (s suite) sh(t *testing.T, script string, secrets ...executor.SecretFile) string {
 	t.Helper()
 	spec := s.spec(script)
@@ -150,12 +188,13 @@ func (s suite) sh(t *testing.T, script string, secrets ...executor.SecretFile) s
 	return stdout
 }
 
-// follow runs Logs with Follow in the background; line returns the next line, end what Logs returned.
+// follow calls Logs with Follow in the background. line returns the next line, and end returns the
+// result of Logs.
 func follow(t *testing.T, task executor.Task, tail int64) (line func() string, end func() error) {
 	lines, done := make(chan string, 1), make(chan error, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
-	go func() { // ends with the log, or with ctx
+	go func() { // ends when the log ends or ctx is done
 		err := task.Logs(ctx, executor.LogOptions{Follow: true, Tail: tail}, func(l executor.Line) error {
 			select {
 			case lines <- string(bytes.Clone(l.Data)):

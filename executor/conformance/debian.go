@@ -22,7 +22,8 @@ import (
 	"warden/taskspec"
 )
 
-// Image is what an image has that a test made: layers as folders, lowest first, and what it says of its program.
+// Image is an image that a test has built. It consists of layer directories, lowest first, and the
+// settings for its program.
 type Image struct {
 	Layers                    []string
 	Entrypoint, Command, Env  []string
@@ -31,7 +32,8 @@ type Image struct {
 	Health                    taskspec.Health
 }
 
-// entrypoints behave like those of the official images: they start as root, prepare their data and change to another user.
+// entrypoints behave like those of the official images: they start as root, prepare their data and
+// change to another user.
 //
 //go:embed testdata/entrypoints
 var entrypoints embed.FS
@@ -39,8 +41,8 @@ var entrypoints embed.FS
 // basics are the packages that the suite's scripts need.
 var basics = []string{"base-files", "bash", "coreutils", "dash", "findutils", "grep", "hostname", "libc-bin", "mawk", "mount", "perl-base", "sed", "util-linux", "ncurses-base"}
 
-// Images makes images of Debian's packages, as this machine has them installed, when they are asked for: "debian" has a shell, the others are called as
-// their program.
+// Images builds images on demand from the Debian packages that are installed on this machine. The
+// image "debian" has a shell, and each other image is named after its program.
 type Images struct {
 	dir   string
 	known packages
@@ -49,27 +51,35 @@ type Images struct {
 	made map[string]Image
 }
 
-// ImagesVar is an environment variable that may name the folder of Images that were made before, for a host on which that takes long.
+// ImagesVar is an environment variable that may name a directory with prebuilt images, for hosts on
+// which building them is slow.
 const ImagesVar = "WARDEN_TEST_IMAGES"
 
 // NewImages returns images that live until the end of the test.
 func NewImages(t testing.TB) *Images {
 	t.Helper()
+	return NewImagesIn(t, t.TempDir())
+}
+
+// NewImagesIn is like NewImages, but keeps the images in dir so that several tests can share them.
+// The caller removes dir.
+func NewImagesIn(t testing.TB, dir string) *Images {
+	t.Helper()
 	status, err := os.ReadFile("/var/lib/dpkg/status")
 	if err != nil {
 		t.Skipf("images are made of Debian's packages: %v", err)
 	}
-	return &Images{dir: cmp.Or(os.Getenv(ImagesVar), t.TempDir()), known: parsePackages(status), made: map[string]Image{}}
+	return &Images{dir: cmp.Or(os.Getenv(ImagesVar), dir), known: parsePackages(status), made: map[string]Image{}}
 }
 
-// recipes say what is in an image beside what "debian" has.
+// recipes list the packages and settings that each image adds to the image "debian".
 var recipes = map[string]struct {
 	packages []string
 	image    Image
 }{
 	"debian": {basics, Image{Workdir: "/tmp"}},
 	"nginx": {[]string{"nginx-light"}, Image{Entrypoint: []string{"/usr/local/bin/entrypoint"}, Command: []string{"nginx", "-g", "daemon off;"}, StopSignal: "SIGQUIT",
-		Health: taskspec.Health{Test: []string{"CMD-SHELL", `perl -MIO::Socket::INET -e 'exit !IO::Socket::INET->new("127.0.0.1:80")'`}, Interval: time.Second}}},
+		Health: taskspec.Health{Test: []string{"CMD-SHELL", `perl -MIO::Socket::INET -e 'exit !IO::Socket::INET->new("127.0.0.1:80")'`}, Interval: time.Second, StartPeriod: patience}}},
 	"redis": {[]string{"redis-server"}, Image{Entrypoint: []string{"entrypoint"}, Command: []string{"redis-server", "--protected-mode", "no"}, Workdir: "/data",
 		Volumes: []string{"/data"}}},
 	"postgres": {[]string{"postgresql"}, Image{Entrypoint: []string{"entrypoint"}, Command: []string{"postgres"}, StopSignal: "SIGINT",
@@ -79,7 +89,8 @@ var recipes = map[string]struct {
 		Env: []string{"HOME=/var/lib/rabbitmq"}, Volumes: []string{"/var/lib/rabbitmq"}}},
 }
 
-// Get returns an image. Errors: CodeInvalid for one that does not exist, or whose packages this machine does not have.
+// Get returns an image. Errors: CodeInvalid if the name is unknown or the image's packages are not
+// installed.
 func (i *Images) Get(name string) (Image, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -97,8 +108,8 @@ func (i *Images) Get(name string) (Image, error) {
 		layers[name] = slices.DeleteFunc(packages, func(p string) bool { return slices.Contains(base, p) })
 		img.Layers = append(img.Layers, filepath.Join(i.dir, name))
 	}
-	for layer, packages := range layers {
-		if err := makeLayer(filepath.Join(i.dir, layer), packages, layer); err != nil {
+	for name, packages := range layers {
+		if err := makeLayer(filepath.Join(i.dir, name), packages, name); err != nil {
 			return Image{}, err
 		}
 	}
@@ -106,7 +117,8 @@ func (i *Images) Get(name string) (Image, error) {
 	return img, nil
 }
 
-// packages are what dpkg knows: the needs of each installed package, each a list of alternatives.
+// packages maps each installed package to its dependencies, according to dpkg. Each dependency is a
+// list of alternatives.
 type packages map[string][][]string
 
 var version = regexp.MustCompile(`\([^)]*\)|\[[^]]*\]|:any|:native`)
@@ -139,7 +151,8 @@ func parsePackages(status []byte) packages {
 	return all
 }
 
-// closure returns packages with all that they need; nil where one is not installed.
+// closure returns the named packages and all their dependencies, or nil if a named package is not
+// installed.
 func (p packages) closure(names []string) []string {
 	todo, done := slices.Clone(names), []string{}
 	for len(todo) > 0 {
@@ -162,11 +175,12 @@ func (p packages) closure(names []string) []string {
 	return done
 }
 
-// What no program of a test needs.
+// unneeded matches the files that no program of a test needs.
 var unneeded = regexp.MustCompile(`^/usr/(share/(doc|man|locale|info|lintian|bug|i18n)|include|lib/(llvm-[0-9]+|python3|systemd|postgresql/[0-9]+/lib/bitcode))/|/libLLVM`)
 
-// makeLayer makes a layer with the files of packages, and the entrypoint of that name: links to files of this machine where it can, and it changes
-// none of them. One that is there stays.
+// makeLayer creates a layer with the files of the packages and the named entrypoint script. It uses
+// hard links to this machine's files where possible, and never changes those files. An existing
+// layer is left as it is.
 func makeLayer(root string, packages []string, entrypoint string) error {
 	if err := os.Mkdir(root, 0o755); errors.Is(err, fs.ErrExist) {
 		return nil
@@ -196,22 +210,45 @@ func makeLayer(root string, packages []string, entrypoint string) error {
 			paths = append(paths, strings.Split(strings.TrimSpace(string(b)), "\n")...)
 		}
 	}
-	for _, link := range []string{"awk"} { // of update-alternatives
+	for _, link := range []string{"awk"} { // symlinks that update-alternatives creates
 		paths = append(paths, "/etc/alternatives/"+link, "/usr/bin/"+link)
 	}
+	l := layer{root, map[string]string{"/": "/"}}
 	for _, path := range paths {
 		if path == "/." || unneeded.MatchString(path) {
 			continue
 		}
-		if err := copyFile(root, path); err != nil {
+		if err := l.add(path); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func copyFile(root, path string) error {
-	dir, err := filepath.EvalSymlinks(filepath.Dir(path)) // /bin/sh is in /usr/bin
+// layer is a directory that is being filled with files of this machine.
+type layer struct {
+	root string
+	dirs map[string]string // caches the results of dir
+}
+
+// dir adds a directory of this machine to the layer and returns its path with all symlinks
+// resolved, such as /usr/bin for /bin.
+func (l layer) dir(path string) (string, error) {
+	if resolved, ok := l.dirs[path]; ok {
+		return resolved, nil
+	}
+	resolved, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return "", err
+	}
+	l.dirs[path] = resolved
+	return resolved, l.add(resolved)
+}
+
+// add adds a file of this machine and its parent directories to the layer. A missing file is
+// ignored.
+func (l layer) add(path string) error {
+	dir, err := l.dir(filepath.Dir(path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -220,20 +257,15 @@ func copyFile(root, path string) error {
 	}
 	path = filepath.Join(dir, filepath.Base(path))
 	info, err := os.Lstat(path)
-	if errors.Is(err, fs.ErrNotExist) { // removed by somebody
+	if errors.Is(err, fs.ErrNotExist) { // the package lists a file that was removed
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	to := filepath.Join(root, path)
+	to := filepath.Join(l.root, path)
 	if _, err := os.Lstat(to); err == nil {
 		return nil
-	}
-	if dir != "/" {
-		if err := copyFile(root, dir); err != nil {
-			return err
-		}
 	}
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

@@ -11,12 +11,16 @@ import (
 	"warden/taskspec"
 )
 
-// shell returns a health check by a script that is run often.
+// shell returns a health check that runs a script at short intervals.
 func shell(script string) taskspec.Health {
 	return taskspec.Health{Test: []string{taskspec.HealthShell, script}, Interval: 50 * time.Millisecond, StartInterval: 20 * time.Millisecond, Retries: 2}
 }
 
-// health returns what the checks of a task say, until they say last.
+// scriptTimeout is the timeout of a health check whose script must do some work before it hangs. A
+// busy machine can take seconds to start the script.
+const scriptTimeout = 10 * time.Second
+
+// health collects the health reports of a task until one has the state last.
 func health(t *testing.T, task executor.Task, last executor.HealthState) (all []executor.Health) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -33,12 +37,13 @@ func health(t *testing.T, task executor.Task, last executor.HealthState) (all []
 	return all
 }
 
-// surroundings is what a program finds around it, on one line.
+// surroundings is a script that prints the ids, environment, privileges, namespaces and limits of
+// its process on one line.
 const surroundings = `echo $(perl -MCwd -e 'print "$< $> $( $) ", getcwd, " ", join " ", map { "$_=$ENV{$_}" } grep { !/^(_|PWD|SHLVL|OLDPWD|KEY)$/ } sort keys %ENV') \
 	$(umask) $(grep -E '^(Cap|NoNewPrivs|Seccomp|Sig[BI])' /proc/self/status) $(perl -e 'print join " ", map { readlink "/proc/self/ns/$_" } qw(cgroup ipc mnt net pid user uts)') \
 	$(cat /proc/self/cgroup) $(ulimit -n) $(ulimit -c)`
 
-// testHealth: a check finds what the program finds, and has no other rights.
+// testHealth checks that a health check has the same surroundings and privileges as the program.
 func testHealth(t *testing.T, s suite) {
 	spec := s.spec("(" + surroundings + ") > /tmp/program; exec sleep 1000")
 	spec.Env = []string{"GREETING=a b=c"}
@@ -47,18 +52,20 @@ func testHealth(t *testing.T, s suite) {
 
 func (s suite) checksAlike(t *testing.T, spec executor.Spec) {
 	t.Helper()
-	spec.Health = shell("test -s /tmp/program || exit 1; (" + surroundings + ") > /tmp/check; perl -e 'local $/; open A, \"/tmp/program\"; open B, \"/tmp/check\"; exit(<A> ne <B>)' || { cat /tmp/program /tmp/check; exit 3; }")
-	spec.Health.Retries = 20
+	// The check waits for the program, because a failure on a slow machine would add a report.
+	spec.Health = shell("until test -s /tmp/program; do sleep 0.05; done; (" + surroundings + ") > /tmp/check; perl -e 'local $/; open A, \"/tmp/program\"; open B, \"/tmp/check\"; exit(<A> ne <B>)' || { cat /tmp/program /tmp/check; exit 3; }")
+	spec.Health.Timeout, spec.Health.Retries = patience, 20
 	all := health(t, s.start(t, spec), executor.HealthHealthy)
 	if len(all) != 2 || all[0] != (executor.Health{State: executor.HealthStarting}) {
 		t.Errorf("Health() told %v", all)
 	}
 }
 
-// Health runs the part of the suite about health checks with ordinary confinement.
+// Health runs only the health check case for ordinary confinement.
 func Health(t *testing.T, e executor.Executor, h Host) { testHealthOrdinary(t, suite{h, e}) }
 
-// testHealthOrdinary: the same for images whose programs have rights, or change to a user of their own.
+// testHealthOrdinary is like testHealth, for programs that have capabilities or run as another
+// user.
 func testHealthOrdinary(t *testing.T, s suite) {
 	for name, change := range map[string]func(*taskspec.Container){
 		"root": func(*taskspec.Container) {},
@@ -80,7 +87,8 @@ func testHealthOrdinary(t *testing.T, s suite) {
 	}
 }
 
-// testHealthFails: too many failures in a row make a task unhealthy, with the last words of the check, in which no terminal finds an order.
+// testHealthFails checks that too many consecutive failures make a task unhealthy. The reported
+// failure contains the check's last output, without terminal control sequences.
 func testHealthFails(t *testing.T, s suite) {
 	for name, c := range map[string]struct {
 		check taskspec.Health
@@ -91,16 +99,20 @@ func testHealthFails(t *testing.T, s suite) {
 		"no program":   {taskspec.Health{Test: []string{taskspec.HealthCommand, "warden-no-such-command", "$HOME"}}, `the health check could not run: "warden-no-such-command": `},
 		"no shell":     {taskspec.Health{Test: []string{taskspec.HealthCommand, "cat", "$HOME x"}}, "the health check ended with code 1: cat: '$HOME x': No such file or directory"},
 		"much to say":  {shell(`perl -e 'print "x" x 3000000, " the end\n"'; exit 1`), "xxx the end"},
-		"without end":  {shell(`while :; do echo y; done`), "the health check took longer than 200ms: "},
+		"without end":  {shell(`while :; do echo y; done`), "the health check took longer than 200ms"},
+		"last words":   {shell(`echo waiting; exec sleep 1000`), "the health check took longer than 10s: waiting"},
 		"all the time": {shell(`exec sleep 1000`), "the health check took longer than 200ms"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			spec := s.spec("exec sleep 1000")
 			spec.Health = c.check
 			spec.Health.Interval, spec.Health.StartInterval, spec.Health.Retries = 20*time.Millisecond, 20*time.Millisecond, 2
-			spec.Health.Timeout = 200 * time.Millisecond
-			if name == "much to say" {
-				spec.Health.Timeout = patience
+			spec.Health.Timeout = patience
+			switch {
+			case strings.Contains(c.want, "longer than 200ms"):
+				spec.Health.Timeout = 200 * time.Millisecond
+			case strings.Contains(c.want, "longer than 10s"):
+				spec.Health.Timeout, spec.Health.Retries = scriptTimeout, 1
 			}
 			all := health(t, s.start(t, spec), executor.HealthUnhealthy)
 			if got := all[len(all)-1].Failure; !strings.Contains(got, c.want) || len(got) > 600 {
@@ -110,11 +122,12 @@ func testHealthFails(t *testing.T, s suite) {
 	}
 }
 
-// testHealthLeavesNothing: what a check has started ends with it, also what has left its session, and whether it took too long or not.
+// testHealthLeavesNothing checks that all processes of a health check end with the check, even
+// those that left its session, and whether or not the check timed out.
 func testHealthLeavesNothing(t *testing.T, s suite) {
-	for _, end := range []string{"exec sleep 1000", "exit 1"} {
+	for end, timeout := range map[string]time.Duration{"exec sleep 1000": scriptTimeout, "exit 1": patience} {
 		spec := s.spec("exec sleep 1000")
-		// The second check looks for what the first has left: programs by the name that only they have.
+		// The second check searches for processes of the first, which have a unique argument.
 		spec.Health = shell(`if test -e /tmp/again; then ! grep -lsa 'stray[1]' /proc/[0-9]*/cmdline; exit; fi
 			n=1; touch /tmp/again
 			for i in 1 2 3; do
@@ -122,12 +135,13 @@ func testHealthLeavesNothing(t *testing.T, s suite) {
 				setsid sh -c "setsid perl -e 'sleep 1000' stray$n & setsid perl -e 'close STDOUT; close STDERR; sleep 1000' stray$n &" &
 			done
 			perl -e 'select undef, undef, undef, 0.2'; ` + end)
-		spec.Health.Timeout, spec.Health.Retries = 2*time.Second, 2
+		spec.Health.Timeout, spec.Health.Retries = timeout, 2
 		health(t, s.start(t, spec), executor.HealthHealthy)
 	}
 }
 
-// testHealthAdopt: the next daemon knows the health of a task at once, and goes on with the checks. A task without one has none.
+// testHealthAdopt checks that a restarted daemon knows a task's health at once and continues the
+// checks. A task without a health check reports no health.
 func testHealthAdopt(t *testing.T, s suite) {
 	state := func(text string) []executor.SecretFile {
 		return []executor.SecretFile{{Target: "state", Mode: 0o400, Data: sensitive.New([]byte(text))}}
@@ -137,7 +151,7 @@ func testHealthAdopt(t *testing.T, s suite) {
 	spec.Health = shell("grep -q well /run/secrets/state")
 	checked, unchecked := s.start(t, spec), s.start(t, s.spec("exec sleep 1000"))
 	health(t, checked, executor.HealthHealthy)
-	tasks, err := s.Reopen(t, s.e).Adopt(t.Context())
+	tasks, err := adopt(t, s.Reopen(t, s.e))
 	if err != nil || len(tasks) != 2 {
 		t.Fatalf("Adopt() = %v, %v", tasks, err)
 	}

@@ -123,10 +123,10 @@ func testStop(t *testing.T, s suite) {
 		code         int
 		signal       string
 	}{
-		{"obedient", "trap 'exit 5' TERM; echo ready; while :; do sleep 0.01; done", time.Minute, 5, ""},
+		{"obedient", "trap 'exit 5' TERM; echo ready; " + Idle, time.Minute, 5, ""},
 		{"plain", "echo ready; exec sleep 60", time.Minute, 143, "SIGTERM"},
-		{"deaf", "trap '' TERM; echo ready; while :; do sleep 0.01; done", 50 * time.Millisecond, 137, "SIGKILL"},
-		{"no grace", "trap 'exit 5' TERM; echo ready; while :; do sleep 0.01; done", 0, 137, "SIGKILL"},
+		{"deaf", "trap '' TERM; echo ready; " + Idle, 50 * time.Millisecond, 137, "SIGKILL"},
+		{"no grace", "trap 'exit 5' TERM; echo ready; " + Idle, 0, 137, "SIGKILL"},
 	} {
 		task := s.start(t, s.spec(c.script))
 		line, _ := follow(t, task, -1)
@@ -145,7 +145,8 @@ func testStop(t *testing.T, s suite) {
 	}
 }
 
-// testStopKillsAll: what the program left running in the background, in sessions of its own, ends with it.
+// testStopKillsAll checks that the program's background processes end with it, even in other
+// sessions.
 func testStopKillsAll(t *testing.T, s suite) {
 	task := s.start(t, s.spec("setsid sh -c 'trap \"\" TERM; echo ready; while :; do sleep 0.01; echo alive; done' & exec sleep 60"))
 	line, end := follow(t, task, -1)
@@ -153,16 +154,17 @@ func testStopKillsAll(t *testing.T, s suite) {
 	if err := task.Stop(t.Context(), time.Minute); err != nil {
 		t.Fatalf("Stop() = %v", err)
 	}
-	for line() != "" { // the log ends only when nobody can write to it
+	for line() != "" { // the log ends only when no process can write to it
 	}
 	if err := end(); err != nil {
 		t.Errorf("Logs() = %v", err)
 	}
 }
 
-// testStopSooner: a second order with a shorter grace counts, and an order stands when its caller has gone.
+// testStopSooner checks that a stop continues after its caller has given up, and that a second Stop
+// can shorten the grace period.
 func testStopSooner(t *testing.T, s suite) {
-	task := s.start(t, s.spec("trap 'echo asked' TERM; echo ready; while :; do sleep 0.01; done"))
+	task := s.start(t, s.spec("trap 'echo asked' TERM; echo ready; "+Idle))
 	line, _ := follow(t, task, -1)
 	line()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -181,14 +183,19 @@ func testStopSooner(t *testing.T, s suite) {
 	}
 }
 
-// testOwnGrace: a daemon that knows nothing of a task but that it exists stops it in the task's own time.
+// testOwnGrace checks that a restarted daemon, which does not have the task's spec, stops the task
+// with the task's own grace period.
 func testOwnGrace(t *testing.T, s suite) {
-	spec := s.spec("trap '' TERM; echo ready; while :; do sleep 0.01; done")
+	// The program exits a second before the default grace period ends, so SIGKILL proves that Stop
+	// used the task's own period. The duration of Stop has no upper bound, because a busy engine
+	// takes seconds to report the end.
+	seconds := int(warden.StopGraceDefault/time.Second) - 1
+	spec := s.spec(fmt.Sprintf("trap 'sleep %d; exit 5' TERM; echo ready; %s", seconds, Idle))
 	spec.StopGrace = 50 * time.Millisecond
 	started := s.start(t, spec)
 	line, _ := follow(t, started, -1)
 	line()
-	tasks, err := s.Reopen(t, s.e).Adopt(t.Context())
+	tasks, err := adopt(t, s.Reopen(t, s.e))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,26 +207,25 @@ func testOwnGrace(t *testing.T, s suite) {
 		if err := task.Stop(t.Context(), executor.OwnGrace); err != nil {
 			t.Errorf("Stop() = %v", err)
 		}
-		if took := time.Since(start); took < spec.StopGrace || took >= warden.StopGraceDefault {
-			t.Errorf("Stop() of an adopted task took %s, want its own %s", took, spec.StopGrace)
+		if took, exit := time.Since(start), wait(t, task); took < spec.StopGrace || exit.Signal != "SIGKILL" {
+			t.Errorf("Stop() of an adopted task took %s and ended it with %+v, want SIGKILL after its own %s", took, exit, spec.StopGrace)
 		}
 		return
 	}
 	t.Errorf("Adopt() does not return the task")
 }
 
-// testReaps: orphans of the task do not stay as zombies.
+// testReaps checks that orphaned processes of a task do not remain as zombies.
 func testReaps(t *testing.T, s suite) {
 	s.sh(t, `for i in 1 2 3 4 5; do (sh -c 'true' &); done
 		for i in $(seq 500); do grep -qs '^State:.Z' /proc/[0-9]*/status || exit 0; sleep 0.01; done; exit 1`)
 }
 
 func testEnvironment(t *testing.T, s suite) {
-	t.Setenv("WARDEN_CANARY", "of the daemon")
-	spec := s.spec(`set -e; test "$GREETING" = 'a b=c'; test -n "$PATH"; test "$#" = 0; test -z "$WARDEN_CANARY"
+	spec := s.spec(`set -e; test "$GREETING" = 'a b=c'; test -n "$PATH"; test "$#" = 0; test -z "$` + daemonVar + `"
 		test "$(umask)" = 0022; test "$(ulimit -c)" = 0; test "$(cat <&0 | wc -c)" = 0; echo x > file; test "$(cat file)" = x
 		test "$(grep -c '^Sig\(Ign\|Blk\):.0000000000000000' /proc/self/status)" = 2
-		test "$(ls -l /proc/self/fd | wc -l)" = 5`) // three, the directory, and the line "total"
+		test "$(ls -l /proc/self/fd | wc -l)" = 5`) // three streams, the directory, and "total"
 	spec.Env = []string{"GREETING=a b=c"}
 	task := s.start(t, spec)
 	if exit := wait(t, task); exit.Code != 0 {
@@ -236,7 +242,7 @@ func testEnvironment(t *testing.T, s suite) {
 
 func testAdopt(t *testing.T, s suite) {
 	file, canary := secret("password")
-	spec := s.spec("trap 'cat /run/secrets/password; exit 4' TERM; echo ready; while :; do sleep 0.01; done")
+	spec := s.spec("trap 'cat /run/secrets/password; exit 4' TERM; echo ready; " + Idle)
 	spec.Secrets = []executor.SecretFile{file}
 	running, ended := s.start(t, spec), s.start(t, s.spec("echo over; exit 3"))
 	line, _ := follow(t, running, -1)
@@ -244,7 +250,7 @@ func testAdopt(t *testing.T, s suite) {
 	first := wait(t, ended)
 
 	again := s.Reopen(t, s.e)
-	tasks, err := again.Adopt(t.Context())
+	tasks, err := adopt(t, again)
 	if err != nil {
 		t.Fatalf("Adopt() = %v", err)
 	}
@@ -270,7 +276,8 @@ func testAdopt(t *testing.T, s suite) {
 		t.Errorf("Wait() of an adopted running task = %+v", exit)
 	}
 	line, end := follow(t, byID[running.ID()], 1)
-	if got := line(); got != "ready" { // it follows: what comes from now on it sees
+	// Once this line has arrived, the follower sees all later lines.
+	if got := line(); got != "ready" {
 		t.Errorf("log of an adopted running task = %q", got)
 	}
 	if err := byID[running.ID()].Stop(t.Context(), time.Minute); err != nil {
@@ -285,6 +292,7 @@ func testAdopt(t *testing.T, s suite) {
 	if err := end(); err != nil {
 		t.Errorf("Logs() of an adopted task = %v", err)
 	}
+	wait(t, running) // The first executor, too, must have recorded the end; see adopt.
 	for _, task := range tasks {
 		if err := task.Remove(t.Context()); err != nil {
 			t.Errorf("Remove() of an adopted task = %v", err)
@@ -293,13 +301,13 @@ func testAdopt(t *testing.T, s suite) {
 			t.Errorf("Remove() of an adopted task left %q", left)
 		}
 	}
-	if tasks, err := s.Reopen(t, s.e).Adopt(t.Context()); err != nil || len(tasks) != 0 {
+	if tasks, err := adopt(t, s.Reopen(t, s.e)); err != nil || len(tasks) != 0 {
 		t.Errorf("Adopt() when all are removed = %d tasks, %v", len(tasks), err)
 	}
 }
 
 func testRemove(t *testing.T, s suite) {
-	task := s.start(t, s.spec("trap '' TERM; echo ready; while :; do sleep 0.01; done"))
+	task := s.start(t, s.spec("trap '' TERM; echo ready; "+Idle))
 	line, _ := follow(t, task, -1)
 	line()
 	for range 2 {
@@ -318,7 +326,7 @@ func testRemove(t *testing.T, s suite) {
 	}
 }
 
-// testMany: tasks started at once do not meet.
+// testMany checks that tasks that start at the same time do not interfere with each other.
 func testMany(t *testing.T, s suite) {
 	var all sync.WaitGroup
 	for range 12 {

@@ -19,18 +19,19 @@ func volume(name, target string) taskspec.Mount {
 	return taskspec.Mount{Type: taskspec.MountVolume, Source: name, Target: target}
 }
 
-// bind returns a mount of a path that is allowed with all below dir.
+// bind returns a bind mount of source, for a task that may mount any path below dir.
 func bind(dir, source, target string) taskspec.Mount {
 	return taskspec.Mount{Type: taskspec.MountBind, Source: source, Target: target, Allowed: []string{dir}}
 }
 
-// mounting returns the spec with mounts.
+// mounting returns a copy of spec that has the given mounts.
 func mounting(spec executor.Spec, mounts ...taskspec.Mount) executor.Spec {
 	spec.Mounts = mounts
 	return spec
 }
 
-// needsMounts skips the test on a kernel that builds no detached mounts, if mounts are refused there.
+// needsMounts skips the test on a kernel without detached mounts, after checking that the executor
+// refuses mounts there.
 func (s suite) needsMounts(t *testing.T) {
 	if s.e.SecretMounts() != "bind" {
 		return
@@ -38,7 +39,7 @@ func (s suite) needsMounts(t *testing.T) {
 	if _, err := s.e.Start(t.Context(), mounting(s.spec("true"), volume("", "/data"))); warden.CodeOf(err) != warden.CodeUnsupported {
 		t.Errorf("Start(a mount on an old kernel) = %v, want %s", err, warden.CodeUnsupported)
 	}
-	t.SkipNow()
+	t.Skip("a kernel without detached mounts refuses all mounts")
 }
 
 // newVolume returns the name of a volume that is removed at the end of the test.
@@ -52,7 +53,7 @@ func (s suite) newVolume(t *testing.T) string {
 	return name
 }
 
-// want runs a task to its end, and compares what it printed.
+// want runs a task to its end and compares its standard output with want.
 func (s suite) want(t *testing.T, spec executor.Spec, want string) {
 	t.Helper()
 	task := s.start(t, spec)
@@ -65,14 +66,15 @@ func (s suite) want(t *testing.T, spec executor.Spec, want string) {
 	}
 }
 
-// testVolumes: a volume keeps its data and their owners over tasks and daemons, until it is removed.
+// testVolumes checks that a volume keeps its files and their owners across tasks and daemon
+// restarts, until the volume is removed.
 func testVolumes(t *testing.T, s suite) {
 	s.needsMounts(t)
 	name := s.newVolume(t)
 	write := mounting(s.spec(`set -e; ls -A /srv/new/data; echo one >/srv/new/data/file; mkdir -m 700 /srv/new/data/dir; echo two >/srv/new/data/dir/file`), volume(name, "/srv/new/data"))
 	s.want(t, write, "")
 	s.e = s.Reopen(t, s.e)
-	if _, err := s.e.Adopt(t.Context()); err != nil {
+	if _, err := adopt(t, s.e); err != nil {
 		t.Fatal(err)
 	}
 	read := mounting(s.spec(`cat /data/file /data/dir/file; echo three >>/data/dir/file; test -O /data/file && test -O /data && echo mine; stat -c %a /data/dir; ls -A /anonymous; touch /anonymous/x`), volume(name, "/data"), volume("", "/anonymous"))
@@ -89,7 +91,7 @@ func testVolumes(t *testing.T, s suite) {
 		t.Errorf("Start(a folder that a volume does not have) = %v, want %s", err, warden.CodeInvalid)
 	}
 
-	// A task that has ended, and is there for its log, does not keep a volume.
+	// A task that has ended and is kept only for its log does not prevent the removal of a volume.
 	task := s.start(t, mounting(s.spec("true"), volume(name, "/data")))
 	wait(t, task)
 	if err := s.e.(executor.Volumes).RemoveVolume(t.Context(), name); err != nil {
@@ -98,7 +100,8 @@ func testVolumes(t *testing.T, s suite) {
 	s.want(t, mounting(s.spec("ls -A /data; echo empty"), volume(name, "/data")), "empty\n")
 }
 
-// testMountOverSecrets: no link in a task leads a mount to where its secrets are, or to another mount.
+// testMountOverSecrets checks that a symlink in a task cannot redirect a mount onto the task's
+// secrets or onto another mount.
 func testMountOverSecrets(t *testing.T, s suite) {
 	s.needsMounts(t)
 	name := s.newVolume(t)
@@ -113,7 +116,8 @@ func testMountOverSecrets(t *testing.T, s suite) {
 	}
 }
 
-// testVolumeFill: a new volume gets what the image has at its target, also when several tasks start at once; with nocopy it stays empty.
+// testVolumeFill checks that a new volume is filled with the image's files at its target, even if
+// several tasks start at once. With NoCopy, the volume stays empty.
 func testVolumeFill(t *testing.T, s suite) {
 	s.needsMounts(t)
 	found, err := filepath.Glob("/usr/lib/*/perl-base/File")
@@ -135,7 +139,8 @@ func testVolumeFill(t *testing.T, s suite) {
 	s.want(t, mounting(s.spec("ls -A "+dir), volume(empty.Source, dir)), "x\n")
 }
 
-// testBindMounts: a task gets paths of its node that its zone allows, and no link leads out of them.
+// testBindMounts checks that a task can mount the paths of its node that its zone allows, and that
+// no symlink leads out of those paths.
 func testBindMounts(t *testing.T, s suite) {
 	s.needsMounts(t)
 	dir := t.TempDir()
@@ -180,7 +185,8 @@ func testBindMounts(t *testing.T, s suite) {
 	}
 }
 
-// testTmpfs: memory has the size and mode that were asked for, and counts towards the task's limit.
+// testTmpfs checks that a tmpfs has the requested size and mode, and counts towards the task's
+// memory limit.
 func testTmpfs(t *testing.T, s suite) {
 	s.needsMounts(t)
 	memory := func(target string, bytes int64, mode uint32) taskspec.Mount {
@@ -189,7 +195,7 @@ func testTmpfs(t *testing.T, s suite) {
 	s.want(t, mounting(s.spec(`stat -c %a /scratch /srv/a /tmp /dev/shm; touch /scratch/x /scratch/sub/x /tmp/x /dev/shm/x
 		dd if=/dev/zero of=/scratch/big bs=64k count=100 2>&1 | grep -o 'No space left.*'; stat -c %s /scratch/big`),
 		memory("/scratch", 1<<20, 0), memory("/scratch/sub", 0, 0), memory("/srv/a", 0, 0o750), memory("/tmp", 0, 0), memory("/dev/shm", 1<<20, 0)), "1777\n750\n1777\n1777\nNo space left on device\n1048576\n")
-	// Secrets and configs are in it, too.
+	// Secrets and configs are visible even if their targets are inside a tmpfs.
 	spec := mounting(s.spec("cat /run/secrets/one /etc/new/app.conf; stat -c %a /run /etc/new; touch /run/x /etc/new/x"), memory("/run", 0, 0o755), memory("/etc/new", 0, 0o700))
 	file, canary := secret("one")
 	spec.Secrets, spec.Configs = []executor.SecretFile{file}, []executor.SecretFile{config("/etc/new/app.conf", "\nhello\n")}
@@ -204,7 +210,8 @@ func testTmpfs(t *testing.T, s suite) {
 	}
 }
 
-// testVolumeOwners: data of an image with users of its own keep their owners, and a program starts in a folder that is mounted.
+// testVolumeOwners checks that files in a volume keep their owners if the image has its own users,
+// and that the working directory can be a mount point.
 func testVolumeOwners(t *testing.T, s suite) {
 	if !s.OwnFiles {
 		t.Skip("programs of the host have no users of their own")
@@ -219,7 +226,7 @@ func testVolumeOwners(t *testing.T, s suite) {
 	s.want(t, image(`stat -c '%u %g %a' . file; cat link; perl -e '$< = $> = 1000; exec "cat", "/data/file"'; perl -e '$< = $> = 1002; exec "cat", "/data/file"' 2>/dev/null || echo no`, volume(name, "/data")), "0 0 1777\n1000 1001 600\nx\nx\nno\n")
 }
 
-// Mounts runs the part of Run about mounts alone, for engines that are set up otherwise.
+// Mounts runs only the mount cases of Run. It is meant for engines with other settings.
 func Mounts(t *testing.T, e executor.Executor, h Host) {
 	for _, test := range []func(*testing.T, suite){testVolumes, testMountOverSecrets, testVolumeFill, testVolumeOwners, testBindMounts, testTmpfs} {
 		test(t, suite{Host: h, e: e})

@@ -22,20 +22,21 @@ import (
 	"warden/taskspec"
 )
 
-// Addresses of the two ends of the cable between a task and its neighbour.
+// These are the addresses of the veth pair that connects a task to its Neighbour.
 const (
 	NeighbourAddress = "10.231.0.1"
 	taskAddress      = "10.231.0.2"
 )
 
-// Neighbour is a network namespace of the test's own beside that of one task.
+// Neighbour is a network namespace that belongs to a test and can be connected to one task.
 type Neighbour struct {
 	ns     netns.NsHandle
 	net    *netlink.Handle
-	listen net.Listener // on port 7 of all its addresses; tells each caller its address
+	listen net.Listener // listens on port 7 and sends each caller the caller's address
 }
 
-// NewNeighbour returns one that lives until the end of the test. A task that it connects reaches it at port 7 of NeighbourAddress, and is told its own address.
+// NewNeighbour returns a Neighbour that lives until the test ends. A connected task can dial port 7
+// of NeighbourAddress, and receives its own address in reply.
 func NewNeighbour(t *testing.T) *Neighbour {
 	t.Helper()
 	n := &Neighbour{}
@@ -45,7 +46,8 @@ func NewNeighbour(t *testing.T) *Neighbour {
 		if n.ns, err = netns.New(); err == nil {
 			n.listen, err = (&net.ListenConfig{}).Listen(t.Context(), "tcp4", ":7")
 			if back := netns.Set(home); back != nil {
-				t.Fatalf("leaving a network namespace: %v", back) // its thread ends with the test
+				// the thread stays locked, so it exits with the test
+				t.Fatalf("leaving a network namespace: %v", back)
 			}
 		}
 		home.Close()
@@ -54,7 +56,7 @@ func NewNeighbour(t *testing.T) *Neighbour {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { // ends with the listener
+	go func() { // ends when the listener is closed
 		for {
 			c, err := n.listen.Accept()
 			if err != nil {
@@ -76,7 +78,8 @@ func NewNeighbour(t *testing.T) *Neighbour {
 	return n
 }
 
-// Connect joins a task's namespace to this one by a veth. It is an executor.Spec.Connect.
+// Connect links a task's network namespace to the Neighbour with a veth pair. It is meant for
+// executor.Spec.Connect.
 func (n *Neighbour) Connect(_ context.Context, path string) error {
 	ns, err := netns.GetFromPath(path)
 	if err != nil {
@@ -113,7 +116,8 @@ func plug(h *netlink.Handle, name, address string) error {
 	return errors.Join(h.AddrAdd(link, addr), h.LinkSetUp(link))
 }
 
-// netScript prints what a task has of a network. The abstract socket that it tries is $ABSTRACT.
+// netScript prints the properties of a task's network. It also tries to connect to the abstract
+// socket that $ABSTRACT names.
 const netScript = `use strict; use Socket; $| = 1;
 	sub tcp { socket(my $s, PF_INET, SOCK_STREAM, 0) or die; $s }
 	my $s = tcp(); my $peer = tcp();
@@ -130,10 +134,13 @@ const netScript = `use strict; use Socket; $| = 1;
 	print "resolv.conf ", (open(my $w, ">>", "/etc/resolv.conf") ? "writable" : "read-only"), "\n";
 `
 
-// netTask starts a task that runs netScript and then waits; it returns what the script printed.
+// netTask starts a task that runs netScript and then sleeps. It returns the task and the printed
+// properties.
 func (s suite) netTask(t *testing.T, network string, connect func(context.Context, string) error) (executor.Task, map[string]string) {
 	t.Helper()
-	name := "conformance-" + warden.NewID() // without our name: test/adversary takes an open socket that has it for the product's
+	// The name avoids "warden", because test/adversary would take the socket for one of the
+	// product's.
+	name := "conformance-" + warden.NewID()
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", "@"+name)
 	if err != nil {
 		t.Fatal(err)
@@ -164,7 +171,7 @@ func (s suite) netTask(t *testing.T, network string, connect func(context.Contex
 	return task, said
 }
 
-// sameNetns reports whether two paths open one network namespace.
+// sameNetns reports whether two paths refer to the same network namespace.
 func sameNetns(t *testing.T, a, b string) bool {
 	t.Helper()
 	one, err := os.Stat(a)
@@ -175,9 +182,12 @@ func sameNetns(t *testing.T, a, b string) bool {
 	return os.SameFile(one, other)
 }
 
-const ourNetns = "/proc/self/ns/net"
+// ourNetns is the host's network namespace. /proc/self would show the namespace of the main thread,
+// which a parallel test may have moved to its Neighbour.
+const ourNetns = "/proc/thread-self/ns/net"
 
-// testNetworkHost: such a task shares the host's network, and one that names no network does if the executor does so by itself.
+// testNetworkHost checks that a task with NetworkHost shares the host's network. A task that names
+// no network shares it too, unless Host.OwnNetns or Host.Bridgeless is set.
 func testNetworkHost(t *testing.T, s suite) {
 	for _, network := range []string{taskspec.NetworkHost, ""} {
 		if network == "" && s.Bridgeless {
@@ -202,7 +212,7 @@ func testNetworkHost(t *testing.T, s suite) {
 	}
 }
 
-// testNetworkNone: such a task has a loopback device alone.
+// testNetworkNone checks that a task with NetworkNone has only a loopback device.
 func testNetworkNone(t *testing.T, s suite) {
 	task, said := s.netTask(t, taskspec.NetworkNone, nil)
 	for key, want := range map[string]string{"devices": "lo", "port 80": "bound", "loopback": "works", "ping": "allowed", "down": "refused", "abstract": "hidden"} {
@@ -215,7 +225,7 @@ func testNetworkNone(t *testing.T, s suite) {
 	}
 }
 
-// ResolvConf returns the lines of /etc/resolv.conf of a task on this machine that has its own network.
+// ResolvConf returns the lines that /etc/resolv.conf has on this machine in a task with NetworkOwn.
 func ResolvConf() []string {
 	lines := []string{"nameserver " + executor.Nameserver}
 	if domains := executor.NodeSearchDomains(); len(domains) > 0 {
@@ -224,7 +234,8 @@ func ResolvConf() []string {
 	return append(lines, "options ndots:0")
 }
 
-// testNetworkOwn: such a task is connected before its first instruction, cannot change that, and keeps it when the daemon has died.
+// testNetworkOwn checks that a task with NetworkOwn is connected before its first instruction,
+// cannot change its network, and keeps the network when the daemon dies.
 func testNetworkOwn(t *testing.T, s suite) {
 	n := NewNeighbour(t)
 	task, said := s.netTask(t, taskspec.NetworkOwn, n.Connect)
@@ -254,7 +265,7 @@ func testNetworkOwn(t *testing.T, s suite) {
 		t.Fatal(err)
 	}
 	defer ns.Close()
-	tasks, err := s.Reopen(t, s.e).Adopt(t.Context())
+	tasks, err := adopt(t, s.Reopen(t, s.e))
 	if err != nil || len(tasks) != 1 {
 		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
 	}
@@ -275,7 +286,8 @@ func testNetworkOwn(t *testing.T, s suite) {
 	}
 }
 
-// testNetworkFails: what goes wrong while a task is connected is what Start returns, and it leaves nothing.
+// testNetworkFails checks that Start returns an error that occurs while it connects a task, and
+// leaves nothing behind.
 func testNetworkFails(t *testing.T, s suite) {
 	failed := warden.Errorf(warden.CodeConflict, "connecting", "the address is taken")
 	cancelled, cancel := context.WithCancel(t.Context())

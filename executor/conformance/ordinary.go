@@ -14,7 +14,8 @@ import (
 	"warden/taskspec"
 )
 
-// RunOrdinary runs the part of the suite about images with ordinary confinement. The executor has image "debian" of Images.
+// RunOrdinary runs the cases for images with ordinary confinement, in parallel. The executor must
+// have the image "debian" of Images.
 func RunOrdinary(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 	for _, c := range []struct {
 		name string
@@ -22,7 +23,10 @@ func RunOrdinary(t *testing.T, open func(t *testing.T) executor.Executor, h Host
 	}{
 		{"Rights", testRights}, {"Container", testContainer}, {"ContainerRefusals", testContainerRefusals}, {"StopSignal", testStopSignal}, {"AdoptImage", testAdoptImage}, {"Health", testHealthOrdinary},
 	} {
-		t.Run(c.name, func(t *testing.T) { c.test(t, suite{Host: h, e: open(t)}) })
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			c.test(t, suite{Host: h, e: open(t)})
+		})
 	}
 }
 
@@ -34,7 +38,8 @@ func (s suite) ordinary(image string, command ...string) executor.Spec {
 	return spec
 }
 
-// testRights: root of an image may do with the image what it wants, and no more.
+// testRights checks that a task's root user can change the files of its image at will, but has no
+// further privileges.
 func testRights(t *testing.T, s suite) {
 	spec := s.ordinary(s.Image, "/bin/sh", "-c", `fail() { echo "$*" >&2; bad=1; }
 		status() { grep "^$1:" /proc/self/status | tr -d ' \t' | cut -d: -f2; }
@@ -63,7 +68,7 @@ func testRights(t *testing.T, s suite) {
 	}
 }
 
-// testContainer: a program finds around it what its service asks for.
+// testContainer checks that each container setting of a service takes effect for the program.
 func testContainer(t *testing.T, s suite) {
 	for name, c := range map[string]struct {
 		change func(*executor.Spec)
@@ -108,7 +113,7 @@ func testContainer(t *testing.T, s suite) {
 		})
 	}
 	if s.Pids > 0 {
-		spec := s.ordinary(s.Image, "/bin/sh", "-c", "for i in $(seq 200); do sleep 10 & done")
+		spec := s.ordinary(s.Image, "/bin/sh", "-c", "for i in $(seq 200); do sleep 1000 & done")
 		spec.LimitPids = 100
 		task := s.start(t, spec)
 		wait(t, task)
@@ -118,7 +123,7 @@ func testContainer(t *testing.T, s suite) {
 	}
 }
 
-// raw returns what a task wrote, byte for byte.
+// raw returns the output of a task, byte for byte.
 func raw(t *testing.T, task executor.Task) (stdout, stderr string) {
 	t.Helper()
 	var out [2]strings.Builder
@@ -139,7 +144,8 @@ func raw(t *testing.T, task executor.Task) (stdout, stderr string) {
 	return out[0].String(), out[1].String()
 }
 
-// testContainerRefusals: what a task cannot have is refused with a reason, never ignored, and leaves nothing.
+// testContainerRefusals checks that Start refuses impossible settings with a reason instead of
+// ignoring them, and leaves nothing behind.
 func testContainerRefusals(t *testing.T, s suite) {
 	for name, change := range map[string]func(*taskspec.Container){
 		"unknown user":         func(c *taskspec.Container) { c.User = "warden-no-such-user" },
@@ -161,11 +167,12 @@ func testContainerRefusals(t *testing.T, s suite) {
 	}
 }
 
-// testStopSignal: Stop sends the signal of the service, or that of the image, also to a program that has changed its user.
+// testStopSignal checks that Stop sends the configured stop signal, even to a program that has
+// changed its user.
 func testStopSignal(t *testing.T, s suite) {
 	for _, signal := range []string{"SIGUSR1", "SIGRTMIN+3", "SIGTERM"} {
 		n := taskspec.SignalNumber(signal)
-		spec := s.ordinary(s.Image, "setpriv", "--reuid=33", "--regid=33", "--clear-groups", "/bin/sh", "-c", fmt.Sprintf("trap 'exit 7' %d; echo ready; while :; do sleep 0.01; done", n))
+		spec := s.ordinary(s.Image, "setpriv", "--reuid=33", "--regid=33", "--clear-groups", "/bin/sh", "-c", fmt.Sprintf("trap 'exit 7' %d; echo ready; %s", n, Idle))
 		spec.Container.StopSignal = signal
 		task := s.start(t, spec)
 		line, _ := follow(t, task, -1)
@@ -179,15 +186,16 @@ func testStopSignal(t *testing.T, s suite) {
 	}
 }
 
-// testAdoptImage: a task keeps what it wrote when the daemon dies, and another task of the image sees nothing of it.
+// testAdoptImage checks that a task keeps the files that it wrote when the daemon dies, and that
+// another task of the same image does not see those files.
 func testAdoptImage(t *testing.T, s suite) {
-	task := s.start(t, s.ordinary(s.Image, "/bin/sh", "-c", "trap 'cat /file; exit 5' TERM; echo kept > /file; echo ready; while :; do sleep 0.01; done"))
+	task := s.start(t, s.ordinary(s.Image, "/bin/sh", "-c", "trap 'cat /file; exit 5' TERM; echo kept > /file; echo ready; "+Idle))
 	line, _ := follow(t, task, -1)
 	line()
 	if got := s.run(t, s.ordinary(s.Image, "/bin/sh", "-c", "ls /file 2>/dev/null; echo none")); got != "none\n" {
 		t.Errorf("another task sees %q", got)
 	}
-	tasks, err := s.Reopen(t, s.e).Adopt(t.Context())
+	tasks, err := adopt(t, s.Reopen(t, s.e))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +215,7 @@ func testAdoptImage(t *testing.T, s suite) {
 	t.Errorf("Adopt() = %d tasks without the running one", len(tasks))
 }
 
-// run runs a task to its end and returns what it printed.
+// run runs a task to its end and returns its standard output.
 func (s suite) run(t *testing.T, spec executor.Spec) string {
 	t.Helper()
 	task := s.start(t, spec)
@@ -216,7 +224,7 @@ func (s suite) run(t *testing.T, spec executor.Spec) string {
 	return out
 }
 
-// dial connects to a port of the task that the neighbour is connected to, as soon as it listens.
+// dial waits until the connected task listens on port, and returns a connection to that port.
 func (n *Neighbour) dial(t *testing.T, task executor.Task, port int) net.Conn {
 	t.Helper()
 	for deadline := time.Now().Add(patience); ; {
@@ -242,10 +250,10 @@ func (n *Neighbour) tryDial(port int) (conn net.Conn, err error) {
 	return conn, err
 }
 
-// stop stops a task in good time and wants the exit code of a program that ended by itself.
+// stop stops a task with a long grace period and expects exit code 0.
 func stop(t *testing.T, task executor.Task) {
 	t.Helper()
-	if err := task.Stop(t.Context(), time.Minute); err != nil {
+	if err := task.Stop(t.Context(), patience); err != nil {
 		t.Fatal(err)
 	}
 	if exit := wait(t, task); exit.Code != 0 {
@@ -254,7 +262,7 @@ func stop(t *testing.T, task executor.Task) {
 	}
 }
 
-// ask sends a text and returns what comes until the other side closes.
+// ask sends a text and returns all data that arrives until the peer closes the connection.
 func ask(t *testing.T, conn net.Conn, text string) string {
 	t.Helper()
 	defer conn.Close()

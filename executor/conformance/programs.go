@@ -17,7 +17,9 @@ import (
 	"warden/taskspec"
 )
 
-// RunPrograms runs the programs that people run most, in images that start them as the official ones do. The executor has the images under their names.
+// RunPrograms runs popular servers in parallel, in images that start them as the official images
+// do. The executor must have the images under their own names, or under those that Host.Named
+// returns.
 func RunPrograms(t *testing.T, open func(t *testing.T) executor.Executor, h Host, images *Images) {
 	for _, c := range []struct {
 		image string
@@ -26,6 +28,7 @@ func RunPrograms(t *testing.T, open func(t *testing.T) executor.Executor, h Host
 		{"nginx", testNginx}, {"redis", testRedis}, {"postgres", testPostgres}, {"mariadb", testMariaDB}, {"rabbitmq", testRabbitMQ},
 	} {
 		t.Run(c.image, func(t *testing.T) {
+			t.Parallel()
 			if _, err := images.Get(c.image); warden.CodeOf(err) == warden.CodeInvalid {
 				t.Skip(err)
 			}
@@ -34,7 +37,7 @@ func RunPrograms(t *testing.T, open func(t *testing.T) executor.Executor, h Host
 	}
 }
 
-// program returns a spec of an image as it is, with a network of its own.
+// program returns a spec that runs an image with its default command and its own network.
 func (s suite) program(t *testing.T, image string) executor.Spec {
 	t.Helper()
 	if s.Named != nil {
@@ -50,7 +53,7 @@ func testNginx(t *testing.T, s suite) {
 	spec := s.program(t, "nginx")
 	spec.Connect = n.Connect
 	task := s.start(t, spec)
-	health(t, task, executor.HealthHealthy) // as the image says
+	health(t, task, executor.HealthHealthy) // the image defines the health check
 	if got := ask(t, n.dial(t, task, 80), "GET / HTTP/1.0\r\n\r\n"); !strings.Contains(got, "200 OK") || !strings.HasSuffix(got, "hello from nginx\n") {
 		t.Errorf("nginx answered %q", got)
 	}
@@ -60,7 +63,8 @@ func testNginx(t *testing.T, s suite) {
 	}
 }
 
-// overAnUpdate starts a program with a volume, and after its end another task of it with the same volume; use is called while each of them runs.
+// overAnUpdate runs two tasks of spec, one after the other, with the same volume mounted at data.
+// It calls use while each task runs.
 func (s suite) overAnUpdate(t *testing.T, data string, port int, spec executor.Spec, use func(first bool, n *Neighbour, dial func() net.Conn)) {
 	t.Helper()
 	s.needsMounts(t)
@@ -105,7 +109,8 @@ func testMariaDB(t *testing.T, s suite) {
 	})
 }
 
-// database runs the server of an image, which finds its password in a secret. Its entrypoint stores an answer when it makes the database, which is once.
+// database tests a database server that reads its password from a secret. The image's entrypoint
+// inserts one row when it creates the database, which must happen only once.
 func (s suite) database(t *testing.T, image, passwordFile, data string, port int, client func(password, query string) *exec.Cmd) {
 	t.Helper()
 	spec := s.program(t, image)
@@ -125,7 +130,8 @@ func (s suite) database(t *testing.T, image, passwordFile, data string, port int
 				out, err = client(password, query).CombinedOutput()
 				return err
 			})
-			if !strings.Contains(string(out), "the database system is starting up") { // it listens before it serves
+			// PostgreSQL listens before it is ready
+			if !strings.Contains(string(out), "the database system is starting up") {
 				break
 			}
 		}
@@ -137,7 +143,7 @@ func (s suite) database(t *testing.T, image, passwordFile, data string, port int
 
 func testRabbitMQ(t *testing.T, s suite) {
 	spec := s.program(t, "rabbitmq")
-	spec.Container.Hostname = "queue" // which its data is stored under
+	spec.Container.Hostname = "queue" // RabbitMQ stores its data under the hostname
 	s.overAnUpdate(t, "/var/lib/rabbitmq", 5672, spec, func(first bool, _ *Neighbour, dial func() net.Conn) {
 		conn, err := amqp.DialConfig("amqp://guest:guest@queue/", amqp.Config{Dial: func(string, string) (net.Conn, error) { return dial(), nil }})
 		if err != nil {
@@ -167,10 +173,10 @@ func testRabbitMQ(t *testing.T, s suite) {
 	})
 }
 
-// within calls f on a thread in the neighbour's network.
+// within calls f on a thread in the Neighbour's network namespace.
 func (n *Neighbour) within(f func() error) (err error) {
 	done := make(chan struct{})
-	go func() { // ends with the thread, which is of no other use then
+	go func() { // the thread stays locked, so it exits with the goroutine
 		defer close(done)
 		runtime.LockOSThread()
 		if err = netns.Set(n.ns); err == nil {

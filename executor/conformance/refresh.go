@@ -12,9 +12,11 @@ import (
 	"warden/internal/sensitive"
 )
 
-// testRefresh: a running task gets other values in place. Whoever reads meanwhile finds a whole one, and the program is told once all are there.
+// testRefresh checks that the secrets and configs of a running task are replaced in place. A
+// concurrent reader always finds a complete value, and the program gets its signal after all files
+// have changed.
 func testRefresh(t *testing.T, s suite) {
-	const size = 100_000 // a read takes long enough to meet a change
+	const size = 100_000 // large enough for a read to overlap with a change
 	big := func(c byte) sensitive.Bytes { return sensitive.New(bytes.Repeat([]byte{c}, size)) }
 	value := func(text string) sensitive.Bytes { return sensitive.New([]byte(text + "\n")) }
 	spec := s.spec(fmt.Sprintf(`
@@ -22,17 +24,17 @@ func testRefresh(t *testing.T, s suite) {
 		before=$(look)
 		perl -e 'while (1) { for my $f ("/run/secrets/big", "/etc/app/big.conf") { my $b = ""; if (open my $h, "<", $f) { local $/; $b = <$h>; }
 			if ($b ne substr($b, 0, 1) x %d) { print STDERR "torn: $f has ", length $b, " bytes\n"; exit 1 } } }' &
-		until grep -q on /etc/app/one.conf; do sleep 0.01; done
+		until grep -q on /etc/app/one.conf; do sleep 0.05; done
 		trap 'echo hup $(cat /run/secrets/key /run/secrets/crt /etc/app/one.conf /etc/os-release)' HUP
 		trap 'echo usr1' USR1
 		trap '[ "$before" = "$(look)" ] || echo "$before is now $(look)"; ! echo x 2>/dev/null >/run/secrets/key; ! rm -f /etc/app/one.conf 2>/dev/null; exit 3' TERM
-		while :; do sleep 0.01; done`, size))
+		%s`, size, Idle))
 	file := func(target, signal string, data sensitive.Bytes) executor.SecretFile {
 		return executor.SecretFile{Target: target, Mode: 0o400, Data: data, Signal: signal}
 	}
 	secrets := []executor.SecretFile{file("key", "SIGHUP", value("k1")), file("crt", "SIGHUP", value("c1")), file("big", "", big('a'))}
 	configs := []executor.SecretFile{file("/etc/app/one.conf", "SIGUSR1", value("off")), file("/etc/app/big.conf", "", big('a')),
-		file("/etc/os-release", "", value("linked"))} // which is a link
+		file("/etc/os-release", "", value("linked"))} // this path is a symlink in Debian
 	spec.Secrets, spec.Configs = secrets, configs
 	task := s.start(t, spec)
 	line, _ := follow(t, task, -1)
@@ -48,7 +50,8 @@ func testRefresh(t *testing.T, s suite) {
 		}
 	}
 
-	// A program that does not handle the signal yet does not end by it, and gets it later although this call has ended.
+	// If the program does not handle the signal yet, the signal must not kill it. The program gets
+	// the signal later, although this call has timed out.
 	secrets[0].Data = value("k2")
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -58,16 +61,16 @@ func testRefresh(t *testing.T, s suite) {
 	configs[0].Data, configs[0].Signal = value("on"), ""
 	refresh(task, "hup k2 c1 on linked")
 
-	for n := range 8 { // one signal for all that changes
+	for n := range 8 { // a single signal covers all changed files
 		secrets[0].Data, secrets[1].Data, configs[0].Data = value(fmt.Sprint("key", n)), value(fmt.Sprint("crt", n)), value(fmt.Sprint("on", n))
 		secrets[2].Data, configs[1].Data, configs[2].Data = big(byte('b'+n)), big(byte('b'+n)), value(fmt.Sprint("link", n))
 		refresh(task, fmt.Sprintf("hup key%d crt%d on%d link%d", n, n, n, n))
 	}
-	refresh(task) // nothing has changed, so that no signal comes before the next
+	refresh(task) // nothing has changed, so no signal may arrive before the next one
 	configs[0].Data, configs[0].Signal = value("on again"), "SIGUSR1"
 	refresh(task, "usr1")
 
-	tasks, err := s.Reopen(t, s.e).Adopt(t.Context())
+	tasks, err := adopt(t, s.Reopen(t, s.e))
 	if err != nil || len(tasks) != 1 {
 		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
 	}

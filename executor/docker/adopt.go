@@ -13,19 +13,20 @@ import (
 	"warden/internal/durable"
 )
 
-// Times of clearing away what dead daemons left.
+// Time limits for cleaning up after a daemon that died.
 const (
-	adoptTime   = 5 * time.Second // for the engine, within Adopt
-	sweepPause  = 2 * time.Second // between attempts in the background
+	adoptTime   = 5 * time.Second // how long Adopt waits for the engine
+	sweepPause  = 2 * time.Second // first pause between background sweeps
 	sweepPauses = 30 * time.Second
 )
 
-// Adopt returns the tasks on record, as executor.Executor says. It needs no engine: whether a task runs, the kernel says, and how it
-// ended, the engine when it answers. What was left half made or half removed goes now, or once the engine answers. Errors:
-// CodeCorrupt for a record that does not parse.
+// Adopt returns the recorded tasks; see executor.Executor. It works without the engine, because the
+// kernel knows whether a task is running. The exit status of a task is fetched when the engine is
+// reachable. Partly created and partly removed tasks are cleaned up at once, or as soon as the
+// engine responds. Errors: CodeCorrupt if a record cannot be parsed.
 func (e *Executor) Adopt(ctx context.Context) ([]executor.Task, error) {
 	const op = "adopting tasks"
-	entries, err := os.ReadDir(e.dir) // sorted
+	entries, err := os.ReadDir(e.dir) // sorted by name, which is the task ID
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
@@ -50,8 +51,9 @@ func (e *Executor) Adopt(ctx context.Context) ([]executor.Task, error) {
 	if err := e.sweep(bounded); ctx.Err() != nil {
 		return nil, warden.Wrap(op, ctx.Err())
 	} else if err != nil {
-		if warden.CodeOf(err) != warden.CodeUnavailable { // a host without an engine is nothing to warn of
-			e.logger.Warn("failed to look for containers without a task", "error", err)
+		// A host without an engine is normal and needs no warning.
+		if warden.CodeOf(err) != warden.CodeUnavailable {
+			e.logger.Warn("failed to look for orphaned containers", "error", err)
 		}
 		unfinished = true
 	}
@@ -61,7 +63,8 @@ func (e *Executor) Adopt(ctx context.Context) ([]executor.Task, error) {
 	return tasks, nil
 }
 
-// adopt returns the task of one directory; nil for one that is being started, or never was.
+// adopt returns the task with the given ID. It returns nil if the task is still starting or if its
+// start never finished.
 func (e *Executor) adopt(id string) (*task, error) {
 	if e.claim(id) != nil {
 		e.mu.Lock()
@@ -94,7 +97,7 @@ func (e *Executor) adopt(id string) (*task, error) {
 	return t, nil
 }
 
-// sweep removes the containers of this state directory, and the directories, that belong to no task.
+// sweep removes this executor's containers and task directories that belong to no recorded task.
 func (e *Executor) sweep(ctx context.Context) error {
 	entries, err := os.ReadDir(e.dir)
 	if err != nil {
@@ -115,7 +118,7 @@ func (e *Executor) sweep(ctx context.Context) error {
 	}
 	for id := range ids {
 		if _, err := os.Lstat(filepath.Join(e.taskDir(id), recordFile)); err == nil || e.claim(id) != nil {
-			continue // a task's, or soon to be one's
+			continue // the task is recorded or is being started
 		}
 		err := e.discard(ctx, id)
 		e.unclaim(id)
@@ -126,7 +129,8 @@ func (e *Executor) sweep(ctx context.Context) error {
 	return nil
 }
 
-// discard removes all of a start that was not finished. The caller has claimed the ID.
+// discard removes the containers and the directory that an unfinished start left behind. The caller
+// must have claimed the ID.
 func (e *Executor) discard(ctx context.Context, id string) error {
 	containers, err := e.engine.mine(ctx, e.mark, id)
 	if err != nil {
@@ -145,13 +149,14 @@ func (e *Executor) discard(ctx context.Context, id string) error {
 
 func (e *Executor) wipeDir(id string) error {
 	if !warden.ValidID(id) {
-		return nil // of a container that somebody labelled
+		return nil // the ID comes from a container label that Warden did not write
 	}
 	return durable.RemoveAll(e.taskDir(id))
 }
 
-// sweepLater sweeps in the background until it has worked, and has worked after the last moment at which the engine may still do
-// what a caller that is gone asked of it. One goroutine at a time.
+// sweepLater sweeps in the background until a sweep succeeds that began at least workTime after
+// this call. Until then, the engine may still create a container for a request that was abandoned.
+// At most one goroutine sweeps at a time.
 func (e *Executor) sweepLater() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -160,7 +165,7 @@ func (e *Executor) sweepLater() {
 		return
 	}
 	e.sweeping = true
-	go func() { // ends when the engine has answered
+	go func() { // ends after the final successful sweep
 		ctx := context.Background()
 		for wait := sweepPause; ; wait = min(2*wait, sweepPauses) {
 			warden.Sleep(ctx, wait)
@@ -172,7 +177,8 @@ func (e *Executor) sweepLater() {
 	}()
 }
 
-// swept reports whether a sweep that began then was the last one that is due.
+// swept reports whether a successful sweep that started at began was the last one needed. If so, it
+// clears e.sweeping.
 func (e *Executor) swept(began time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -15,16 +15,17 @@ import (
 	"warden/executor/health"
 )
 
-// checks are what a gate knows of the task's health check.
+// checks holds the command and the socket with which a gate runs the task's health check.
 type checks struct {
 	command []string
 	socket  *os.File
 }
 
-// checksMax is the most bytes of a packet with wordChecks.
+// checksMax is the maximum size of a wordChecks packet, in bytes.
 const checksMax = 32 << 10
 
-// giveChecks tells the gate how the task is checked, if it is.
+// giveChecks sends the health check's command and socket to the gate. It does nothing if the task
+// has no health check.
 func (e *Executor) giveChecks(g *gateConn, spec executor.Spec, img image) error {
 	const op = "giving the task its health check"
 	plan := spec.Health.Over(img.health)
@@ -37,7 +38,7 @@ func (e *Executor) giveChecks(g *gateConn, spec executor.Spec, img image) error 
 	}
 	packet := strings.Join(append([]string{wordChecks}, command...), "\x00")
 	if len(packet) > checksMax {
-		return warden.Errorf(warden.CodeTooLarge, op, "its command has more than %d bytes", checksMax)
+		return warden.Errorf(warden.CodeTooLarge, op, "the command is longer than %d bytes", checksMax)
 	}
 	socket, err := health.Prepare(e.taskDir(spec.TaskID), plan)
 	if err != nil {
@@ -48,7 +49,8 @@ func (e *Executor) giveChecks(g *gateConn, spec executor.Spec, img image) error 
 	return warden.Recode(warden.CodeInternal, op, err)
 }
 
-// receiveChecks reads one packet: what giveChecks sent, or for a task without a health check the word after that.
+// receiveChecks reads one packet. If giveChecks sent the packet, the result is c. A task without a
+// health check gets no such packet, so receiveChecks returns the next word of the protocol instead.
 func receiveChecks(conn net.Conn) (c *checks, word string, err error) {
 	b, rights := make([]byte, checksMax), make([]byte, unix.CmsgSpace(4))
 	n, rn, _, _, err := conn.(*net.UnixConn).ReadMsgUnix(b, rights)
@@ -70,7 +72,7 @@ func receiveChecks(conn net.Conn) (c *checks, word string, err error) {
 	return &checks{words[1:], os.NewFile(uintptr(fds[0]), "checks")}, "", nil
 }
 
-// start starts the command of the health check, as begin has started the program.
+// start starts the health check command in the same way as begin starts the program.
 func (c *checks) start(output *os.File) (pid int, err error) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {

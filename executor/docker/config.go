@@ -23,25 +23,28 @@ import (
 	"warden/tmpfsmount"
 )
 
-// Labels of every container. They win over labels of the service.
+// Every container has these labels. They override service labels with the same name.
 const (
 	labelTask    = "warden.task"
 	labelService = "warden.service"
-	labelState   = "warden.state" // whose container it is: the state directory's, hashed
+	labelState   = "warden.state" // hash of the state directory that owns the container
 )
 
-// Bounds of a container.
+// Limits of a container.
 const (
-	oomAdjust   = 500                             // oom_score_adj of what a task runs
-	tmpBytes    = 256 << 20                       // /tmp and /var/tmp, each; they count towards the memory limit
-	shmBytes    = 64 << 20                        // /dev/shm
-	runBytes    = 16 << 20                        // /run
-	filesMax    = 64 << 10                        // inodes of each of these
-	imageRefMax = 512                             // bytes of an image's name
-	placeholder = "size=4k,mode=0755,nr_inodes=2" // of /run/secrets until the secrets come
+	oomAdjust = 500 // oom_score_adj of the task's processes
+	// tmpBytes is the size of /tmp and of /var/tmp. Their contents count towards the memory limit.
+	tmpBytes    = 256 << 20
+	shmBytes    = 64 << 20 // size of /dev/shm
+	runBytes    = 16 << 20 // size of /run
+	filesMax    = 64 << 10 // inodes in each tmpfs above
+	imageRefMax = 512      // length of an image name, in bytes
+	// placeholder holds the options of the tmpfs that occupies /run/secrets until the secrets are
+	// mounted.
+	placeholder = "size=4k,mode=0755,nr_inodes=2"
 )
 
-// Where a container finds its gate and the socket.
+// Paths of the gate binary and of its socket inside a container.
 const (
 	gatePath   = "/.warden/init"
 	gateSocket = "/.warden/gate"
@@ -49,7 +52,8 @@ const (
 
 var imageRef = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:/@-]*$`)
 
-// check refuses a spec that can never run, and plans its secrets. Errors: CodeInvalid, CodeTooLarge. Pure.
+// check rejects a spec that can never run, and otherwise returns the plan for its secrets. It does
+// no I/O. Errors: CodeInvalid, CodeTooLarge.
 func check(spec executor.Spec) (plan, error) {
 	const op = "checking the task"
 	refuse := func(hint, format string, args ...any) (plan, error) {
@@ -66,7 +70,7 @@ func check(spec executor.Spec) (plan, error) {
 	}
 	for _, s := range slices.Concat(spec.Secrets, spec.Configs) {
 		if s.UID >= 1<<16 || s.GID >= 1<<16 {
-			return refuse("use a uid and gid below 65536", "%q is for uid %d, gid %d", s.Target, s.UID, s.GID)
+			return refuse("use a uid and gid below 65536", "the owner of %q is out of range: uid %d, gid %d", s.Target, s.UID, s.GID)
 		}
 	}
 	p := plan{files: spec.Secrets}
@@ -74,17 +78,19 @@ func check(spec executor.Spec) (plan, error) {
 	return p, err
 }
 
-// plan is the secrets of one task.
+// plan holds the secrets of one task.
 type plan struct{ files []executor.SecretFile }
 
-// owner is whom a task's secrets belong to: its uid and gid as the host sees them, and how ids of its user namespace are seen there.
+// owner describes the owner of a task's secrets. uid and gid are the task's ids on the host. uids
+// and gids map the ids of the task's user namespace to ids of the host.
 type owner struct {
 	uid, gid   uint32
 	uids, gids idMap
 }
 
-// mount returns what is mounted for the task, which can read all of it. An owner 0, which no container runs as on the host, means the task itself. Errors:
-// CodeInvalid for an id that the task's user namespace does not have.
+// mount returns the tmpfs contents for the task, with every file readable by the task. A uid or gid
+// of 0 in a secret stands for the user that the task runs as. Errors: CodeInvalid if the task's
+// user namespace does not map an id.
 func (p plan) mount(o owner) (tmpfsmount.Plan, error) {
 	files, err := o.own(p.files)
 	if err != nil {
@@ -93,7 +99,7 @@ func (p plan) mount(o owner) (tmpfsmount.Plan, error) {
 	return tmpfsmount.NewPlan(files)
 }
 
-// own returns the files as the host sees them.
+// own returns the files with their owners translated to ids of the host.
 func (o owner) own(of []executor.SecretFile) ([]tmpfsmount.File, error) {
 	files := make([]tmpfsmount.File, 0, len(of))
 	for _, s := range of {
@@ -113,8 +119,8 @@ func (o owner) own(of []executor.SecretFile) ([]tmpfsmount.File, error) {
 	return files, nil
 }
 
-// idMap is a user namespace's map of ids (user_namespaces(7)).
-type idMap [][3]int64 // inside, outside, count
+// idMap is the uid map or gid map of a user namespace (user_namespaces(7)).
+type idMap [][3]int64 // first id inside, first id outside, count
 
 // allIDs is the map of the host's own user namespace.
 var allIDs = idMap{{0, 0, 1<<32 - 1}}
@@ -135,7 +141,8 @@ func readIDMap(path string) (m idMap, err error) {
 	return m, nil
 }
 
-// host returns the id as the host sees it.
+// host translates an id of the namespace to an id of the host, and reports whether the id is
+// mapped.
 func (m idMap) host(id uint32) (uint32, bool) {
 	for _, r := range m {
 		if n := int64(id); n >= r[0] && n < r[0]+r[2] {
@@ -145,14 +152,15 @@ func (m idMap) host(id uint32) (uint32, bool) {
 	return 0, false
 }
 
-// config is the container of a task. uid is that of the host that it runs as where its image names none, else 0. Errors:
-// CodeInvalid where image and task together name no program, or the image has a volume in the way.
+// config returns the options for creating a task's container. If uid is not 0, the container runs
+// as that uid of the host instead of as root. Errors: CodeInvalid if neither the image nor the task
+// names a program, or if the image has a volume at a path that Warden uses.
 func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) (client.ContainerCreateOptions, error) {
 	const op = "checking the task"
 	k := spec.Container
 	command := spec.CommandLine(img.entrypoint, img.command)
 	if len(command) == 0 || command[0] == "" {
-		return client.ContainerCreateOptions{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it has no command, and the image %s has no entrypoint or default command", spec.Image),
+		return client.ContainerCreateOptions{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has no command, and the image %s has no entrypoint or default command", spec.Image),
 			"give a command after the image")
 	}
 	for _, v := range img.volumes {
@@ -171,11 +179,12 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 	if uid != 0 {
 		cfg.User = fmt.Sprintf("%d:%d", uid, uid)
 		if !slices.ContainsFunc(append(slices.Clone(spec.Env), img.env...), func(v string) bool { return strings.HasPrefix(v, "HOME=") }) {
-			cfg.Env = append(cfg.Env, "HOME=/tmp") // no passwd file knows this uid
+			// The image's /etc/passwd has no home directory for this uid.
+			cfg.Env = append(cfg.Env, "HOME=/tmp")
 		}
 	}
 	if grace := int((spec.StopGrace + time.Second - 1) / time.Second); grace > 0 {
-		cfg.StopTimeout = &grace // for an engine that stops
+		cfg.StopTimeout = &grace // used when the engine itself shuts down
 	}
 	none, pids := false, spec.PidsLimit()
 	host := &container.HostConfig{
@@ -186,7 +195,8 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		Mounts: append(e.configMounts(spec),
 			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.dir, gateFile), Target: gatePath, ReadOnly: true},
 			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), socketFile), Target: gateSocket, ReadOnly: true}),
-		// Two files of half the bound; compressed ones would be larger when they are read.
+		// The log is kept in two files of half the limit each. They are not compressed, because
+		// compressed files would expand beyond the limit when they are read.
 		LogConfig: container.LogConfig{Type: "local", Config: map[string]string{"max-size": strconv.Itoa(warden.TaskLogMax / 2), "max-file": "2", "compress": "false"}},
 		Resources: container.Resources{
 			NanoCPUs: can.nanoCPUs(spec.LimitNanoCPUs), Memory: spec.LimitMemoryBytes, MemorySwap: can.swapLimit(spec.LimitMemoryBytes), PidsLimit: &pids,
@@ -197,23 +207,28 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		host.Sysctls = map[string]string{}
 	}
 	if _, asked := host.Sysctls[lowPorts]; !asked && host.NetworkMode.IsNone() {
-		host.Sysctls[lowPorts] = "0" // the task may have no capability, or be another user by then
+		// Allow low ports, because the task may lack the capability or may have changed its user
+		// before it listens.
+		host.Sysctls[lowPorts] = "0"
 	}
 	node := executor.Loopback
 	if host.NetworkMode.IsDefault() {
-		node = taskspec.HostGateway // the engine knows the address of its bridge by this name, too
+		// The engine replaces this name with the address of its bridge.
+		node = taskspec.HostGateway
 	}
 	for _, h := range k.HostsOn(node) {
 		host.ExtraHosts = append(host.ExtraHosts, h.Name+":"+h.Address)
 	}
 	if spec.Network == taskspec.NetworkOwn {
-		host.DNS = []netip.Addr{netip.MustParseAddr(executor.Nameserver)} // which asks those of the spec
+		// Warden's name server forwards queries to the DNS servers of the spec.
+		host.DNS = []netip.Addr{netip.MustParseAddr(executor.Nameserver)}
 		host.DNSOptions = append([]string{"ndots:0"}, k.DNSOptions...)
 		if len(host.DNSSearch) == 0 {
 			host.DNSSearch = executor.NodeSearchDomains()
 		}
 		if len(host.DNSSearch) == 0 {
-			host.DNSSearch = []string{"."} // no domains; an empty list would mean the engine's default
+			// "." means no search domains. An empty list would select the engine's default.
+			host.DNSSearch = []string{"."}
 		}
 	} else {
 		for _, s := range k.DNSServers {
@@ -227,10 +242,11 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 	return client.ContainerCreateOptions{Name: "warden-" + spec.TaskID, Config: cfg, HostConfig: host}, nil
 }
 
-// lowPorts is the sysctl for the lowest port that a program without rights can listen on.
+// lowPorts is the sysctl that sets the lowest port on which an unprivileged program can listen.
 const lowPorts = "net.ipv4.ip_unprivileged_port_start"
 
-// ulimits returns the limits, and that of core dumps, which would put memory on the disk.
+// ulimits converts the task's ulimits for the engine. Unless the task sets the core limit itself,
+// core dumps are disabled because they would write memory to disk.
 func ulimits(all []taskspec.Ulimit) []*container.Ulimit {
 	limits := []*container.Ulimit{{Name: "core"}}
 	for _, u := range all {
@@ -244,7 +260,8 @@ func ulimits(all []taskspec.Ulimit) []*container.Ulimit {
 	return limits
 }
 
-// networkMode returns the engine's name of a way to connect a task. A network of its own is not the engine's business: Spec.Connect makes it.
+// networkMode returns the engine's network mode for a task's network setting. A task with its own
+// network gets "none", because Spec.Connect connects it without the engine.
 func networkMode(network string) container.NetworkMode {
 	switch network {
 	case taskspec.NetworkHost:
@@ -255,8 +272,10 @@ func networkMode(network string) container.NetworkMode {
 	return "default"
 }
 
-// tmpfs returns what is mounted in memory. A strict container can write nowhere else, so that what a program makes of a secret stays in
-// memory and no task fills the disk. A volume of the image goes first.
+// tmpfs returns the container's tmpfs mounts as a map from path to options. Apart from its volumes
+// and mounts, a strict container can write only to these paths, so data derived from a secret stays
+// in memory and the task cannot fill the disk. A volume of the image or a mount of the task
+// replaces the tmpfs at the same path.
 func tmpfs(spec executor.Spec, img image) map[string]string {
 	options := func(flags string, bytes int) string {
 		return fmt.Sprintf("%s,mode=1777,size=%d,nr_inodes=%d", flags, bytes, filesMax)

@@ -13,12 +13,14 @@ import (
 	"warden/executor"
 )
 
-// configFile returns where the directory of a task has its config of this number. Configs are no secrets: they are on disk, in clear.
+// configFile returns the path of the task's nth config in the task's directory. Configs are not
+// secret, so they are stored on disk unencrypted.
 func (e *Executor) configFile(taskID string, n int) string {
 	return filepath.Join(e.taskDir(taskID), fmt.Sprintf("config-%d", n))
 }
 
-// configMounts returns the mounts of the configs, for which an engine makes what is missing of their paths.
+// configMounts returns the bind mounts of the task's configs. The engine creates any missing
+// directories of their targets.
 func (e *Executor) configMounts(spec executor.Spec) (all []mount.Mount) {
 	for n, f := range spec.Configs {
 		all = append(all, mount.Mount{Type: mount.TypeBind, Source: e.configFile(spec.TaskID, n), Target: f.Target, ReadOnly: true})
@@ -36,7 +38,8 @@ func (e *Executor) writeConfigs(spec executor.Spec) error {
 	return nil
 }
 
-// giveConfigs gives the configs the owners and modes that the task sees.
+// giveConfigs sets the owner and mode of each config file, so that the task sees the values of its
+// spec.
 func (e *Executor) giveConfigs(g *gateConn, spec executor.Spec) error {
 	if len(spec.Configs) == 0 {
 		return nil
@@ -59,11 +62,12 @@ func (e *Executor) giveConfigs(g *gateConn, spec executor.Spec) error {
 	return nil
 }
 
-// misplaced explains the error of an engine that could not put a config where the task wants it.
+// misplaced returns a clearer error if err means that the engine could not mount a config at its
+// target. Otherwise it returns err.
 func misplaced(spec executor.Spec, err error) error {
 	for _, f := range spec.Configs {
 		if strings.Contains(err.Error(), "not a directory") && strings.Contains(err.Error(), f.Target) {
-			return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting a config", "the image has a directory at %s, or a file in its path", f.Target), "choose another target=")
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting a config", "the image has a directory at %s, or one of the parent directories is a file", f.Target), "choose another target=")
 		}
 	}
 	return err

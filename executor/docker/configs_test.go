@@ -7,7 +7,8 @@ import (
 	"warden/executor/conformance"
 )
 
-// TestConfigs: tasks have their configs and mounts wherever they want them, also where an engine remaps users.
+// TestConfigs checks that tasks get their configs and mounts at any target path, even if the engine
+// remaps users.
 func TestConfigs(t *testing.T) {
 	t.Parallel()
 	for _, options := range [][]string{nil, {"--userns-remap=" + remapUser}} {
@@ -17,7 +18,7 @@ func TestConfigs(t *testing.T) {
 			Residue: func(t *testing.T, e executor.Executor, id string) []string { return own.residue(t, e.(opened).dir, id) },
 			Reopen:  func(t *testing.T, e executor.Executor) executor.Executor { return own.executor(t, e.(opened).dir) }}
 		conformance.Configs(t, own.executor(t, tasksDir(t)), host)
-		if options != nil { // else it is the machine's own engine that has to show it
+		if options != nil { // mounts without remapping are tested on the machine's own engine
 			conformance.Mounts(t, own.executor(t, tasksDir(t)), host)
 		}
 	}

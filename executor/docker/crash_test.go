@@ -20,12 +20,15 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/conformance"
 	"warden/executor/docker"
 	"warden/internal/sensitive"
 	"warden/taskspec"
 )
 
-// daemon starts one task with a secret that it reads, prints its ID, and waits. args: folder, engine, task ID, image, script.
+// daemon reads a secret from standard input, starts one task with that secret, prints "started" and
+// waits to be killed. The arguments are the state directory, the engine's address, the task ID, the
+// image and the script.
 func daemon(args []string) {
 	fail := func(err error) {
 		fmt.Println("error", err)
@@ -48,9 +51,12 @@ func daemon(args []string) {
 	select {}
 }
 
-// startDaemon starts such a daemon.
+// startDaemon runs the function daemon in a child process. It returns the process and its output.
 func (l *lab) startDaemon(t testing.TB, dir, taskID, text, secret string) (*exec.Cmd, *bufio.Reader) {
 	t.Helper()
+	l.mu.Lock()
+	l.killed = append(l.killed, taskID)
+	l.mu.Unlock()
 	cmd := exec.Command(self, daemonVerb, dir, l.host, taskID, l.base, text)
 	cmd.Stdin = strings.NewReader(secret)
 	out, err := cmd.StdoutPipe()
@@ -68,12 +74,14 @@ func kill(cmd *exec.Cmd) {
 	_ = cmd.Wait()
 }
 
-const obedient = "trap 'cat /run/secrets/password; exit 6' TERM; echo ready; while :; do sleep 0.01; done"
+const obedient = "trap 'cat /run/secrets/password; exit 6' TERM; echo ready; " + conformance.Idle
 
-// TestI7DaemonKilled: kill -9 of the daemon changes neither task nor secret; the next daemon finds both.
+// TestI7DaemonKilled checks that a task and its secret survive a kill -9 of the daemon, and that
+// the next daemon adopts the task.
 func TestI7DaemonKilled(t *testing.T) {
+	t.Parallel()
 	l := engineLab(t)
-	dir, id, canary := tasksDir(t), warden.NewID(), "canary-"+warden.NewID()
+	dir, id, canary := emptyTasksDir(t), warden.NewID(), "canary-"+warden.NewID()
 	cmd, out := l.startDaemon(t, dir, id, obedient, canary)
 	if line, err := out.ReadString('\n'); line != "started\n" {
 		kill(cmd)
@@ -103,18 +111,29 @@ func TestI7DaemonKilled(t *testing.T) {
 	}
 }
 
-// TestStopStands: an order to stop outlives the daemon that got it.
+// TestStopStands checks that an order to stop a task stays in force after the daemon restarts.
 func TestStopStands(t *testing.T) {
+	t.Parallel()
 	l := engineLab(t)
 	e := l.executor(t, tasksDir(t))
-	task := start(t, e, executor.Spec{Program: taskspec.Program{Command: script("trap 'echo asked' TERM; echo ready; while :; do sleep 0.01; done")}})
+	task := start(t, e, executor.Spec{Program: taskspec.Program{Command: script("trap 'echo asked' TERM; echo ready; " + conformance.Idle)}})
 	if got := firstLine(t, task); got != "ready" {
 		t.Fatalf("first line = %q", got)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if err := task.Stop(ctx, 3*time.Second); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Stop() = %v", err)
+	// The first order gives the program all the time that it needs to answer the signal. The second
+	// order shortens the grace period.
+	for _, grace := range []time.Duration{2 * limit, 3 * time.Second} {
+		if err := task.Stop(ctx, grace); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Stop(%s) = %v", grace, err)
+		}
+		await(t, limit, func() error {
+			if said := logs(t, task); said != "ready\nasked\n" {
+				return fmt.Errorf("log = %q", said)
+			}
+			return nil
+		})
 	}
 	next := l.executor(t, e.dir)
 	tasks, err := next.Adopt(t.Context())
@@ -126,27 +145,31 @@ func TestStopStands(t *testing.T) {
 	}
 }
 
-// TestDaemonKilledInStart: wherever the daemon is killed, its task either runs on with its secret or nothing of it runs, and the
-// next daemon clears away the rest.
+// TestDaemonKilledInStart kills the daemon at each stage of starting a task. Afterwards, the task
+// must either be running with its secret or not be running at all. The next daemon must remove any
+// leftovers.
 func TestDaemonKilledInStart(t *testing.T) {
+	t.Parallel()
 	l := engineLab(t)
 	exists := func(name string) func(dir, id string) bool {
 		return func(dir, id string) bool { _, err := os.Lstat(filepath.Join(dir, id, name)); return err == nil }
 	}
 	state := func(f func(pid int) bool) func(dir, id string) bool {
-		return func(_, id string) bool {
-			for _, c := range l.containers(t, id) {
-				r, err := l.cli.ContainerInspect(t.Context(), c, client.ContainerInspectOptions{})
-				return err == nil && f(r.Container.State.Pid)
+		pid := 0 // the gate's PID; once it is known, polling needs no calls to the engine
+		return func(dir, id string) bool {
+			if pid == 0 && exists("gate.sock")(dir, id) {
+				if r, err := l.cli.ContainerInspect(t.Context(), "warden-"+id, client.ContainerInspectOptions{}); err == nil {
+					pid = r.Container.State.Pid
+				}
 			}
-			return false
+			return f(pid)
 		}
 	}
 	for _, stage := range []struct {
 		name    string
 		reached func(dir, id string) bool
 	}{
-		{"directory", exists(".")}, {"socket", exists("gate.sock")}, {"container", func(_, id string) bool { return len(l.containers(t, id)) > 0 }},
+		{"directory", exists(".")}, {"socket", exists("gate.sock")}, {"container", func(dir, id string) bool { return exists("gate.sock")(dir, id) && len(l.containers(t, id)) > 0 }},
 		{"gate", state(func(pid int) bool { return pid > 0 })},
 		{"secrets", state(func(pid int) bool {
 			b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid))
@@ -158,7 +181,8 @@ func TestDaemonKilledInStart(t *testing.T) {
 			dir, id, canary := tasksDir(t), warden.NewID(), "canary-"+warden.NewID()
 			cmd, _ := l.startDaemon(t, dir, id, "cat /run/secrets/password; echo; exec sleep 60", canary)
 			recorded := exists("task.json")
-			for deadline := time.Now().Add(limit); !stage.reached(dir, id) && !recorded(dir, id); { // the latter: its moment was missed
+			// If the task is already recorded, polling has missed the stage.
+			for deadline := time.Now().Add(limit); !stage.reached(dir, id) && !recorded(dir, id); <-time.After(time.Millisecond) {
 				if time.Now().After(deadline) {
 					kill(cmd)
 					t.Fatal("the stage was never reached")
@@ -176,7 +200,9 @@ func TestDaemonKilledInStart(t *testing.T) {
 				defer cancel()
 				_, err := tasks[0].Wait(ctx)
 				switch line := firstLine(t, tasks[0]); {
-				case err == nil || line == "": // it has ended, or its gate was about to, before the program said anything
+				// The task ended, or its gate was about to exit, before the program printed
+				// anything.
+				case err == nil || line == "":
 					if exit := wait(t, tasks[0]); exit.Code != 125 {
 						t.Errorf("the task ended with %+v", exit)
 					}
@@ -185,37 +211,40 @@ func TestDaemonKilledInStart(t *testing.T) {
 				}
 				return
 			}
-			await(t, limit, func() error { // the engine may still have been at work for the dead daemon, and have started the gate
-				if left := l.residue(t, dir, id); len(left) > 0 {
-					return fmt.Errorf("Adopt() left %q", left)
-				}
-				return nil
-			})
+			// The engine may still have been serving a request of the dead daemon, and may have
+			// started the gate.
+			l.awaitSwept(t, dir, id)
 		})
 	}
 }
 
-// TestGateFailsClosed: a gate whose daemon has died ends by itself, before any other daemon comes.
+// TestGateFailsClosed checks that a gate exits when its daemon dies, without the help of a new
+// daemon.
 func TestGateFailsClosed(t *testing.T) {
+	t.Parallel()
 	l := engineLab(t)
-	for deadline := time.Now().Add(limit); !failsClosed(t, l); { // the daemon may have let the gate through before it was killed
+	// The test retries because the daemon may release the gate before it is killed.
+	for deadline := time.Now().Add(limit); !failsClosed(t, l); {
 		if time.Now().After(deadline) {
 			t.Fatal("of no daemon that was killed the gate stayed closed")
 		}
 	}
 }
 
-// failsClosed kills a daemon whose gate waits. It reports false where the gate was let through before that; the program ends with it then,
-// unless it is on record.
+// failsClosed kills a daemon while its gate is waiting. It returns false if the daemon had already
+// released the gate. In that case the program ends with the daemon, unless the daemon had also
+// written the task's record.
 func failsClosed(t *testing.T, l *lab) bool {
 	dir, id := tasksDir(t), warden.NewID()
 	cmd, _ := l.startDaemon(t, dir, id, "echo ran; exec sleep 600", "x")
-	await(t, limit, func() error {
-		if len(l.containers(t, id)) == 0 {
-			return errors.New("no container is made")
+	// This loop replaces await, which polls too slowly to kill the daemon before it releases the
+	// gate.
+	for deadline := time.Now().Add(limit); len(l.containers(t, id)) == 0; <-time.After(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			kill(cmd)
+			t.Fatal("the daemon created no container")
 		}
-		return nil
-	})
+	}
 	kill(cmd)
 	e := l.executor(t, dir)
 	if _, err := os.Lstat(filepath.Join(dir, id, "task.json")); err == nil {
@@ -230,9 +259,13 @@ func failsClosed(t *testing.T, l *lab) bool {
 		if tasks, err := e.Adopt(context.Background()); err != nil || len(tasks) > 0 {
 			t.Errorf("Adopt() = %d tasks, %v", len(tasks), err)
 		}
+		l.awaitSwept(t, dir, id)
 	}()
-	made := "" // the container, if the engine has kept it: one that it was still making goes with the call of the dead daemon
-	await(t, limit, func() error {
+	// made is the container's ID if the engine kept the container. The engine drops a container
+	// that it was still creating when the daemon died.
+	made := ""
+	// The wait must not exceed gateTime, after which a gate exits even if its daemon lives.
+	await(t, time.Minute, func() error {
 		made = ""
 		for _, c := range l.containers(t, id) {
 			r, err := l.cli.ContainerInspect(t.Context(), c, client.ContainerInspectOptions{})
@@ -253,7 +286,7 @@ func failsClosed(t *testing.T, l *lab) bool {
 		return true
 	}
 	out, err := l.cli.ContainerLogs(t.Context(), made, client.ContainerLogsOptions{ShowStdout: true, ShowStderr: true})
-	if errdefs.IsNotFound(err) {
+	if errdefs.IsNotFound(err) || errdefs.IsConflict(err) { // the engine drops the container
 		return true
 	}
 	if err != nil {

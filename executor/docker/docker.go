@@ -1,25 +1,37 @@
 // Package docker runs tasks as containers of a Docker Engine on this machine.
 //
-// A task is one container, made new, started once and never restarted. Its process 1 is this same binary, mounted read-only
-// from the state directory: the gate. It connects to a socket that the daemon made for this one start and waits. The daemon
-// asks the kernel who is at the other end, compares that with what the engine says, moves a tmpfs with the task's secrets
-// into the container's mount namespace, and lets the gate start the program. From then on the gate is the task's init: it
-// passes signals on, reaps, and ends as the program ended. A gate whose daemon dies before the task is on record ends, and all
-// of the container with it; a container that somebody starts again finds no socket and does not run.
+// Each task gets a new container, which is started once and never restarted. Process 1 of the
+// container is the gate: a copy of this binary, mounted read-only from the state directory. The
+// gate connects to a socket that the daemon created for this start, and waits. The daemon asks the
+// kernel which process has connected and compares the answer with the engine's. It then moves a
+// tmpfs with the task's secrets into the container's mount namespace and lets the gate start the
+// program.
 //
-// The gate stays as init because a program that is process 1 itself ignores signals that it does not handle, and reaps nothing; not every
-// engine has an init of its own.
+// From then on the gate is the task's init: it forwards signals, reaps children, and exits with the
+// program's status. The gate stays because a program that is itself process 1 ignores the signals
+// that it does not handle and reaps no orphans, and because not every engine provides an init. If
+// the daemon dies before it has recorded the task, the gate exits and the container ends. A
+// container that is restarted by hand finds no socket and does not run.
 //
-// It deliberately does not build images, keep logins, publish ports or connect networks, and keeps no container that the
-// engine could restart. Whoever may use the engine's API is root on this machine: nothing here defends against that.
+// The package does not build images, store logins, publish ports or connect networks, and it keeps
+// no container that the engine could restart. Anyone with access to the engine's API is root on
+// this machine, and the package does not defend against such a user.
 //
-// Invariants: nothing of a task's secret reaches the engine, a file, an argument or an environment; no program runs before its secrets are in place;
-// no_new_privs, and our filter of system calls on top of the engine's; no call waits for an engine without bound, and what the engine did not
-// say is not reported: a task ends when its process has, which the kernel says. Strict confinement adds: no uid 0 of the host, no capability, a
-// read-only root. With ordinary confinement, root of an image is uid 0 of the host, unless the engine remaps users.
+// Invariants:
+//   - No secret reaches the engine, a file, an argument or an environment variable.
+//   - No program runs before its secrets are in place.
+//   - Every task has no_new_privs, and Warden's seccomp filter on top of the engine's.
+//   - Every call to the engine has a timeout.
+//   - The executor does not guess at the state of a container. A task has ended when the kernel
+//     reports that its process has exited.
+//   - With strict confinement, a task does not run as uid 0 of the host, has no capabilities, and
+//     has a read-only root. With ordinary confinement, root of an image is uid 0 of the host unless
+//     the engine remaps users.
 //
-// It needs Linux 5.12, an engine with API 1.41 (20.10) or later whose processes this one can see and which sees the state directory under the same path, and root. It trusts the kernel,
-// the engine, root on this host, and the state directory. References: the Docker Engine API, unix(7), pidfd_open(2), setns(2).
+// The package needs root, Linux 5.12, and an engine with API 1.41 (Docker 20.10) or later. The
+// daemon must be able to see the engine's processes, and the engine must see the state directory
+// under the same path. The package trusts the kernel, the engine, root on this host, and the state
+// directory. References: the Docker Engine API, unix(7), pidfd_open(2), setns(2).
 package docker
 
 import (
@@ -46,12 +58,12 @@ import (
 	"warden/tmpfsmount"
 )
 
-// DefaultHost is where the engine listens unless told otherwise.
+// DefaultHost is the default address of the Docker Engine.
 const DefaultHost = "unix:///var/run/docker.sock"
 
 // Executor runs tasks of one state directory. It implements executor.Executor.
 type Executor struct {
-	dir, mark string // mark is the value of labelState on containers of this directory
+	dir, mark string // mark is the value of labelState on this executor's containers
 	mounts    string
 	engine    *engine
 	gate      gateCopy
@@ -59,22 +71,25 @@ type Executor struct {
 	foreign   []confine.Range
 	logger    *slog.Logger
 
-	mu         sync.Mutex // guards the fields below; held across nothing that blocks
+	mu         sync.Mutex // guards the fields below; never held across a blocking call
 	tasks      map[string]*task
-	busy       map[string]bool // IDs that are being started or cleared away
+	busy       map[string]bool // IDs of tasks that are being started or cleaned up
 	claimed    map[uint32]bool // uids of tasks that are being started
-	sweeping   bool            // a goroutine sweeps
+	sweeping   bool            // whether the goroutine of sweepLater is running
 	sweepUntil time.Time
 }
 
-// New returns an executor that keeps its records under stateDir, which it creates, puts a copy of self, a path of this very
-// binary, there for the gates, and talks to the engine at host ("unix:///var/run/docker.sock"). It does not wait for the engine,
-// which may come and go. Call Adopt before Start. Errors: CodePermissions unless run by root; CodeInvalid for a host that is not a
-// Unix socket; CodeUnsupported where the state directory forbids programs.
+// New returns an executor that uses the engine at host, for example "unix:///var/run/docker.sock".
+// It creates stateDir and keeps its records there. self is a path of the running binary, which New
+// copies to stateDir to serve as the gate. New does not wait for the engine, which may start and
+// stop at any time. Call Adopt before Start.
+//
+// Errors: CodePermissions if the caller is not root; CodeInvalid if host is not a Unix socket;
+// CodeUnsupported if the state directory is mounted with noexec.
 func New(stateDir, self, host string, logger *slog.Logger, options ...Option) (*Executor, error) {
 	const op = "opening the docker executor"
 	if os.Geteuid() != 0 {
-		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "it needs root to give secrets to containers"), "run the daemon as root")
+		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "the executor needs root to give secrets to containers"), "run the daemon as root")
 	}
 	en, err := newEngine(host)
 	if err != nil {
@@ -105,22 +120,29 @@ func New(stateDir, self, host string, logger *slog.Logger, options ...Option) (*
 	return e, warden.Wrap(op, err)
 }
 
-// Option changes what New does.
+// Option configures the executor that New returns.
 type Option func(*Executor)
 
-// LateGate puts off the copy of self until an engine answers, for a node that may never have one.
+// LateGate is an Option that delays copying the gate binary until an engine responds. It is meant
+// for nodes that may never have an engine.
 func LateGate(e *Executor) { e.gate.late = true }
 
 // Name returns "docker".
 func (e *Executor) Name() string { return "docker" }
 
-// SecretMounts returns tmpfsmount.Detached; tmpfsmount.Bind on kernels where tasks with secrets are refused.
+// SecretMounts returns tmpfsmount.Detached, or tmpfsmount.Bind on kernels that are too old for
+// detached mounts. On those kernels, Start rejects tasks with secrets.
 func (e *Executor) SecretMounts() string { return e.mounts }
 
-// Start starts a task as executor.Executor says, and pulls its image where the engine has none of that name. Errors: CodeInvalid
-// for a bad ID, environment, limit or secret, an image that is not to be had or would run as uid 0, and a command that is not there or
-// cannot run; CodeTooLarge for a secret; CodeExists for a task that is there; CodeUnsupported for what engine or kernel cannot enforce;
-// CodeUnavailable and CodeTimeout where the engine does not answer.
+// Start starts a task; see executor.Executor. It pulls the image if the engine does not have it.
+//
+// Errors:
+//   - CodeInvalid if the ID, the environment, a limit or a secret is invalid, if the image cannot
+//     be pulled, if a strict task would run as uid 0, or if the command is missing or cannot run.
+//   - CodeTooLarge if a secret is too large.
+//   - CodeExists if the task already exists.
+//   - CodeUnsupported if the engine or the kernel cannot enforce the spec.
+//   - CodeUnavailable or CodeTimeout if the engine does not respond.
 func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
 	op := "starting task " + spec.TaskID
 	plan, err := check(spec)
@@ -176,12 +198,12 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 	return t, nil
 }
 
-// claim makes the ID the caller's until unclaim.
+// claim reserves a task ID for the caller until unclaim is called.
 func (e *Executor) claim(id string) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.tasks[id] != nil || e.busy[id] {
-		return warden.Errorf(warden.CodeExists, "claiming the task's ID", "it is in use")
+		return warden.Errorf(warden.CodeExists, "claiming the task's ID", "another task has this ID")
 	}
 	e.busy[id] = true
 	return nil
@@ -193,14 +215,15 @@ func (e *Executor) unclaim(id string) {
 	delete(e.busy, id)
 }
 
-// makeDir makes the directory of a task, and clears away first what a dead daemon left of the same start.
+// makeDir creates a task's directory. If a daemon died while it was starting the same task, makeDir
+// first removes the leftovers.
 func (e *Executor) makeDir(ctx context.Context, id string) error {
 	const op = "creating the task's directory"
 	dir := e.taskDir(id)
 	err := os.Mkdir(dir, 0o700)
 	if errors.Is(err, fs.ErrExist) {
 		if _, recorded := os.Stat(filepath.Join(dir, recordFile)); recorded == nil {
-			return warden.Errorf(warden.CodeExists, op, "it exists")
+			return warden.Errorf(warden.CodeExists, op, "the directory already exists")
 		}
 		if err := e.discard(ctx, id); err != nil {
 			return err
@@ -212,8 +235,8 @@ func (e *Executor) makeDir(ctx context.Context, id string) error {
 
 func (e *Executor) taskDir(id string) string { return filepath.Join(e.dir, id) }
 
-// undo clears away a start that failed with why. What it cannot do now, since the engine does not answer or may still be at work, is
-// done in the background.
+// undo cleans up after a start that failed with the error why. If the engine does not respond or
+// may still be processing a request, the cleanup continues in the background.
 func (e *Executor) undo(id string, why error) {
 	ctx, cancel := context.WithTimeout(context.Background(), undoTime)
 	defer cancel()
@@ -226,7 +249,8 @@ func (e *Executor) undo(id string, why error) {
 	}
 }
 
-// launch makes the container, lets its gate in, gives it the secrets and lets it go. uid is as for config.
+// launch creates and starts the container, accepts the connection of its gate, and releases the
+// task. See config for the meaning of uid.
 func (e *Executor) launch(ctx context.Context, spec executor.Spec, plan plan, img image, uid uint32, can facts) (*task, error) {
 	l, err := listen(e.taskDir(spec.TaskID))
 	if err != nil {
@@ -238,7 +262,8 @@ func (e *Executor) launch(ctx context.Context, spec executor.Spec, plan plan, im
 		return nil, err
 	}
 	defer sources.Close()
-	img.volumes = slices.DeleteFunc(slices.Clone(img.volumes), func(v string) bool { return isMounted(spec, v) }) // as in Docker
+	// As in Docker, a mount of the task replaces an image volume at the same path.
+	img.volumes = slices.DeleteFunc(slices.Clone(img.volumes), func(v string) bool { return isMounted(spec, v) })
 	cfg, err := e.config(spec, img, uid, can)
 	if err != nil {
 		return nil, err
@@ -267,12 +292,13 @@ func (e *Executor) launch(ctx context.Context, spec executor.Spec, plan plan, im
 	if err := e.release(ctx, g, t, id, img, plan, spec, sources); err != nil {
 		return nil, err
 	}
-	g.pidfd = nil // the task's now
+	g.pidfd = nil // the task owns the pidfd from here on
 	return t, nil
 }
 
-// release checks that the gate is the container's process 1, gives it its folders, configs, secrets and connection, and returns when the program runs and the
-// task is on record.
+// release verifies that the gate is the container's process 1, and then sets up the task's
+// directories, configs, secrets and network. It returns when the program is running and the task is
+// recorded.
 func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string, img image, plan plan, spec executor.Spec, sources mounts.Sources) error {
 	const op = "releasing the task"
 	c, err := e.engine.inspect(ctx, id)
@@ -281,7 +307,7 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	}
 	switch {
 	case c.Image != img.ID:
-		return warden.Errorf(warden.CodeConflict, op, "the name now belongs to another image")
+		return warden.Errorf(warden.CodeConflict, op, "the image name was moved to another image during the start")
 	case !c.State.Running || c.State.Pid != g.pid:
 		return warden.Hint(warden.Errorf(warden.CodeInternal, op, "process %d asked for the secrets, but the engine says that the container is process %d", g.pid, c.State.Pid),
 			"the daemon and the engine must run on the same machine and in the same pid namespace")
@@ -298,7 +324,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	}
 	volumes := img.volumes
 	if !spec.Container.IsStrict() {
-		volumes = nil // its root gives them away, if anybody
+		// With ordinary confinement, the container's root user can change the owner of the volumes
+		// itself.
+		volumes = nil
 	}
 	if err := g.makeWritable(ctx, volumes, tmpfs(spec, img)); err != nil {
 		return err
@@ -321,7 +349,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		return err
 	}
 	err = g.run(ctx, spec.Container.IsStrict())
-	if warden.CodeOf(err) == warden.CodeInvalid && img.platform != nodePlatform { // some name another one and run all the same
+	// The platform is checked only after a failure, because some images declare another platform
+	// and still run.
+	if warden.CodeOf(err) == warden.CodeInvalid && img.platform != nodePlatform {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the image is for %s; this node runs %s: %w", img.platform, nodePlatform, err), "build the image for "+nodePlatform)
 	}
 	if err != nil {
@@ -335,26 +365,29 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	return nil
 }
 
-// early returns why the container has ended before its gate came, if it has.
+// early returns an error with the reason if the container has exited before its gate connected. It
+// returns nil while the container is running.
 func (e *Executor) early(ctx context.Context, id string) error {
 	c, err := e.engine.inspect(ctx, id)
 	if err != nil || c.State.Running {
 		return err
 	}
-	return warden.Errorf(warden.CodeInternal, "running the gate", "it ended with code %d: %.300q", c.State.ExitCode, e.engine.lastWords(ctx, id)+c.State.Error)
+	return warden.Errorf(warden.CodeInternal, "running the gate", "the gate exited with code %d: %.300q", c.State.ExitCode, e.engine.lastWords(ctx, id)+c.State.Error)
 }
 
-// Times that calls may take. None is met by an engine that is well.
+// Timeouts. A healthy engine never reaches them.
 const (
-	callTime = 10 * time.Second // questions
-	workTime = time.Minute      // making, starting and removing a container
-	pullTime = 10 * time.Minute // an image
-	undoTime = 20 * time.Second // clearing away after a failed start
+	callTime = 10 * time.Second // a query
+	workTime = time.Minute      // querying features; creating, starting or removing a container
+	pullTime = 10 * time.Minute // pulling an image
+	undoTime = 20 * time.Second // cleaning up after a failed start
 	gateTime = time.Minute      // from the start of the gate to its release
 )
 
-// claimUID draws a uid that no other task of this executor has, and no user of this host by /etc/subuid: whoever has a task's
-// uid reads its secrets. It is the middle one of its slot, which no task of the process executor runs as.
+// claimUID picks a random uid that belongs to no other task of this executor and to no range in
+// /etc/subuid. The uid must be unique because any process with a task's uid can read the task's
+// secrets. It is taken from the middle of a slot, because no task of the process executor runs as
+// such a uid.
 func (e *Executor) claimUID() uint32 {
 	const middle = confine.IDsPerTask / 2
 	e.mu.Lock()

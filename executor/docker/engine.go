@@ -21,16 +21,16 @@ import (
 	"warden/taskspec"
 )
 
-// engine is the Docker Engine as this package uses it: every call is bounded in time, and every error has a code. Safe for
-// concurrent use.
+// engine wraps the Docker Engine's client so that every call has a timeout and every error has a
+// code. It is safe for concurrent use.
 type engine struct {
 	host string
 
-	mu      sync.Mutex // guards the fields below; held across nothing that blocks
+	mu      sync.Mutex // guards the fields below; never held across a blocking call
 	cli     *client.Client
 	gone    chan struct{} // closed when cli is dropped
-	info    *facts        // what the engine behind cli can do; nil: not known
-	trouble error         // why that is not known
+	info    *facts        // cached features of the engine; nil if unknown
+	trouble error         // the reason why info is nil
 }
 
 func newEngine(host string) (*engine, error) {
@@ -43,7 +43,8 @@ func newEngine(host string) (*engine, error) {
 	return e, err
 }
 
-// client returns the present client, which knows the engine's API version once it has talked to it.
+// client returns the current client, and creates one if necessary. A client negotiates the API
+// version in its first call and then keeps that version.
 func (e *engine) client() (*client.Client, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -57,8 +58,9 @@ func (e *engine) client() (*client.Client, error) {
 	return e.cli, nil
 }
 
-// drop has the next call make a new client, since another version of the engine may come in the place of one that has gone. What is known
-// of the engine is forgotten for the reason why; with nil it stands until the engine is asked again.
+// drop discards cli so that the next call creates a new client, because the engine may come back
+// with another version. If why is not nil, drop also clears the cached facts and records why as the
+// reason. Otherwise the facts stay valid until the engine is queried again.
 func (e *engine) drop(cli *client.Client, why error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -71,10 +73,16 @@ func (e *engine) drop(cli *client.Client, why error) {
 	}
 }
 
-// call calls f with a context that ends after limit; once more where another version of the engine has taken the place of the one that the
-// client knew, which has refused the call for that. Errors: the context's where the caller's ended; CodeTimeout where limit did;
-// CodeUnavailable without an engine; CodeUnsupported for one whose API is not ours; CodeInvalid, CodeNotFound and CodeConflict as the
-// engine says; else CodeInternal.
+// call calls f with a context that times out after limit. If the engine rejects the client's API
+// version because another version of the engine has been installed, call retries once with a new
+// client.
+//
+// Errors:
+//   - The error of ctx if ctx is done, or CodeTimeout if limit has passed.
+//   - CodeUnavailable if the engine is unreachable.
+//   - CodeUnsupported if the engine and the client have no API version in common.
+//   - CodeInvalid, CodeNotFound or CodeConflict if the engine reports such an error.
+//   - CodeInternal otherwise.
 func (e *engine) call(ctx context.Context, limit time.Duration, op string, f func(context.Context, *client.Client) error) error {
 	cli, err := e.client()
 	if err != nil {
@@ -110,19 +118,21 @@ func (e *engine) call(ctx context.Context, limit time.Duration, op string, f fun
 	return warden.Recode(codeOf(err), op, err)
 }
 
-// said reports whether the engine itself gave the error: then it is there, whatever the text tells of others.
+// said reports whether err is a response from the engine. In that case the engine is reachable,
+// even if the text describes a failed connection to another server.
 func said(err error) bool {
 	var inStream *jsonstream.Error
 	return errors.As(err, &inStream) || strings.HasPrefix(err.Error(), "Error response from daemon")
 }
 
-// unreachable reports whether there is no engine at the other end, or none any more.
+// unreachable reports whether err means that the connection to the engine failed or broke.
 func unreachable(err error) bool {
 	return !said(err) && (client.IsErrConnectionFailed(err) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE))
 }
 
-// otherVersion reports whether the engine refused a call for the version of its API, or has none that the client speaks.
+// otherVersion reports whether err means that the engine rejected the client's API version, or that
+// the client does not support the engine's.
 func otherVersion(err error) bool {
 	if err == nil {
 		return false
@@ -144,21 +154,21 @@ func codeOf(err error) warden.Code {
 	return warden.CodeInternal
 }
 
-// nodePlatform is what programs of this node are for.
+// nodePlatform is the platform that programs must be built for to run on this node.
 const nodePlatform = "linux/" + runtime.GOARCH
 
-// image is one that the engine has.
+// image describes an image that the engine has stored.
 type image struct {
-	platform                          string // "linux/amd64"
+	platform                          string // for example "linux/amd64"
 	ID, user                          string
 	entrypoint, command, env, volumes []string
-	tags, digests                     []string // its names: "nginx:1.27", "nginx@sha256:…"
-	pulled                            bool     // for this call
+	tags, digests                     []string // "nginx:1.27", "nginx@sha256:…"
+	pulled                            bool     // whether engine.image just pulled it
 	health                            taskspec.Health
-	shell                             []string // that a line of the health check is for
+	shell                             []string // runs a health check in shell form
 }
 
-// root reports whether the image names no user, or uid 0 by number or by its usual name.
+// root reports whether the image runs as root: its user is empty, 0 or "root".
 func (i image) root() bool {
 	name, _, _ := strings.Cut(i.user, ":")
 	return strings.Trim(name, "0") == "" || name == "root"
@@ -200,7 +210,7 @@ func (e *engine) create(ctx context.Context, o client.ContainerCreateOptions) (i
 	return id, err
 }
 
-// errDropped refuses a container that an engine has made without a limit that it was to have.
+// errDropped means that the engine created a container but ignored one of its limits.
 var errDropped = errors.New("the engine cannot enforce a limit of the task")
 
 func (e *engine) start(ctx context.Context, id string) error {
@@ -222,14 +232,14 @@ func (e *engine) inspect(ctx context.Context, id string) (c container.InspectRes
 			return err
 		}
 		if c = r.Container; c.State == nil || c.Config == nil || c.HostConfig == nil {
-			return errors.New("the engine's answer is not complete")
+			return errors.New("the engine's response is incomplete")
 		}
 		return nil
 	})
 	return c, err
 }
 
-// kill sends SIGKILL by way of the engine, which thaws a container that was paused.
+// kill sends SIGKILL through the engine, which also unfreezes a paused container.
 func (e *engine) kill(ctx context.Context, id string) error {
 	return e.call(ctx, callTime, "killing the container", func(ctx context.Context, cli *client.Client) error {
 		_, err := cli.ContainerKill(ctx, id, client.ContainerKillOptions{Signal: "SIGKILL"})
@@ -237,7 +247,8 @@ func (e *engine) kill(ctx context.Context, id string) error {
 	})
 }
 
-// remove ends and removes a container with its anonymous volumes. One that is not there is no error.
+// remove kills a container and removes it with its anonymous volumes. It returns nil if the
+// container does not exist.
 func (e *engine) remove(ctx context.Context, id string) error {
 	for deadline := time.Now().Add(workTime); ; {
 		err := e.call(ctx, workTime, "removing the container", func(ctx context.Context, cli *client.Client) error {
@@ -247,7 +258,7 @@ func (e *engine) remove(ctx context.Context, id string) error {
 		switch warden.CodeOf(err) {
 		case warden.CodeNotFound:
 			return nil
-		case warden.CodeConflict: // somebody else removes it just now
+		case warden.CodeConflict: // another removal is in progress
 			if time.Now().Before(deadline) && warden.Sleep(ctx, 100*time.Millisecond) {
 				continue
 			}
@@ -256,7 +267,7 @@ func (e *engine) remove(ctx context.Context, id string) error {
 	}
 }
 
-// lastWords returns the last line on a container's log, or "".
+// lastWords returns the last line of a container's log, or "" if there is none.
 func (e *engine) lastWords(ctx context.Context, id string) (text string) {
 	_ = e.call(ctx, callTime, "reading the container's log", func(ctx context.Context, cli *client.Client) error {
 		stream, err := cli.ContainerLogs(ctx, id, client.ContainerLogsOptions{ShowStdout: true, ShowStderr: true, Tail: "1"})
@@ -271,7 +282,8 @@ func (e *engine) lastWords(ctx context.Context, id string) (text string) {
 	return text
 }
 
-// mine lists the containers with the mark of one state directory, running or not, as container ID to task ID; with a task ID, of that task alone.
+// mine lists the running and stopped containers whose labelState is mark, as a map from container
+// ID to task ID. If taskID is not empty, it lists only the containers of that task.
 func (e *engine) mine(ctx context.Context, mark, taskID string) (found map[string]string, err error) {
 	filters := client.Filters{}.Add("label", labelState+"="+mark)
 	if taskID != "" {

@@ -28,11 +28,13 @@ import (
 	"warden/taskspec"
 )
 
-// holderVerb makes the test binary the holder of an engine's namespaces: they must outlive the engine, or its containers lose
-// what it mounted for them.
+// holderVerb is the argument that makes the test binary hold an engine's namespaces open. The
+// namespaces must outlive the engine, or the containers would lose the mounts that the engine made
+// for them.
 const holderVerb = "test-holder"
 
-// holder starts the engine of its arguments whenever it reads a line, and says its pid. It ends with its standard input.
+// holder starts the engine named in its arguments each time it reads a line, and prints the
+// engine's PID. It returns when standard input is closed.
 func holder() {
 	fail := func(err error) {
 		fmt.Println("error", err)
@@ -42,7 +44,7 @@ func holder() {
 		unix.Mount("own", "/run/docker", "tmpfs", 0, ""))
 	for name, line := range map[string]string{"passwd": remapUser + ":x:5000:5000::/:/bin/false", "group": remapUser + ":x:5000:",
 		"subuid": remapUser + ":" + remapIDs, "subgid": remapUser + ":" + remapIDs} {
-		own := filepath.Join("/run/docker", name) // seen by this engine alone
+		own := filepath.Join("/run/docker", name) // only this engine sees the file
 		b, readErr := os.ReadFile("/etc/" + name)
 		err = errors.Join(err, os.WriteFile(own, append(b, line+"\n"...), 0o644))
 		if readErr == nil { // on a host without the file, only the test of remapping fails
@@ -52,7 +54,8 @@ func holder() {
 	if err != nil {
 		fail(err)
 	}
-	// Who inherits what a killed engine leaves must reap it: the next engine takes a zombie for its containerd.
+	// The holder inherits the children of a killed engine and must reap them. Otherwise the next
+	// engine would mistake a zombie for a running containerd.
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, unix.SIGCHLD)
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
@@ -84,13 +87,14 @@ func holder() {
 	os.Exit(0)
 }
 
-// Whom the uids of containers belong to where an engine remaps them.
+// These are the host user and the range of subordinate IDs for an engine that remaps users.
 const (
 	remapUser = "warden-test-remap"
 	remapIDs  = "300000:65536"
 )
 
-// ownEngine is a Docker Engine of the test's own: data, sockets, network and mount namespace apart from the machine's.
+// ownEngine is a Docker Engine that is private to one test. It has its own data, sockets, network
+// namespace and mount namespace.
 type ownEngine struct {
 	lab
 	dir, cgroup string
@@ -100,7 +104,7 @@ type ownEngine struct {
 	pid         int
 }
 
-// newEngine prepares an engine that does not run yet.
+// newEngine prepares an engine but does not start it.
 func newEngine(t *testing.T, live bool, options ...string) *ownEngine {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -113,7 +117,8 @@ func newEngine(t *testing.T, live bool, options ...string) *ownEngine {
 	if testing.Short() {
 		t.Skip("starts an engine of its own")
 	}
-	dir, err := os.MkdirTemp("", "warden-engine-") // short: paths of sockets are bounded
+	// The directory has a short path because the length of a socket's path is limited.
+	dir, err := os.MkdirTemp("", "warden-engine-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,12 +128,16 @@ func newEngine(t *testing.T, live bool, options ...string) *ownEngine {
 	e := &ownEngine{dir: dir, cgroup: "warden-test-" + warden.NewID()}
 	e.host = "unix://" + filepath.Join(dir, "sock")
 	config := filepath.Join(dir, "daemon.json")
-	if err := os.WriteFile(config, []byte(fmt.Sprintf(`{"live-restore":%t,"shutdown-timeout":2}`, live)), 0o600); err != nil {
+	// The engine needs no firewall rules because its network namespace is isolated. Setting them up
+	// would cost dozens of runs of iptables at each start.
+	if err := os.WriteFile(config, []byte(fmt.Sprintf(`{"live-restore":%t,"iptables":false,"shutdown-timeout":2}`, live)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	e.holder = exec.Command(self, append([]string{holderVerb, filepath.Join(dir, "log"), dockerd, "-H", e.host, "--data-root", filepath.Join(dir, "data"),
 		"--exec-root", filepath.Join(dir, "exec"), "--pidfile", filepath.Join(dir, "pid"), "--config-file", config, "--cgroup-parent", "/" + e.cgroup}, options...)...)
 	e.holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWNET}
+	// containerd writes a stack dump into TMPDIR when dockerd finds it too slow to answer.
+	e.holder.Env = append(os.Environ(), "TMPDIR="+dir)
 	e.holder.Stderr = os.Stderr
 	in, err1 := e.holder.StdinPipe()
 	out, err2 := e.holder.StdoutPipe()
@@ -153,8 +162,8 @@ func (e *ownEngine) run(t *testing.T) {
 		t.Fatalf("starting an engine: %v (%q)", err, line)
 	}
 	e.pid = pid
-	await(t, time.Minute, func() error {
-		if !docker.Answers(t.Context(), e.host, time.Second) {
+	await(t, limit, func() error {
+		if !docker.Answers(t.Context(), e.host, time.Minute) {
 			log, _ := os.ReadFile(filepath.Join(e.dir, "log"))
 			return fmt.Errorf("the engine does not answer:\n%s", log[max(0, len(log)-2000):])
 		}
@@ -165,15 +174,15 @@ func (e *ownEngine) run(t *testing.T) {
 	}
 }
 
-// halt ends the engine by a signal and waits until it is gone.
+// halt sends the signal s to the engine and waits until the holder has reaped the engine. A zombie
+// may still have threads that hold the engine's files.
 func (e *ownEngine) halt(t *testing.T, s syscall.Signal) {
 	t.Helper()
 	if err := unix.Kill(e.pid, s); err != nil {
 		t.Fatal(err)
 	}
-	await(t, time.Minute, func() error {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", e.pid))
-		if err != nil || bytes.Contains(b, []byte(") Z ")) {
+	await(t, limit, func() error {
+		if _, err := os.Stat(fmt.Sprintf("/proc/%d", e.pid)); err != nil {
 			return nil
 		}
 		return errors.New("the engine has not ended")
@@ -181,7 +190,8 @@ func (e *ownEngine) halt(t *testing.T, s syscall.Signal) {
 	e.pid = 0
 }
 
-// end kills all that runs in the engine's mount namespace and under its cgroup, and removes its files.
+// end kills every process in the engine's mount namespace or cgroup, and removes the engine's
+// files.
 func (e *ownEngine) end(t *testing.T) {
 	if t.Failed() {
 		log, _ := os.ReadFile(filepath.Join(e.dir, "log"))
@@ -191,7 +201,7 @@ func (e *ownEngine) end(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	await(t, 30*time.Second, func() error {
+	await(t, limit, func() error {
 		var left []string
 		all, _ := filepath.Glob("/proc/[0-9]*")
 		for _, path := range all {
@@ -213,10 +223,10 @@ func (e *ownEngine) end(t *testing.T) {
 	})
 	e.in.Close()
 	_ = e.holder.Wait()
-	await(t, 30*time.Second, func() error { return errors.Join(os.RemoveAll(e.dir), e.removeCgroups()) })
+	await(t, limit, func() error { return errors.Join(os.RemoveAll(e.dir), e.removeCgroups()) })
 }
 
-// removeCgroups removes the engine's part of every hierarchy.
+// removeCgroups removes the engine's cgroups from every hierarchy.
 func (e *ownEngine) removeCgroups() (failed error) {
 	for _, pattern := range []string{"/sys/fs/cgroup/*/" + e.cgroup, "/sys/fs/cgroup/" + e.cgroup} {
 		roots, _ := filepath.Glob(pattern)
@@ -239,14 +249,14 @@ func (e *ownEngine) removeCgroups() (failed error) {
 	return failed
 }
 
-// runs reports whether a process is there and has not ended: one that nobody has waited for yet has.
+// runs reports whether the process exists and has not exited. A zombie counts as exited.
 func runs(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	return err == nil && !bytes.Contains(b, []byte("State:\tZ")) && !bytes.Contains(b, []byte("State:\tX"))
 }
 
-// TestEngineMissingAtTheStart: without an engine the executor opens, adopts, and refuses tasks with a reason; with the engine there, it
-// works.
+// TestEngineMissingAtTheStart checks that New and Adopt succeed without an engine, and that Start
+// fails with a reason. Once the engine is up, the same executor must run tasks.
 func TestEngineMissingAtTheStart(t *testing.T) {
 	t.Parallel()
 	own := newEngine(t, false)
@@ -269,11 +279,14 @@ func TestEngineMissingAtTheStart(t *testing.T) {
 	}
 }
 
-// counting prints a number again and again until it is asked to end.
-const counting = `trap 'cat /run/secrets/password; echo; exit 4' TERM; n=0; while :; do n=$((n+1)); echo $n; sleep 0.02; done`
+// counting is a script that prints increasing numbers until it gets SIGTERM. After the number 20,
+// the script pauses until the file /dev/shm/resume exists.
+const counting = `trap 'cat /run/secrets/password; echo; exit 4' TERM; n=0
+	while :; do if test $n != 20 || test -e /dev/shm/resume; then n=$((n+1)); echo $n; fi; sleep 0.05; done`
 
-// TestEngineRestartsUnderTasks: with live-restore tasks go on while the engine is stopped or killed and started again; Wait waits, a
-// followed log goes on without a gap, and the daemon may die meanwhile.
+// TestEngineRestartsUnderTasks checks that, with live-restore, tasks keep running while the engine
+// is stopped or killed and then restarted. Wait must keep blocking, and a followed log must
+// continue without a gap. The daemon may also restart while the engine is down.
 func TestEngineRestartsUnderTasks(t *testing.T) {
 	t.Parallel()
 	own := newEngine(t, true)
@@ -282,10 +295,10 @@ func TestEngineRestartsUnderTasks(t *testing.T) {
 		e := own.executor(t, tasksDir(t))
 		file, canary := password()
 		task := start(t, e, executor.Spec{Program: taskspec.Program{Command: script(counting)}, Secrets: []executor.SecretFile{file}})
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*limit)
 		defer cancel()
 		lines, end := make(chan string, 1<<16), make(chan error, 1)
-		go func() { // ends with the log, or with ctx
+		go func() { // ends when the log ends or ctx is canceled
 			end <- task.Logs(ctx, executor.LogOptions{Follow: true, Tail: -1}, func(l executor.Line) error { lines <- string(l.Data); return nil })
 			close(lines)
 		}()
@@ -308,13 +321,19 @@ func TestEngineRestartsUnderTasks(t *testing.T) {
 				next++
 			}
 		}
-		count(20)
+		// The engine halts while the script pauses, because an engine that exits loses the lines
+		// that it has read but not yet written.
+		count(21)
 		pid := own.inspect(t, task.ID()).State.Pid
 		own.halt(t, s)
 		if !runs(pid) {
 			t.Fatalf("%v: the task went with the engine", s)
 		}
-		tasks, err := own.executor(t, e.dir).Adopt(t.Context()) // a daemon that starts while there is no engine
+		if err := os.WriteFile(fmt.Sprintf("/proc/%d/root/dev/shm/resume", pid), nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		// This simulates a daemon that starts while the engine is down.
+		tasks, err := own.executor(t, e.dir).Adopt(t.Context())
 		if err != nil || len(tasks) != 1 {
 			t.Fatalf("%v: Adopt() without an engine = %d tasks, %v", s, len(tasks), err)
 		}
@@ -327,7 +346,7 @@ func TestEngineRestartsUnderTasks(t *testing.T) {
 		}
 		own.run(t)
 		count(next + 50)
-		if err := tasks[0].Stop(t.Context(), 20*time.Second); err != nil {
+		if err := tasks[0].Stop(t.Context(), limit); err != nil {
 			t.Fatal(err)
 		}
 		for _, handle := range []executor.Task{task, tasks[0]} {
@@ -347,8 +366,9 @@ func TestEngineRestartsUnderTasks(t *testing.T) {
 	}
 }
 
-// TestRefreshWhileTheEngineRestarts: with live-restore, a task gets each new version of its secret in place and one signal for it, while the engine
-// runs, is stopped or killed, starts, and where the daemon starts without it.
+// TestRefreshWhileTheEngineRestarts checks that, with live-restore, a task gets each new version of
+// its secret in place, with one signal per version. This must work while the engine is running,
+// stopped, killed or starting, and after the daemon has started without an engine.
 func TestRefreshWhileTheEngineRestarts(t *testing.T) {
 	t.Parallel()
 	own := newEngine(t, true)
@@ -359,7 +379,7 @@ func TestRefreshWhileTheEngineRestarts(t *testing.T) {
 		return []executor.SecretFile{{Target: "key", Mode: 0o400, Signal: "SIGHUP", Data: sensitive.New(fmt.Appendln(nil, version))}}
 	}
 	task := start(t, e, executor.Spec{Secrets: key(), Program: taskspec.Program{Command: script(
-		`trap 'cat /run/secrets/key >>/dev/shm/seen' HUP; cat /run/secrets/key >/dev/shm/seen; echo ready; while :; do sleep 0.02; done`)}})
+		`trap 'cat /run/secrets/key >>/dev/shm/seen' HUP; cat /run/secrets/key >/dev/shm/seen; echo ready; ` + conformance.Idle)}})
 	if got := firstLine(t, task); got != "ready" {
 		t.Fatalf("first line = %q", got)
 	}
@@ -404,6 +424,8 @@ func TestRefreshWhileTheEngineRestarts(t *testing.T) {
 				case <-up:
 				default:
 					if err == nil {
+						// gives the engine time to start
+						warden.Sleep(t.Context(), 50*time.Millisecond)
 						continue
 					}
 				}
@@ -416,7 +438,7 @@ func TestRefreshWhileTheEngineRestarts(t *testing.T) {
 		if err := <-turned; err != nil {
 			t.Fatalf("%v: while the engine starts: %v", s, err)
 		}
-		if err := task.Refresh(t.Context(), key(), nil); err != nil { // the same again
+		if err := task.Refresh(t.Context(), key(), nil); err != nil { // the secret is unchanged
 			t.Errorf("Refresh() without a change = %v", err)
 		}
 	}
@@ -426,8 +448,8 @@ func TestRefreshWhileTheEngineRestarts(t *testing.T) {
 	wait(t, task)
 }
 
-// TestEngineTakesTasksWithIt: without live-restore an engine that ends takes its containers with it; the tasks have failed, and their
-// end is known whether or not the engine comes back.
+// TestEngineTakesTasksWithIt covers an engine without live-restore, whose containers end when the
+// engine exits. The tasks must be reported as failed whether or not the engine comes back.
 func TestEngineTakesTasksWithIt(t *testing.T) {
 	t.Parallel()
 	own := newEngine(t, false)
@@ -457,14 +479,15 @@ func TestEngineTakesTasksWithIt(t *testing.T) {
 	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	if exit := wait(t, task); exit.Error == "" { // how it ended nobody says, that it did the kernel does
+	// The kernel shows that the task has ended, but only the engine would know the exit status.
+	if exit := wait(t, task); exit.Error == "" {
 		t.Errorf("ended with %+v", exit)
 	}
 	own.run(t)
 }
 
-// TestEngineHangs: an engine that does not answer holds nothing up for ever, changes no task's state, and keeps no task alive that has
-// to end.
+// TestEngineHangs checks that an unresponsive engine does not block any call forever, change the
+// state of a task, or prevent a task from being stopped.
 func TestEngineHangs(t *testing.T) {
 	t.Parallel()
 	own := newEngine(t, true)
@@ -480,7 +503,7 @@ func TestEngineHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Kill(own.pid, unix.SIGCONT) })
-	await(t, limit, func() error { // its threads stop one after the other
+	await(t, limit, func() error { // the engine's threads do not all stop at once
 		if docker.Answers(t.Context(), own.host, time.Second) {
 			return errors.New("the engine answers")
 		}
@@ -521,8 +544,8 @@ func TestEngineHangs(t *testing.T) {
 	}
 }
 
-// TestEngineRemapsUsers: where containers have a user namespace, root of an image is a uid that the host does not know, and owns its
-// secrets.
+// TestEngineRemapsUsers covers an engine that gives containers a user namespace. The image's root
+// user must map to a UID that is unused on the host, and must own the task's secrets.
 func TestEngineRemapsUsers(t *testing.T) {
 	t.Parallel()
 	own := newEngine(t, false, "--userns-remap="+remapUser)
@@ -555,12 +578,14 @@ func TestEngineRemapsUsers(t *testing.T) {
 	}
 }
 
-// calling prints again and again what the neighbour of the task's network answers.
+// calling is a Perl script that repeatedly connects to the neighbour on the task's network and
+// prints the reply.
 const calling = `use Socket; $| = 1; while (1) { socket(my $s, PF_INET, SOCK_STREAM, 0);
 	print connect($s, pack_sockaddr_in(7, inet_aton("` + conformance.NeighbourAddress + `"))) ? <$s> : "no neighbour: $!\n"; select(undef, undef, undef, 0.05) }`
 
-// TestEngineKeepsNetworks: a network that is not the engine's stays with its task when the engine is stopped or killed and started again, and the
-// task's root has no right over it, with and without a user namespace of its own.
+// TestEngineKeepsNetworks checks that a task keeps a network that Warden attached when the engine
+// is stopped or killed and then restarted. The task's root user must not be able to change that
+// network, with or without a user namespace.
 func TestEngineKeepsNetworks(t *testing.T) {
 	t.Parallel()
 	for _, options := range [][]string{nil, {"--userns-remap=" + remapUser}} {

@@ -28,7 +28,8 @@ import (
 
 const self = "/proc/self/exe"
 
-// daemonVerb makes the test binary a daemon that starts one task and waits to be killed.
+// daemonVerb is the argument that makes the test binary act as a daemon that starts one task and
+// waits to be killed.
 const daemonVerb = "test-daemon"
 
 func TestMain(m *testing.M) {
@@ -39,11 +40,12 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == holderVerb {
 		holder()
 	}
-	// An executor lives as long as its process; what it sweeps for a while after a restart goes on after its test.
+	// The leak check ignores sweepLater. An executor has no Close, so its cleanup after a restart
+	// can outlast the test.
 	os.Exit(leaktest.Run(clean{m}, "warden/executor/docker.(*Executor).sweepLater.func1"))
 }
 
-// clean is a testing.M that removes what its tests share.
+// clean wraps a testing.M to remove the shared images after the tests have run.
 type clean struct{ m *testing.M }
 
 func (c clean) Run() int {
@@ -51,17 +53,23 @@ func (c clean) Run() int {
 	return c.m.Run()
 }
 
-// lab is one engine and the images that tests made on it.
+// lab is a connection to one engine, with the images that tests have created on that engine.
 type lab struct {
 	host string
 	cli  *client.Client
-	base string // image without a user, with the programs of this machine that the tests need
+	// base is an image that sets no user. It contains the programs that the tests need, copied from
+	// this machine.
+	base string
 
-	mu     sync.Mutex // guards images
+	mu     sync.Mutex // guards the fields below
 	images []string
+	killed []string // IDs of the tasks whose daemon a test kills
 }
 
-var shared lab // on the machine's own engine
+var (
+	shared   lab        // on the machine's own engine
+	sharedMu sync.Mutex // held while shared is opened
+)
 
 // engineLab returns the lab of the machine's own engine.
 func engineLab(t testing.TB) *lab {
@@ -69,17 +77,21 @@ func engineLab(t testing.TB) *lab {
 	if os.Geteuid() != 0 {
 		t.Skip("the docker executor needs root")
 	}
-	if !docker.Answers(t.Context(), docker.DefaultHost, 5*time.Second) {
+	if !engineAnswers() {
 		t.Skip("no Docker Engine answers at " + docker.DefaultHost)
 	}
-	shared.mu.Lock()
-	ready := shared.cli != nil
-	shared.mu.Unlock()
-	if !ready {
+	sharedMu.Lock()
+	defer sharedMu.Unlock()
+	if shared.base == "" {
 		shared.open(t, docker.DefaultHost)
 	}
 	return &shared
 }
+
+// engineAnswers reports whether the machine has an engine. Without an engine, the connection is
+// refused at once. The long timeout only prevents a busy engine from being mistaken for a missing
+// one.
+var engineAnswers = sync.OnceValue(func() bool { return docker.Answers(context.Background(), docker.DefaultHost, limit) })
 
 // open connects to the engine and makes the base image.
 func (l *lab) open(t testing.TB, host string) {
@@ -93,10 +105,38 @@ func (l *lab) open(t testing.TB, host string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.base = l.build(t, "FROM scratch\nADD root.tar /\nENV PATH=/usr/bin\nWORKDIR /tmp\n", root)
+	l.base = l.load(t, bytes.NewReader(root), "ENV PATH=/usr/bin", "WORKDIR /tmp")
 }
 
-// image makes an image on top of the base one, or of scratch.
+// load makes an image of a tar archive and of Dockerfile instructions that change no files. This
+// costs a fraction of a build, which unpacks the archive twice and creates a container for each
+// instruction.
+func (l *lab) load(t testing.TB, root io.Reader, instructions ...string) string {
+	t.Helper()
+	name := imageName()
+	r, err := l.cli.ImageImport(t.Context(), client.ImageImportSource{Source: root, SourceName: "-"}, name, client.ImageImportOptions{Changes: instructions})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	if said, err := io.ReadAll(r); err != nil || !bytes.Contains(said, []byte(`"status":"sha256:`)) {
+		t.Fatalf("importing an image: %v\n%s", err, said)
+	}
+	return l.keep(name)
+}
+
+func imageName() string { return "warden-test-" + warden.NewID() + ":latest" }
+
+// keep records an image so that remove deletes it later, and returns the image's name.
+func (l *lab) keep(name string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.images = append(l.images, name)
+	return name
+}
+
+// image builds an image from the lines of a Dockerfile. It builds on the base image unless the
+// first line is a FROM instruction.
 func (l *lab) image(t testing.TB, lines ...string) string {
 	t.Helper()
 	text := strings.Join(lines, "\n")
@@ -122,8 +162,8 @@ func (l *lab) build(t testing.TB, dockerfile string, root []byte) string {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	name := "warden-test-" + warden.NewID() + ":latest"
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	name := imageName()
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	r, err := l.cli.ImageBuild(ctx, &b, client.ImageBuildOptions{Tags: []string{name}, Remove: true, ForceRemove: true, NoCache: true})
 	if err != nil {
@@ -134,16 +174,20 @@ func (l *lab) build(t testing.TB, dockerfile string, root []byte) string {
 	if err != nil || !strings.Contains(string(said), "Successfully tagged") {
 		t.Fatalf("building an image: %v\n%s", err, said)
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.images = append(l.images, name)
-	return name
+	return l.keep(name)
 }
 
 func second[T any](_ T, err error) error { return err }
 
 // remove removes the images, the newest first.
+//
+// The engine may create a container for a killed daemon after the test has ended. The executor
+// would find that container in a later sweep, but its state directory is gone by then. remove
+// therefore removes such containers first.
 func (l *lab) remove() {
+	for _, id := range l.killed {
+		_, _ = l.cli.ContainerRemove(context.Background(), "warden-"+id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})
+	}
 	for i := len(l.images) - 1; i >= 0; i-- {
 		if _, err := l.cli.ImageRemove(context.Background(), l.images[i], client.ImageRemoveOptions{Force: true, PruneChildren: true}); err != nil {
 			fmt.Fprintln(os.Stderr, "left an image behind:", err)
@@ -151,13 +195,13 @@ func (l *lab) remove() {
 	}
 }
 
-// programs are what the scripts of the tests call.
+// programs lists the commands that the tests' scripts use.
 var programs = []string{"sh", "cat", "chmod", "cp", "cut", "date", "dd", "env", "find", "grep", "head", "hostname", "id", "kill", "ls", "mkdir", "mknod",
 	"mount", "perl", "printf", "rm", "seq", "setsid", "sleep", "stat", "tail", "touch", "tr", "true", "umount", "unshare", "wc"}
 
-// rootFiles returns a tar of a small system, made of this machine's files.
-func rootFiles() ([]byte, error) {
-	files := map[string]string{} // in the image: here
+// rootFiles returns a tar archive of a small root file system, built from this machine's files.
+var rootFiles = sync.OnceValues(func() ([]byte, error) {
+	files := map[string]string{} // maps a path in the image to a path on this machine
 	for _, name := range programs {
 		path, err := exec.LookPath(name)
 		if err != nil {
@@ -188,6 +232,10 @@ func rootFiles() ([]byte, error) {
 	}
 	for _, dir := range modules {
 		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+			if err == nil && d.Name() == "unicore" {
+				// no script needs these Unicode tables, which are most of the files
+				return fs.SkipDir
+			}
 			if err == nil && d.Type().IsRegular() {
 				files[strings.TrimPrefix(path, "/")] = path
 			}
@@ -222,9 +270,9 @@ func rootFiles() ([]byte, error) {
 		err = errors.Join(err, readErr, add(name, 0o755, data))
 	}
 	return b.Bytes(), errors.Join(err, w.Close())
-}
+})
 
-// opened is an executor with what its constructor was told.
+// opened is an executor together with the arguments that it was created with.
 type opened struct {
 	*docker.Executor
 	lab *lab
@@ -240,12 +288,43 @@ func (l *lab) executor(t testing.TB, dir string) opened {
 	return opened{e, l, dir}
 }
 
-func tasksDir(t testing.TB) string { return filepath.Join(t.TempDir(), "tasks") }
+// tasksDir returns a new state directory that already contains the gate binary. An executor would
+// otherwise copy and sync this large file, and each copy would fill the page cache again.
+func tasksDir(t testing.TB) string {
+	t.Helper()
+	dir := emptyTasksDir(t)
+	gate, err := gateCopy()
+	if err == nil {
+		err = errors.Join(os.Mkdir(dir, 0o700), os.Link(gate, filepath.Join(dir, "gate")))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// emptyTasksDir returns the path of a state directory that does not exist yet.
+func emptyTasksDir(t testing.TB) string { return filepath.Join(t.TempDir(), "tasks") }
+
+// gateCopy copies the test binary to a temporary file, once, and returns the file's path.
+var gateCopy = sync.OnceValues(func() (string, error) {
+	from, err := os.Open(self)
+	if err != nil {
+		return "", err
+	}
+	defer from.Close()
+	to, err := os.CreateTemp("", "warden-gate-")
+	if err != nil {
+		return "", err
+	}
+	leaktest.AtEnd(func() { os.Remove(to.Name()) })
+	return to.Name(), errors.Join(second(io.Copy(to, from)), to.Close())
+})
 
 // containers returns the IDs of the containers of a task.
 func (l *lab) containers(t testing.TB, taskID string) (ids []string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	r, err := l.cli.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("label", "warden.task="+taskID)})
 	if err != nil {
@@ -257,7 +336,7 @@ func (l *lab) containers(t testing.TB, taskID string) (ids []string) {
 	return ids
 }
 
-// inspect returns the one container of a task.
+// inspect returns the details of a task's container. The task must have exactly one container.
 func (l *lab) inspect(t testing.TB, taskID string) container.InspectResponse {
 	t.Helper()
 	ids := l.containers(t, taskID)
@@ -271,7 +350,7 @@ func (l *lab) inspect(t testing.TB, taskID string) container.InspectResponse {
 	return r.Container
 }
 
-// residue names what is left of a task.
+// residue lists the containers and files that remain of a task.
 func (l *lab) residue(t testing.TB, dir, taskID string) (left []string) {
 	t.Helper()
 	for _, id := range l.containers(t, taskID) {
@@ -282,6 +361,18 @@ func (l *lab) residue(t testing.TB, dir, taskID string) (left []string) {
 		t.Fatal(err)
 	}
 	return append(left, found...)
+}
+
+// awaitSwept waits until nothing remains of a task that Adopt did not return. If the engine is
+// slow, the executor removes the leftovers after Adopt has returned.
+func (l *lab) awaitSwept(t testing.TB, dir, taskID string) {
+	t.Helper()
+	await(t, limit, func() error {
+		if left := l.residue(t, dir, taskID); len(left) > 0 {
+			return fmt.Errorf("Adopt() left %q", left)
+		}
+		return nil
+	})
 }
 
 // start starts a task that is removed at the end of the test.
@@ -303,11 +394,12 @@ func start(t testing.TB, e opened, spec executor.Spec) executor.Task {
 
 func cleanUp(t testing.TB, e opened, task executor.Task) {
 	t.Helper()
-	t.Cleanup(func() { // t.Context is done by then
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	t.Cleanup(func() { // t.Context is already canceled during cleanup
+		ctx, cancel := context.WithTimeout(context.Background(), limit)
 		defer cancel()
-		// In a test that plays a restart the executor of before still writes how its tasks end, maybe while this removes the folder.
-		await(t, time.Minute, func() error { return task.Remove(ctx) })
+		// Remove is retried because, in a test that simulates a restart, the old executor may still
+		// write the task's exit status while Remove deletes the directory.
+		await(t, limit, func() error { return task.Remove(ctx) })
 		if left := e.lab.residue(t, e.dir, task.ID()); len(left) > 0 {
 			t.Errorf("Remove() left %q", left)
 		}
@@ -318,7 +410,7 @@ func script(text string) []string { return []string{"/bin/sh", "-c", text} }
 
 func wait(t testing.TB, task executor.Task) executor.Exit {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	exit, err := task.Wait(ctx)
 	if err != nil {
@@ -340,19 +432,19 @@ func logs(t testing.TB, task executor.Task) string {
 // firstLine waits for the task's first line of output.
 func firstLine(t testing.TB, task executor.Task) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	var first string
 	_ = task.Logs(ctx, executor.LogOptions{Follow: true, Tail: -1}, func(l executor.Line) error { first = string(l.Data); return io.EOF })
 	return first
 }
 
-// await asks until ask returns nil.
+// await calls ask repeatedly until it returns nil, and fails the test after limit.
 func await(t testing.TB, limit time.Duration, ask func() error) {
 	t.Helper()
 	deadline := time.NewTimer(limit)
 	defer deadline.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
+	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		err := ask()

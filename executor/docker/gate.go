@@ -21,26 +21,36 @@ import (
 	"warden/executor/health"
 )
 
-// gateVerb makes this binary a gate.
+// gateVerb is the first argument that makes this binary run as a gate.
 const gateVerb = "internal-gate"
 
-// gateFailed is the exit code of a gate that was not let through, as docker run has it for its own failures.
+// gateFailed is the exit code of a gate that fails or is never released. docker run uses the same
+// code for its own failures.
 const gateFailed = 125
 
-// What daemon and gate say to each other, each a packet of its own, in this order. In the place of wordRunning the gate may send a
-// refusal as JSON.
+// The daemon and the gate exchange these words in this order, one per packet. Instead of
+// wordRunning, the gate may send a refusal as JSON.
 const (
-	wordHello   = "hello"   // daemon: are you there?
-	wordHere    = "here"    // gate, which proves that it lived when its pidfd was opened
-	wordChecks  = "checks"  // daemon, for a task with a health check: its command, with a zero byte before each word, and the socket; see health.Runner
-	wordRun     = "run"     // daemon: the secrets are in place
-	wordRunOpen = "open"    // daemon: the same, and the program may look at the gate: images log to /proc/1/fd/1
-	wordRunning = "running" // gate: the program runs
-	wordKeep    = "keep"    // daemon: the task is on record, go on without me
-	packetMax   = 4 << 10
+	// The daemon asks the gate to respond.
+	wordHello = "hello"
+	// The gate responds, which proves that it was alive when the daemon opened its pidfd.
+	wordHere = "here"
+	// The daemon sends the health check, if the task has one. Each argument of the command follows
+	// after a zero byte, and the socket for health.Runner is attached.
+	wordChecks = "checks"
+	// The daemon reports that the secrets are in place and the program may start.
+	wordRun = "run"
+	// The daemon sends this word instead of wordRun if the program may access the gate's entry in
+	// /proc. Some images write their logs to /proc/1/fd/1.
+	wordRunOpen = "open"
+	// The gate reports that the program is running.
+	wordRunning = "running"
+	// The daemon has recorded the task, so the gate may outlive the connection.
+	wordKeep  = "keep"
+	packetMax = 4 << 10
 )
 
-// refusal is why the gate could not start the program.
+// refusal tells the daemon why the gate could not start the program.
 type refusal struct {
 	Code       warden.Code
 	Text, Hint string
@@ -54,26 +64,29 @@ func (r refusal) err() error {
 	return err
 }
 
-// Main does the job of a gate if args, which are os.Args, say so, and does not return then. Else it reports false. It belongs
-// first in main, and in TestMain of tests that start tasks.
+// Main runs this process as a gate and exits if args (os.Args) ask for that. Otherwise it returns
+// false. Call it first in main, and in TestMain of tests that start tasks.
 func Main(args []string) (handled bool) {
 	if len(args) < 2 || args[1] != gateVerb {
 		return false
 	}
 	code, err := gate(args[2:])
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "warden:", err) // on the task's log
+		fmt.Fprintln(os.Stderr, "warden:", err) // appears in the task's log
 	}
 	os.Exit(code)
 	return true
 }
 
-// gate is the life of a task's process 1. It knows no secret. The environment, and with it Go's runtime, is the task's to set. The
-// connection ends with the process.
+// gate is the main function of a task's process 1. It never sees a secret. The task controls the
+// gate's environment variables, and therefore the settings of its Go runtime. On failure, the
+// connection to the daemon is closed by the exit of the process.
 func gate(command []string) (code int, err error) {
 	runtime.GOMAXPROCS(1)
-	mark := health.NewMark()                                             // while its own folder in /proc is its own
-	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil { // what it has open is not the program's to look at
+	// NewMark must come first, because an undumpable process does not own its files in /proc.
+	mark := health.NewMark()
+	// Keep the program from inspecting the gate's open files.
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
 		return gateFailed, err
 	}
 	dir, _ := os.Getwd()
@@ -100,13 +113,16 @@ func gate(command []string) (code int, err error) {
 	if word != wordRun && word != wordRunOpen {
 		return gateFailed, errAnswer
 	}
-	refuse := func(r refusal) (int, error) { // the daemon tells
+	// refuse sends the reason to the daemon, which reports it.
+	refuse := func(r refusal) (int, error) {
 		b, _ := json.Marshal(r)
 		_, _ = conn.Write(b)
 		return gateFailed, nil
 	}
-	_ = os.Chdir(dir)                       // what the task has mounted there has come since
-	if err := confine.Apply(); err != nil { // the gate itself needs none of these calls any more
+	// Enter the working directory again, because the daemon may have mounted something on it.
+	_ = os.Chdir(dir)
+	// From here on, the gate needs none of the system calls that the filter denies.
+	if err := confine.Apply(); err != nil {
 		return refuse(refusal{warden.CodeInternal, "installing the seccomp filter: " + err.Error(), "the kernel and the engine must allow seccomp(2)"})
 	}
 	if word == wordRunOpen {
@@ -115,7 +131,7 @@ func gate(command []string) (code int, err error) {
 		}
 	}
 	signals := make(chan os.Signal, 64)
-	signal.Notify(signals) // all
+	signal.Notify(signals) // catch every signal
 	pid, err := begin(command)
 	if err != nil {
 		return refuse(refused(command[0], err))
@@ -132,7 +148,8 @@ func gate(command []string) (code int, err error) {
 	}()
 	go func() { // ends with the process
 		for s := range signals {
-			if n, ok := s.(syscall.Signal); ok && n != unix.SIGCHLD && n != unix.SIGURG { // the latter is Go's own
+			// SIGURG is not forwarded because the Go runtime uses it internally.
+			if n, ok := s.(syscall.Signal); ok && n != unix.SIGCHLD && n != unix.SIGURG {
 				_ = unix.Kill(pid, n)
 			}
 		}
@@ -146,10 +163,10 @@ func gate(command []string) (code int, err error) {
 	return reap(reaper, pid), nil
 }
 
-// errAnswer refuses a packet out of order.
+// errAnswer means that the gate received an unexpected packet.
 var errAnswer = errors.New("the daemon sent an unexpected answer")
 
-// await reads one packet and wants it to be word.
+// await reads one packet and returns an error unless the packet is word.
 func await(conn net.Conn, word string) error {
 	got, err := receive(conn)
 	if err == nil && got != word {
@@ -165,7 +182,8 @@ func receive(conn net.Conn) (string, error) {
 	return string(b[:n]), received(n, err)
 }
 
-// received says what it means that a read of n bytes ended with err.
+// received turns the result of a read from the daemon into an error that explains the failure. It
+// returns nil if the read delivered a packet.
 func received(n int, err error) error {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -181,7 +199,8 @@ func begin(command []string) (pid int, err error) {
 	return fork(command, 0, 1, 2)
 }
 
-// fork starts a program with this process's environment and directory, and these files.
+// fork starts a program with this process's environment and working directory. The program gets
+// files as its file descriptors 0, 1 and 2.
 func fork(command []string, files ...uintptr) (pid int, err error) {
 	path, err := exec.LookPath(command[0])
 	if err != nil {
@@ -193,7 +212,8 @@ func fork(command []string, files ...uintptr) (pid int, err error) {
 	return syscall.ForkExec(path, command, &syscall.ProcAttr{Env: os.Environ(), Files: files, Sys: &syscall.SysProcAttr{Setsid: true}})
 }
 
-// refused says why begin failed. Code is CodeInvalid where the program can never run.
+// refused converts an error of begin into a refusal. The code is CodeInvalid if the program can
+// never run.
 func refused(name string, err error) refusal {
 	name = fmt.Sprintf("%.200q", name)
 	switch {
@@ -203,14 +223,15 @@ func refused(name string, err error) refusal {
 		return refusal{warden.CodeInvalid, name + ": the task's user may not run this program",
 			"the file and its directories need the x permission for the image's user, or for others if the image has no user"}
 	case errors.Is(err, unix.ENOEXEC):
-		return refusal{warden.CodeInvalid, name + ": it or its interpreter is no program for " + nodePlatform, "a script begins with #! and its interpreter"}
+		return refusal{warden.CodeInvalid, name + ": the program or its interpreter is not an executable for " + nodePlatform, "a script must begin with #! and the path of its interpreter"}
 	case errors.Is(err, unix.E2BIG):
 		return refusal{warden.CodeInvalid, "the arguments and the environment are too long", ""}
 	}
 	return refusal{warden.CodeInternal, name + ": " + err.Error(), ""}
 }
 
-// reap waits for all children until the program ends, and returns its exit code, 128 + number for a signal.
+// reap reaps children until the program exits, and returns the program's exit code. If a signal
+// killed the program, the code is 128 plus the signal's number.
 func reap(reaper *confine.Reaper, program int) int {
 	status, err := reaper.Until(program)
 	switch {

@@ -45,12 +45,14 @@ func (e *Executor) ListImages(ctx context.Context) (all []executor.Image, err er
 	return all, err
 }
 
-// broughtDir is the part of the state directory that has a file for each image that tasks brought to the engine: its name is the ID, and in it is the only name
-// that the image has there.
+// broughtDir is the subdirectory of the state directory that records the images that were pulled
+// for tasks. Each file is named after an image ID and contains the image's only name in the engine.
 const broughtDir = ".images"
 
-// brought notes an image that was pulled for a task. One with a tag may be somebody else's: people and programs name theirs so, and Warden does where a service
-// has no digest. If it cannot be noted, it stays on the node.
+// brought records that img was pulled for a task, so that PruneImages may remove it. Tagged images
+// are not recorded because someone else may be using them: people and other programs pull by tag,
+// and so does Warden if a service has no digest. If the record cannot be written, the image stays
+// on the node.
 func (e *Executor) brought(img image) {
 	if len(img.tags) > 0 || len(img.digests) != 1 {
 		return
@@ -61,12 +63,13 @@ func (e *Executor) brought(img image) {
 		err = durable.WriteFile(filepath.Join(dir, strings.TrimPrefix(img.ID, "sha256:")), []byte(img.digests[0]), 0o600)
 	}
 	if err != nil {
-		e.logger.Warn("could not note that a task brought an image: only docker image rm removes it", "image", img.digests[0], "error", err)
+		e.logger.Warn("could not record a pulled image, so it will not be pruned; remove it with docker image rm", "image", img.digests[0], "error", err)
 	}
 }
 
-// PruneImages removes those images that tasks brought to the engine, that no container has, and that nobody has given another name since. What it frees the
-// engine does not say.
+// PruneImages removes the images that were pulled for tasks, unless keep lists them, a container
+// uses them, or they have been given another name since. It always reports 0 freed bytes, because
+// the engine does not provide that number.
 func (e *Executor) PruneImages(ctx context.Context, keep []string) (removed []executor.Image, _ int64, err error) {
 	dir := filepath.Join(e.dir, broughtDir)
 	notes, err := os.ReadDir(dir)
@@ -89,7 +92,8 @@ func (e *Executor) PruneImages(ctx context.Context, keep []string) (removed []ex
 		img, err := e.engine.lookUp(ctx, id)
 		if err == nil && len(img.tags) == 0 && slices.Equal(img.digests, []string{string(name)}) {
 			err = e.engine.removeImage(ctx, id)
-			if warden.CodeOf(err) == warden.CodeConflict { // a container has it, or an image is built on it
+			// A container uses the image, or another image is built on it.
+			if warden.CodeOf(err) == warden.CodeConflict {
 				continue
 			}
 			if err == nil {
@@ -99,14 +103,15 @@ func (e *Executor) PruneImages(ctx context.Context, keep []string) (removed []ex
 		if err != nil && warden.CodeOf(err) != warden.CodeNotFound {
 			return removed, 0, err
 		}
-		if err := os.Remove(path); err != nil { // it is gone, or somebody else's
+		// The image is gone or someone else has named it, so delete its record.
+		if err := os.Remove(path); err != nil {
 			return removed, 0, warden.Recode(warden.CodeInternal, "removing images", err)
 		}
 	}
 	return removed, 0, nil
 }
 
-// removeImage removes an image that nobody uses. Errors: CodeConflict where somebody does.
+// removeImage removes an unused image. Errors: CodeConflict if the image is in use.
 func (e *engine) removeImage(ctx context.Context, id string) error {
 	return e.call(ctx, callTime, "removing image "+id, func(ctx context.Context, cli *client.Client) error {
 		_, err := cli.ImageRemove(ctx, id, client.ImageRemoveOptions{})

@@ -17,19 +17,22 @@ import (
 	"warden/executor"
 )
 
-// Bounds of reading logs.
+// Limits for reading logs.
 const (
-	frameHead  = 8                     // bytes before each piece
-	frameMax   = 1 << 20               // bytes of one piece that the engine sends
-	pieceSize  = 16 << 10              // bytes of its own pieces. Engines 20.10 leave out the newline behind the last one of a line
-	resumeMin  = 50 * time.Millisecond // before a stream that broke is opened again
+	frameHead = 8       // size of a frame's header, in bytes
+	frameMax  = 1 << 20 // maximum size of a frame, in bytes
+	// pieceSize is the size in bytes at which the engine splits long lines. Docker 20.10 omits the
+	// newline after the last piece of such a line.
+	pieceSize  = 16 << 10
+	resumeMin  = 50 * time.Millisecond // first pause before reopening a broken stream
 	resumeMax  = 5 * time.Second
-	followTime = 24 * time.Hour // one stream
+	followTime = 24 * time.Hour // maximum duration of one stream
 )
 
-// Logs calls f with lines of output. The engine splits lines where the interface does. A stream that breaks while the task runs, since
-// the engine starts anew, is taken up again where it broke. After Remove there are no lines. Errors: CodeUnavailable where there is
-// no engine and nothing is followed.
+// Logs calls f with each line of the task's output. The engine splits long lines at the same length
+// as executor.Line requires. If the stream breaks while the task is running, for example because
+// the engine restarts, Logs resumes where it stopped. After Remove, the log is empty. Errors:
+// CodeUnavailable if the engine is unreachable and o.Follow is false.
 func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.Line) error) error {
 	op := "reading the log of task " + t.id
 	if o.Tail > warden.TailLogMax {
@@ -46,17 +49,20 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 		r.options.Since = sinceText(o.Since)
 	}
 	if o.Tail == 0 {
-		r.last = time.Now() // from here on, however long the engine takes to begin
+		// Deliver every line from this moment on, even if the engine is slow to open the stream.
+		r.last = time.Now()
 	}
 	for backoff := resumeMin; ; backoff = min(2*backoff, resumeMax) {
-		over := t.hasEnded() // asked before reading: what the engine has then is all
+		// Check before reading: if the task has already ended, this read returns the complete log.
+		over := t.hasEnded()
 		read, err := r.read(ctx)
 		switch {
 		case r.stopped != nil:
 			return r.stopped
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case warden.CodeOf(err) == warden.CodeNotFound, warden.CodeOf(err) == warden.CodeConflict: // removed, or about to be
+		// The container has been removed or is being removed.
+		case warden.CodeOf(err) == warden.CodeNotFound, warden.CodeOf(err) == warden.CodeConflict:
 			return nil
 		case err == nil && (!o.Follow || over), err != nil && !o.Follow, err != nil && over:
 			return warden.Wrap(op, err)
@@ -74,7 +80,7 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 	}
 }
 
-// sinceText writes a time as the engine reads it.
+// sinceText formats a time for the engine's "since" option.
 func sinceText(t time.Time) string { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()) }
 
 func (t *task) hasEnded() bool {
@@ -86,21 +92,22 @@ func (t *task) hasEnded() bool {
 	}
 }
 
-// logReader reads a log, if need be in several streams.
+// logReader reads one container's log, across several streams if a stream breaks.
 type logReader struct {
 	t       *task
 	options client.ContainerLogsOptions
 	f       func(executor.Line) error
-	stopped error       // what f returned
-	goesOn  [2]bool     // the last piece of standard output, and of standard error, was no end of a line
-	idle    *time.Timer // ends a stream that is not followed and says nothing
+	stopped error       // the error that f returned
+	goesOn  [2]bool     // for stdout and stderr: whether the last piece ended mid-line
+	idle    *time.Timer // cancels a silent stream unless the log is being followed
 
-	last  time.Time // the latest of the lines that f got
-	count int       // lines of that time that f got
-	skip  int       // lines of that time in the present stream that f has had from the one before
+	last  time.Time // the newest timestamp that was passed to f
+	count int       // how many lines with that timestamp were passed to f
+	skip  int       // how many of those lines the current stream has yet to repeat
 }
 
-// read reads one stream to its end and says how many lines it had for f. With options.Follow that is the task's end, or the engine's.
+// read reads one stream to its end and returns the number of lines that it passed to f. With
+// options.Follow, the stream ends when the task or the engine stops.
 func (r *logReader) read(ctx context.Context) (lines int, err error) {
 	const op = "reading the engine's log"
 	ctx, cancel := context.WithCancel(ctx)
@@ -119,14 +126,15 @@ func (r *logReader) read(ctx context.Context) (lines int, err error) {
 		}
 		defer stream.Close()
 		if lines, err = r.frames(stream); r.stopped != nil {
-			return nil // not the engine's error
+			return nil // the error came from f, not from the engine
 		}
 		return err
 	})
 	return lines, err
 }
 
-// frames reads what the engine sends: "<1 or 2> 0 0 0 <length, 4 bytes>", then "<time> <piece of a line>".
+// frames parses the engine's stream and passes its lines to f. Each frame has the header "<1 or 2>
+// 0 0 0 <length, 4 bytes>" and the body "<time> <piece of a line>".
 func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 	in := bufio.NewReaderSize(stream, 64<<10)
 	for {
@@ -139,7 +147,7 @@ func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 		stamp, data, _ := bytes.Cut(text, []byte(" "))
 		at, err := time.Parse(time.RFC3339Nano, string(stamp))
 		if err != nil {
-			return lines, errors.New("a line of the engine's log has no time")
+			return lines, errors.New("a line of the engine's log has no timestamp")
 		}
 		if r.idle != nil {
 			r.idle.Reset(workTime)
@@ -169,7 +177,8 @@ func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 	}
 }
 
-// next returns a piece, and whether it is of standard output, 1, or of standard error, 2. A terminal has one output, and no frames around it.
+// next returns the next piece of the log and its output: 1 for stdout, 2 for stderr. The log of a
+// terminal has only one output and no frames.
 func (r *logReader) next(in *bufio.Reader) (text []byte, output byte, err error) {
 	if r.t.record.TTY {
 		for len(text) < frameMax {
@@ -201,11 +210,12 @@ func (r *logReader) next(in *bufio.Reader) (text []byte, output byte, err error)
 	return text, head[0], nil
 }
 
-// errShort is a piece that ends early. It hides that the stream has ended.
-var errShort = errors.New("the engine's log ends within a line")
+// errShort means that the stream ended in the middle of a frame. It replaces io.EOF so that callers
+// do not mistake the break for the regular end of the log.
+var errShort = errors.New("the engine's log ends in the middle of a line")
 
-// had reports whether f got this line from an earlier stream, and counts it where not. Lines of both outputs may come a little out of
-// order.
+// had reports whether the line with the timestamp at was already passed to f from an earlier
+// stream. If not, it counts the line. Lines of stdout and stderr may arrive slightly out of order.
 func (r *logReader) had(at time.Time) bool {
 	switch {
 	case at.Equal(r.last) && r.skip > 0:

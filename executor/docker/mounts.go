@@ -19,21 +19,24 @@ import (
 	"warden/taskspec"
 )
 
-// The engine is told of no volume and no path of the node: it would follow links, copy files of others, and remove volumes that no container uses at the
-// moment. It makes the targets, by mounting something empty there, and the gate waits while the daemon puts the real mounts in their place.
+// The engine never learns the task's volumes or host paths, because it would follow symlinks, copy
+// files that belong to others, and prune volumes that no container is using. Instead, the engine
+// creates each target by mounting an empty placeholder there. While the gate waits, the daemon
+// replaces the placeholders with the real mounts.
 
-// emptyFile is in a task's directory: what is mounted where a file is to come.
+// emptyFile is the name of an empty file in a task's directory. It is the placeholder for mounts of
+// single files.
 const emptyFile = "empty"
 
-// WithNode says where the volumes are, and which paths of the node tasks see only if these are allowed by themselves.
+// WithNode sets the directory of the volumes and the guarded paths of the node; see mounts.Node.
 func WithNode(node mounts.Node) Option { return func(e *Executor) { e.node = node } }
 
-// RemoveVolume deletes a volume, as executor.Volumes says.
+// RemoveVolume deletes a volume; see executor.Volumes.
 func (e *Executor) RemoveVolume(ctx context.Context, name string) error {
 	return e.node.Remove(ctx, name)
 }
 
-// targets returns the mounts that make the targets.
+// targets returns the placeholder mounts that make the engine create the task's mount points.
 func (e *Executor) targets(spec executor.Spec, sources mounts.Sources) (all []mount.Mount) {
 	for _, m := range spec.Mounts {
 		isFile := slices.ContainsFunc(sources, func(s *mounts.Source) bool { return s.Target == m.Target && !s.IsDir })
@@ -50,13 +53,15 @@ func (e *Executor) targets(spec executor.Spec, sources mounts.Sources) (all []mo
 	return all
 }
 
-// holdsFiles reports whether the engine mounts secrets or configs in the memory of m, which therefore stays as the engine has made it.
+// holdsFiles reports whether m is a tmpfs with secrets or configs below it. The daemon keeps the
+// tmpfs that the engine mounted for such an m instead of replacing it.
 func holdsFiles(spec executor.Spec, m taskspec.Mount) bool {
 	below := func(path string) bool { return m.Type == taskspec.MountTmpfs && strings.HasPrefix(path, m.Target+"/") }
 	return len(spec.Secrets) > 0 && below(warden.SecretsDir) || slices.ContainsFunc(spec.Configs, func(f executor.SecretFile) bool { return below(f.Target) })
 }
 
-// furnish gives memory that the engine has mounted its owner and mode, whatever the folder below it has.
+// furnish sets the owner, mode and read-only flag of a tmpfs that the engine has mounted. The tmpfs
+// may otherwise have the mode of the directory that it covers.
 func furnish(m taskspec.Mount, uid, gid int) error {
 	err := errors.Join(os.Chown(m.Target, uid, gid), unix.Chmod(m.Target, cmp.Or(m.TmpfsMode, 0o1777)))
 	if err == nil && m.ReadOnly {
@@ -65,12 +70,12 @@ func furnish(m taskspec.Mount, uid, gid int) error {
 	return warden.Recode(warden.CodeInternal, "mounting "+m.Target, err)
 }
 
-// isMounted reports whether the task mounts something of its own at the path.
+// isMounted reports whether the spec has a mount at path.
 func isMounted(spec executor.Spec, path string) bool {
 	return slices.ContainsFunc(spec.Mounts, func(m taskspec.Mount) bool { return m.Target == filepath.Clean(path) })
 }
 
-// diskIDs returns how the task's mounts show the ids on the disk.
+// diskIDs returns the mapping from ids on disk to the ids that the task's mounts show.
 func (g *gateConn) diskIDs() (ids mounts.IDs, err error) {
 	o, err := g.owner()
 	switch {
@@ -93,12 +98,13 @@ func (m idMap) ranges() (all mounts.IDMap) {
 	return all
 }
 
-// attach gives the task its mounts, and lets others have the volumes that it has filled.
+// attach mounts the task's volumes, bind mounts and tmpfs mounts in the container. It then unlocks
+// the new volumes that it has filled.
 func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources) error {
 	if len(spec.Mounts) == 0 {
 		return nil
 	}
-	const op = "mounting what the task asks for"
+	const op = "attaching the task's mounts"
 	ids, err := g.diskIDs()
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
@@ -107,7 +113,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources) error {
 	if spec.Container.IsStrict() {
 		root = [2]int{int(g.uid), int(g.gid)}
 	}
-	steps, stays := map[string]func() error{}, map[string]bool{} // by target
+	steps, stays := map[string]func() error{}, map[string]bool{} // keyed by mount target
 	for _, m := range spec.Mounts {
 		mount := mounts.Memory
 		if stays[m.Target] = holdsFiles(spec, m); stays[m.Target] {
@@ -136,7 +142,8 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources) error {
 		isFile[s.Target] = !s.IsDir
 		steps[s.Target] = func() error { return mounts.Attach(tree, s.Mount, filling) }
 	}
-	all := slices.SortedFunc(slices.Values(spec.Mounts), func(a, b taskspec.Mount) int { return cmp.Compare(a.Target, b.Target) }) // what is below another one comes after it
+	// Sort by target so that a nested mount comes after its parent.
+	all := slices.SortedFunc(slices.Values(spec.Mounts), func(a, b taskspec.Mount) int { return cmp.Compare(a.Target, b.Target) })
 	places := mounts.Targets{Above: true}
 	if len(spec.Secrets) > 0 {
 		places.Files = append(places.Files, warden.SecretsDir)
@@ -153,7 +160,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources) error {
 						continue
 					}
 					if err := unix.Unmount(m.Target, unix.MNT_DETACH); err != nil {
-						return warden.Recode(warden.CodeInternal, "taking away what the engine has mounted at "+m.Target, err)
+						return warden.Recode(warden.CodeInternal, "unmounting the engine's placeholder at "+m.Target, err)
 					}
 				}
 				for _, m := range all {

@@ -13,8 +13,10 @@ import (
 	"warden/taskspec"
 )
 
-// TestMountOverImageVolume: what a service mounts takes the place of an image's volume, which the engine then does not make.
+// TestMountOverImageVolume checks that a service's mount replaces an image's volume at the same
+// path, so that the engine does not create that volume.
 func TestMountOverImageVolume(t *testing.T) {
+	t.Parallel()
 	l := engineLab(t)
 	image := l.image(t, "RUN mkdir -p /data/sub && echo from the image >/data/sub/file", "VOLUME /data /other", "WORKDIR /data")
 	e := l.executor(t, tasksDir(t))

@@ -5,18 +5,20 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"warden/executor"
 	"warden/executor/conformance"
 	"warden/taskspec"
 )
 
-// become is what official entrypoints use gosu or su-exec for: it runs a command as the image's user "app".
+// become is a command prefix that runs a command as the image's user "app". The entrypoints of
+// official images do the same with gosu or su-exec.
 const become = `perl -e '$( = 1235; $) = "1235 1235"; $< = $> = 1234; exec @ARGV or die' `
 
-// TestOrdinary: what entrypoints of official images do works without an option, and what nobody asked for does not.
+// TestOrdinary checks that the usual steps in the entrypoints of official images work without any
+// option, and that a task gets no other rights unless its service asks for them.
 func TestOrdinary(t *testing.T) {
+	t.Parallel()
 	l := engineLab(t)
 	e := l.executor(t, tasksDir(t))
 	file, canary := password()
@@ -70,17 +72,20 @@ func TestOrdinary(t *testing.T) {
 	}
 }
 
-// TestHealth: health checks have the rights of their program, whatever those are.
+// TestHealth checks that a health check runs with the same rights as the task's program.
 func TestHealth(t *testing.T) {
+	t.Parallel()
 	l := engineLab(t)
 	conformance.Health(t, l.executor(t, tasksDir(t)), l.conforms(t))
 }
 
-// TestOrdinaryStops: the program gets the signal of the spec also when it has changed its user.
+// TestOrdinaryStops checks that the program gets the spec's stop signal even after it has switched
+// to another user.
 func TestOrdinaryStops(t *testing.T) {
+	t.Parallel()
 	l := engineLab(t)
 	e := l.executor(t, tasksDir(t))
-	task := start(t, e, executor.Spec{Program: taskspec.Program{Command: script("exec " + become + `sh -c 'trap "echo bye; exit 3" QUIT; echo up; while :; do sleep 0.1; done'`),
+	task := start(t, e, executor.Spec{Program: taskspec.Program{Command: script("exec " + become + `sh -c 'trap "echo bye; exit 3" QUIT; echo up; ` + conformance.Idle + `'`),
 		Container: taskspec.Container{Confinement: taskspec.ConfinementOrdinary, StopSignal: "SIGQUIT"}}})
 	if got := firstLine(t, task); got != "up" {
 		t.Fatalf("first line = %q", got)
@@ -88,7 +93,7 @@ func TestOrdinaryStops(t *testing.T) {
 	if b, err := os.ReadFile(fmt.Sprintf("/proc/%s/status", child(t, l.inspect(t, task.ID()).State.Pid))); err != nil || !strings.Contains(string(b), "\nUid:\t1234") {
 		t.Errorf("the program runs as: %s, %v", b, err)
 	}
-	if err := task.Stop(t.Context(), 20*time.Second); err != nil {
+	if err := task.Stop(t.Context(), limit); err != nil {
 		t.Fatal(err)
 	}
 	if exit := wait(t, task); exit.Code != 3 {

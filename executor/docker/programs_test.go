@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -12,32 +13,46 @@ import (
 	"warden/executor/conformance"
 )
 
-// TestPrograms: the programs of ordinary images run on an engine as they are.
+// TestPrograms checks that the programs of ordinary images run unmodified on an engine.
 func TestPrograms(t *testing.T) {
+	t.Parallel()
 	l := engineLab(t)
-	images, made := conformance.NewImages(t), map[string]string{}
-	h := l.conforms(t)
+	images, h := conformance.NewImages(t), l.conforms(t)
 	h.Named = func(t *testing.T, name string) string {
 		img, err := images.Get(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if made["debian"] == "" {
-			made["debian"] = l.build(t, "FROM scratch\nADD root.tar /\n", layer(t, img.Layers[0]))
-		}
-		return l.build(t, "FROM "+made["debian"]+"\nADD root.tar /\n"+instructions(t, img), layer(t, img.Layers[1]))
+		return l.loadLayers(t, img)
 	}
 	conformance.RunPrograms(t, func(t *testing.T) executor.Executor { return l.executor(t, tasksDir(t)) }, h, images)
 }
 
-// layer returns a tar of a folder. Its files are links to this machine's: where another test makes or removes one of its own, tar thinks that the file
-// has changed, and ends with 1.
-func layer(t *testing.T, dir string) []byte {
+// loadLayers streams the layers of img into the engine as a single layer, and returns the name of
+// the new image.
+func (l *lab) loadLayers(t *testing.T, img conformance.Image) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "tar", "-C", dir, "-c", ".")
+	// The layers are merged first because the engine refuses an archive that lists a path twice.
+	merged := filepath.Join(t.TempDir(), "root")
+	for _, dir := range img.Layers {
+		if out, err := exec.CommandContext(t.Context(), "cp", "-alT", "--remove-destination", dir, merged).CombinedOutput(); err != nil {
+			t.Fatalf("cp: %v\n%s", err, out)
+		}
+	}
+	cmd := exec.CommandContext(t.Context(), "tar", "-C", merged, "-c", ".")
 	var said strings.Builder
 	cmd.Stderr = &said
-	b, err := cmd.Output()
+	archive, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := l.load(t, archive, instructions(t, img)...)
+	// The files are hard links to files of this machine. If another test creates or removes such a
+	// link, tar reports that the file has changed, and exits with 1.
+	err = cmd.Wait()
 	if exit, ok := errors.AsType[*exec.ExitError](err); err != nil && !(ok && exit.ExitCode() == 1) {
 		t.Fatalf("tar: %v\n%s", err, said.String())
 	}
@@ -46,35 +61,37 @@ func layer(t *testing.T, dir string) []byte {
 			t.Fatalf("tar: %s", said.String())
 		}
 	}
-	return b
+	if img.StopSignal != "" { // Docker 20.10 does not accept this instruction in an import
+		name = l.image(t, "FROM "+name, "STOPSIGNAL "+img.StopSignal)
+	}
+	return name
 }
 
-// instructions returns the lines of a Dockerfile for what an image says of its program.
-func instructions(t *testing.T, img conformance.Image) string {
+// instructions returns the Dockerfile instructions that reproduce the configuration of img.
+func instructions(t *testing.T, img conformance.Image) (lines []string) {
 	t.Helper()
-	var lines strings.Builder
 	say := func(word string, value []string) {
 		b, err := json.Marshal(value)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if len(value) > 0 {
-			lines.WriteString(word + " " + string(b) + "\n")
+			lines = append(lines, word+" "+string(b))
 		}
 	}
 	say("ENTRYPOINT", img.Entrypoint)
 	say("CMD", img.Command)
 	say("VOLUME", img.Volumes)
 	for _, v := range img.Env {
-		lines.WriteString("ENV " + v + "\n")
+		lines = append(lines, "ENV "+v)
 	}
 	if h := img.Health; len(h.Test) > 0 {
-		fmt.Fprintf(&lines, "HEALTHCHECK --interval=%s CMD %s\n", h.Interval, h.Test[1])
+		lines = append(lines, fmt.Sprintf("HEALTHCHECK --interval=%s --start-period=%s CMD %s", h.Interval, h.StartPeriod, h.Test[1]))
 	}
-	for word, value := range map[string]string{"WORKDIR": img.Workdir, "USER": img.User, "STOPSIGNAL": img.StopSignal} {
+	for word, value := range map[string]string{"WORKDIR": img.Workdir, "USER": img.User} {
 		if value != "" {
-			lines.WriteString(word + " " + value + "\n")
+			lines = append(lines, word+" "+value)
 		}
 	}
-	return lines.String()
+	return lines
 }

@@ -13,14 +13,14 @@ import (
 	"warden/internal/sensitive"
 )
 
-// A pull that failed for what passes by itself is tried again after a pause, which doubles.
+// A pull that fails with a transient error is retried with exponential backoff.
 const (
 	pullPause = 500 * time.Millisecond
 	pullTries = 5
 )
 
-// image returns the image of a name, which is pulled where the engine has none. Errors: CodeInvalid where it is not to be had;
-// CodeUnavailable where its registry cannot give it at present.
+// image returns the image named ref, and pulls it if the engine does not have it. Errors:
+// CodeInvalid if the image cannot be obtained; CodeUnavailable if its registry fails temporarily.
 func (e *engine) image(ctx context.Context, ref string, login sensitive.Login) (image, error) {
 	img, err := e.lookUp(ctx, ref)
 	if warden.CodeOf(err) != warden.CodeNotFound {
@@ -39,7 +39,8 @@ func (e *engine) image(ctx context.Context, ref string, login sensitive.Login) (
 	}
 }
 
-// pull has the engine get an image of its registry. The engine does not keep the login. Errors: those of image.
+// pull makes the engine download an image from its registry. The engine does not store the login.
+// The errors are the same as for engine.image.
 func (e *engine) pull(ctx context.Context, ref string, login sensitive.Login) error {
 	op, answered := "pulling image "+ref, false
 	auth, err := authOf(login)
@@ -58,13 +59,14 @@ func (e *engine) pull(ctx context.Context, ref string, login sensitive.Login) er
 		return err
 	}
 	why := registryError(err.Error())
-	if login.Password.Len() > 0 { // some registries repeat what they were sent
+	// Omit the registry's message, because some registries echo the credentials.
+	if login.Password.Len() > 0 {
 		return warden.Hint(warden.Errorf(why.code, "looking for the image", "the engine does not have it, and %s", why.text), why.hint)
 	}
 	return warden.Hint(warden.Errorf(why.code, "looking for the image", "the engine does not have it, and %s: %w", why.text, err), why.hint)
 }
 
-// authOf returns the login as the engine takes it; "" for none.
+// authOf encodes a login for the engine's API. It returns "" if there is no login.
 func authOf(login sensitive.Login) (auth string, err error) {
 	if login.Password.Len() == 0 {
 		return "", nil
@@ -76,17 +78,20 @@ func authOf(login sensitive.Login) (auth string, err error) {
 	return auth, err
 }
 
-// refusalOf is what an engine's words about a registry come down to.
+// refusalOf maps the engine's messages about a failed pull to an error code, a text and a hint.
 type refusalOf struct {
-	words      []string // any of them, in lower case; each has what no name of an image has
+	// words are lower-case substrings, any one of which identifies the failure. Each contains a
+	// character that cannot occur in an image name.
+	words      []string
 	code       warden.Code
 	text, hint string
 }
 
-// refusals are in the order in which they are looked for: a limit on pulls speaks of logging in, too.
+// refusals is searched in order. The order matters because, for example, the message about a rate
+// limit also mentions logging in.
 var refusals = []refusalOf{
 	{[]string{"verification failed for digest", "unexpected commit digest", "invalid tar header", "gzip: invalid", "don't match image configuration"}, warden.CodeCorrupt,
-		"what its registry sent is damaged", "Warden tries again; if that does not help, push the image again"},
+		"the data from its registry is damaged", "Warden tries again; if that does not help, push the image again"},
 	{[]string{"toomanyrequests: ", "too many requests", " rate limit", "http 429", "status: 429"}, warden.CodeUnavailable, "its registry limits the number of pulls",
 		"Warden tries again; you can also load the image on the node (docker load)"},
 	{[]string{"internal server error", "service unavailable", "bad gateway", "gateway time", "http 50", "status: 50"}, warden.CodeUnavailable, "its registry has an internal error",
@@ -106,7 +111,7 @@ var refusals = []refusalOf{
 	{[]string{"no space left"}, warden.CodeUnavailable, "the node's disk is full", "free disk space on the node: see docker system df"},
 }
 
-// registryError returns why an image could not be pulled. Pure.
+// registryError classifies the engine's message about a failed pull. It does no I/O.
 func registryError(text string) refusalOf {
 	text = strings.ToLower(text)
 	for _, r := range refusals {

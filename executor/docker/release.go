@@ -23,20 +23,20 @@ import (
 // Files of the state directory.
 const (
 	gateFile   = "gate"      // a copy of this binary
-	socketFile = "gate.sock" // in a task's directory, until its task is on record
+	socketFile = "gate.sock" // in a task's directory, until the task is recorded
 )
 
-// gateCopy is the state of the copy of this binary in the state directory.
+// gateCopy tracks whether this binary has been copied to the state directory.
 type gateCopy struct {
 	self string
-	late bool // not before it is needed
+	late bool // whether the copy is delayed until it is needed
 
 	sync.Mutex // guards the fields below; held while the copy is made
 	done       bool
-	trouble    error // of the last attempt
+	trouble    error // the error of the last attempt
 }
 
-// placeGate puts the gate in place, once.
+// placeGate copies the gate binary to the state directory, unless an earlier call has succeeded.
 func (e *Executor) placeGate() error {
 	e.gate.Lock()
 	defer e.gate.Unlock()
@@ -47,7 +47,8 @@ func (e *Executor) placeGate() error {
 	return e.gate.trouble
 }
 
-// copyGate copies the binary self to dir, unless it is there already. Containers that run keep the copy that they have.
+// copyGate copies the binary self to dir, unless an identical copy exists. Running containers keep
+// the copy that they were started with.
 func copyGate(self, dir string) error {
 	op := "copying the gate to " + dir
 	var fs unix.Statfs_t
@@ -77,7 +78,7 @@ func digest(path string) ([]byte, error) {
 	return h.Sum(nil), err
 }
 
-// copyFile puts a copy in the place of path in one step.
+// copyFile atomically replaces path with a copy of the file from.
 func copyFile(from, path string) (err error) {
 	source, err := os.Open(from)
 	if err != nil {
@@ -103,7 +104,8 @@ type gateListener struct {
 	path string
 }
 
-// listen makes the socket in the task's directory, which root alone can enter; a container is shown the socket itself.
+// listen creates the gate's socket in the task's directory. Only root can enter that directory, so
+// the socket itself is mounted into the container.
 func listen(dir string) (*gateListener, error) {
 	const op = "creating the task's gate"
 	d, err := os.Open(dir)
@@ -111,29 +113,32 @@ func listen(dir string) (*gateListener, error) {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	defer d.Close()
-	name := fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), socketFile) // a socket's path has at most 107 bytes
+	// Go through /proc/self/fd because a socket path is limited to 107 bytes.
+	name := fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), socketFile)
 	l, err := net.ListenUnix("unixpacket", &net.UnixAddr{Net: "unixpacket", Name: name})
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	l.SetUnlinkOnClose(false)
 	g := &gateListener{UnixListener: l, path: filepath.Join(dir, socketFile)}
-	if err := os.Chmod(g.path, 0o666); err != nil { // the task's uid connects
+	// The gate connects with the task's uid.
+	if err := os.Chmod(g.path, 0o666); err != nil {
 		g.Close()
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	return g, nil
 }
 
-// Close takes the socket away: a container that is started again finds none.
+// Close removes the socket, so that a restarted container cannot connect.
 func (l *gateListener) Close() error {
 	return errors.Join(os.Remove(l.path), l.UnixListener.Close())
 }
 
-// acceptPause is how often alive is asked while the gate does not come.
+// acceptPause is the interval at which accept calls alive while it waits for the gate.
 const acceptPause = 500 * time.Millisecond
 
-// accept waits for the gate, at most gateTime, and as long as alive returns nil.
+// accept waits for the gate to connect. It gives up after gateTime, or as soon as alive returns an
+// error.
 func (l *gateListener) accept(ctx context.Context, alive func() error) (*gateConn, error) {
 	const op = "waiting for the task's gate"
 	stop := context.AfterFunc(ctx, func() { _ = l.SetDeadline(time.Now()) })
@@ -158,7 +163,7 @@ func (l *gateListener) accept(ctx context.Context, alive func() error) (*gateCon
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return nil, warden.Recode(warden.CodeInternal, op, err)
 		case time.Now().After(deadline):
-			return nil, warden.Errorf(warden.CodeTimeout, op, "it did not connect within %s", gateTime)
+			return nil, warden.Errorf(warden.CodeTimeout, op, "the gate did not connect within %s", gateTime)
 		}
 		if err := alive(); err != nil {
 			return nil, warden.Wrap(op, err)
@@ -166,13 +171,17 @@ func (l *gateListener) accept(ctx context.Context, alive func() error) (*gateCon
 	}
 }
 
-// gateConn is the connection to a gate: pid, uid and gid are what the kernel says of it, as this process sees them.
+// gateConn is the daemon's connection to a gate. pid, uid and gid are the peer credentials that the
+// kernel reports, as seen from the daemon's namespaces.
 type gateConn struct {
 	*net.UnixConn
-	pid       int
-	uid, gid  uint32
-	hasOwnUID bool     // it runs as a uid that no other task has, and finds in volumes the files of those before it
-	pidfd     *os.File // certainly the gate's; nil once somebody else closes it
+	pid      int
+	uid, gid uint32
+	// hasOwnUID is true if the task runs as a uid that no other task has. Its volumes are then
+	// id-mapped, so that it can use the files of earlier tasks.
+	hasOwnUID bool
+	// pidfd is verified to refer to the gate. It is nil once the task has taken it over.
+	pidfd *os.File
 }
 
 func newGateConn(conn *net.UnixConn) (*gateConn, error) {
@@ -205,7 +214,7 @@ func (g *gateConn) say(word string) error {
 	return err
 }
 
-// Close ends the gate, and with it the container, unless keep came before.
+// Close closes the connection. Unless keep was called before, this ends the gate and its container.
 func (g *gateConn) Close() error {
 	if g.pidfd != nil {
 		_ = g.pidfd.Close()
@@ -221,7 +230,7 @@ func (g *gateConn) alive() error {
 	return nil
 }
 
-// owner returns whom the files of the task belong to.
+// owner returns the task's uid and gid and the id maps of its user namespace.
 func (g *gateConn) owner() (o owner, err error) {
 	uids, err := readIDMap(fmt.Sprintf("/proc/%d/uid_map", g.pid))
 	if err != nil {
@@ -255,7 +264,7 @@ func (p plan) inject(g *gateConn) error {
 	return warden.Wrap(op, replaced)
 }
 
-// run lets the gate start the program and returns when it runs.
+// run tells the gate to start the program, and returns when the program is running.
 func (g *gateConn) run(ctx context.Context, isStrict bool) error {
 	const op = "starting the command"
 	stop := context.AfterFunc(ctx, func() { _ = g.SetDeadline(time.Now()) })
@@ -283,5 +292,6 @@ func (g *gateConn) run(ctx context.Context, isStrict bool) error {
 	return r.err()
 }
 
-// keep lets the task go on by itself. A program that has ended already takes its gate with it: no error.
+// keep tells the gate to continue without the daemon. A failed write is ignored, because the gate
+// is already gone if the program has exited.
 func (g *gateConn) keep() { _ = g.say(wordKeep) }

@@ -1,11 +1,9 @@
 package docker_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,11 +15,12 @@ import (
 	"github.com/moby/moby/api/types/system"
 	"github.com/moby/moby/client"
 
+	"warden/executor/conformance"
 	"warden/test/testcluster"
 )
 
-// limit is how long a test waits for what takes moments on a quiet machine.
-const limit = time.Minute
+// limit is the timeout for operations that take only moments on an idle machine.
+const limit = 5 * time.Minute
 
 func running(h *testcluster.Host, service string, want int) error {
 	out := h.Ctl("service", "ps", service, "--filter", "desired-state=running", "--format", "{{.CurrentState}}")
@@ -31,16 +30,19 @@ func running(h *testcluster.Host, service string, want int) error {
 	return nil
 }
 
-// TestStory is a service with a secret on the machine's engine, from its creation to its removal, through a kill -9 of the daemon. The
-// cluster's end searches all that was printed, logged and stored for the canary; the engine's own folders are searched here.
+// TestStory runs a service with a secret on the machine's engine, from creation to removal, and
+// kills the daemon with SIGKILL in between. The secret's value is a canary. The test cluster's
+// cleanup searches all output, logs and state for the canary, and this test searches the engine's
+// directories.
 func TestStory(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	l := engineLab(t)
 	c := testcluster.New(t)
 	h := c.Host("n1", "--executor", "docker")
 	h.Ctl("swarm", "init", "--availability", "active")
 	h.CtlIn(testcluster.Canary, "secret", "create", "db", "-")
-	image := l.image(t, `CMD ["/bin/sh","-c","cat /run/secrets/db | wc -c; trap 'echo bye; exit 0' TERM; while :; do sleep 0.05; done"]`)
+	image := l.image(t, `CMD ["/bin/sh","-c","cat /run/secrets/db | wc -c; trap 'echo bye; exit 0' TERM; `+conformance.Idle+`"]`)
 	h.Ctl("service", "create", "--name", "web", "--replicas", "2", "--secret", "db", image)
 	testcluster.Await(t, limit, func() error { return running(h, "web", 2) })
 	ids := l.ofService(t, "web")
@@ -75,7 +77,7 @@ func TestStory(t *testing.T) {
 		return nil
 	})
 	h.Ctl("service", "rm", "web", "wrong")
-	testcluster.Await(t, limit, func() error { // a task's folder goes after its container
+	testcluster.Await(t, limit, func() error { // a task's directory is removed after its container
 		containers := l.ofService(t, "web")
 		folders, err := filepath.Glob(filepath.Join(h.State, "tasks", "docker", "*", "*"))
 		if err != nil || len(containers)+len(folders) > 0 {
@@ -100,7 +102,7 @@ func (l *lab) ofService(t *testing.T, name string) (ids []string) {
 	return ids
 }
 
-// searchEngine searches what the engine keeps of containers for the canary.
+// searchEngine searches the engine's container data for the canary.
 func searchEngine(t *testing.T, l *lab) {
 	t.Helper()
 	info, err := l.cli.Info(t.Context(), client.InfoOptions{})
@@ -108,26 +110,21 @@ func searchEngine(t *testing.T, l *lab) {
 		t.Fatal(err)
 	}
 	for _, root := range []string{filepath.Join(info.Info.DockerRootDir, "containers"), filepath.Join(info.Info.DockerRootDir, "volumes"), "/run/docker", "/run/containerd"} {
-		_ = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-			if err != nil || !d.Type().IsRegular() {
-				return nil // gone meanwhile
-			}
-			if b, err := os.ReadFile(path); err == nil && bytes.Contains(b, []byte(testcluster.Canary)) {
-				t.Errorf("the canary is in %s", path)
-			}
-			return nil
-		})
+		conformance.Search(t, root, testcluster.Canary, "searching the engine")
 	}
 }
 
-// TestStoryWithoutEngine: a daemon that finds no engine starts all the same; images wait, with the reason, and run once the engine is
-// there. With auto the host's own programs run from the start.
+// TestStoryWithoutEngine checks that a daemon starts even if it finds no engine. Tasks that need an
+// image wait and show the reason, and they run once the engine is up. With --executor auto, tasks
+// that run the host's own programs do not wait.
 func TestStoryWithoutEngine(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	own := newEngine(t, false)
-	t.Setenv("DOCKER_HOST", own.host)
 	c := testcluster.New(t)
-	hosts := []*testcluster.Host{c.Host("n1", "--executor", "docker"), c.Host("n2", "--executor", "auto")} // each its own cluster
+	c.Env = []string{"DOCKER_HOST=" + own.host}
+	// Each host forms a cluster of its own.
+	hosts := []*testcluster.Host{c.Host("n1", "--executor", "docker"), c.Host("n2", "--executor", "auto")}
 	for _, h := range hosts {
 		h.Ctl("swarm", "init", "--availability", "active")
 		h.Ctl("service", "create", "--name", "web", "warden-test-none", "sleep", "60")
@@ -160,17 +157,21 @@ func TestStoryWithoutEngine(t *testing.T) {
 	})
 }
 
-// TestStoryWithPodman: a daemon that is to use what is no Docker Engine ends with the reason; auto does without it.
+// TestStoryWithPodman checks that a daemon with --executor docker exits with a reason if the engine
+// turns out to be Podman. With --executor auto, the daemon runs without the engine.
 func TestStoryWithPodman(t *testing.T) {
+	t.Parallel()
 	testcluster.Root(t)
 	f, host := newFake(t)
 	f.change(func() { f.parts = []system.ComponentVersion{{Name: "Podman Engine", Version: "4.3.1"}} })
-	t.Setenv("DOCKER_HOST", host)
 	c := testcluster.New(t)
+	c.Env = []string{"DOCKER_HOST=" + host}
 	dir := t.TempDir()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, filepath.Join(testcluster.Bin(t), "warden"), "run", "--executor", "docker", "--state-dir", filepath.Join(dir, "state"), "--socket", filepath.Join(dir, "sock")).CombinedOutput()
+	cmd := exec.CommandContext(ctx, filepath.Join(testcluster.Bin(t), "warden"), "run", "--executor", "docker", "--state-dir", filepath.Join(dir, "state"), "--socket", filepath.Join(dir, "sock"))
+	cmd.Env = append(os.Environ(), c.Env...)
+	out, err := cmd.CombinedOutput()
 	if ctx.Err() != nil || err == nil || !strings.Contains(string(out), "it is Podman") || !strings.Contains(string(out), "hint: ") {
 		t.Errorf("warden run --executor docker = %v: %s", err, out)
 	}

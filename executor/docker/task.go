@@ -26,44 +26,52 @@ import (
 	"warden/taskspec"
 )
 
-// Times of a task's end.
+// Timeouts and retry intervals for the end of a task.
 const (
-	settleTime = 30 * time.Second // after the end of its processes, for the engine to say how it ended
+	// settleTime is how long the engine may take to report the exit status after the task's
+	// processes have ended.
+	settleTime = 30 * time.Second
 	settleMin  = 5 * time.Millisecond
 	settleMax  = time.Second
 	killRetry  = 2 * time.Second
 )
 
-// recordFile is what makes a task one that was started. It holds neither a secret nor a command nor an environment.
+// recordFile is the file in a task's directory that marks the start as complete. It contains no
+// secret, command or environment variable.
 const recordFile = "task.json"
 
-// record is what a later daemon needs to find the task, with or without the engine.
+// record holds the data that a restarted daemon needs to find the task, even without the engine.
 type record struct {
 	Container   string
-	PID         int    // of the container's process 1, on this host
-	Ticks       uint64 // when that started, since the boot: with Boot, who it is
+	PID         int    // host PID of the container's process 1
+	Ticks       uint64 // its start time in ticks since boot; detects reuse of the PID
 	Boot        string
-	StartedAt   string        // as the engine says: another run of the container is another task
-	UID         uint32        // as the host sees it
-	HostNetwork bool          `json:",omitempty"` // it shares the network of the host
-	TTY         bool          `json:",omitempty"` // its output comes from a terminal
-	StopSignal  string        // the image's, or ""
-	StopGrace   time.Duration `json:",omitempty"` // for executor.OwnGrace; 0: the default
+	StartedAt   string        // from the engine; changes if the container is restarted
+	UID         uint32        // the task's uid on the host
+	HostNetwork bool          `json:",omitempty"` // whether the task uses the host's network
+	TTY         bool          `json:",omitempty"` // whether the task has a terminal
+	StopSignal  string        // the container's stop signal, or ""
+	StopGrace   time.Duration `json:",omitempty"` // for executor.OwnGrace; 0 means the default
 	StopBy      time.Time
 	Exit        *executor.Exit `json:",omitempty"`
 }
 
-// task is a handle. e and id are set before others see it, as are the fields of record but StopBy and Exit.
+// task implements executor.Task. The fields e and id, and all fields of record except StopBy and
+// Exit, are set before the task is shared and never change.
 type task struct {
-	e     *Executor
-	id    string
-	pidfd *os.File // of the container's process 1; nil if that had ended before it was found
+	e  *Executor
+	id string
+	// pidfd refers to the container's process 1. It is nil if that process had already exited when
+	// the task was adopted.
+	pidfd *os.File
 	done  chan struct{}
-	exit  executor.Exit // once done is closed
+	exit  executor.Exit // valid once done is closed
 
-	mu      sync.Mutex // guards record.StopBy, record.Exit, and the fields below; held across writes of the record
+	// mu guards record.StopBy, record.Exit and the fields below. It is held while the record is
+	// written.
+	mu      sync.Mutex
 	record  record
-	killer  *time.Timer // set by the first order to stop
+	killer  *time.Timer // set by the first stop request
 	removed bool
 }
 
@@ -72,13 +80,14 @@ func (t *task) ID() string { return t.id }
 
 // Netns returns the path of the network namespace of the container's process 1.
 func (t *task) Netns() string {
-	if t.record.HostNetwork || t.pidfd == nil || hasEnded(t.pidfd) { // the process ID is its own until then
+	// Once the process has exited, its PID may belong to another process.
+	if t.record.HostNetwork || t.pidfd == nil || hasEnded(t.pidfd) {
 		return ""
 	}
 	return netns.Of(t.record.PID)
 }
 
-// save writes the record. Called with mu held, or before others see the task.
+// save writes the record to disk. The caller must hold mu, unless the task is not shared yet.
 func (t *task) save() error {
 	b, err := json.Marshal(t.record)
 	if err != nil {
@@ -87,27 +96,30 @@ func (t *task) save() error {
 	return durable.WriteFile(filepath.Join(t.e.taskDir(t.id), recordFile), b, 0o600)
 }
 
-// loadRecord reads the record of a task's directory. Errors: fs.ErrNotExist for a start that was never done.
+// loadRecord reads the record in a task's directory. It returns fs.ErrNotExist if the task's start
+// never finished.
 func loadRecord(dir string) (r record, err error) {
 	b, err := os.ReadFile(filepath.Join(dir, recordFile))
 	if err != nil {
 		return r, err
 	}
 	if err := json.Unmarshal(b, &r); err != nil || r.Container == "" {
-		return r, warden.Hint(warden.Errorf(warden.CodeCorrupt, "reading the task's record", "%s does not parse", filepath.Join(dir, recordFile)),
+		return r, warden.Hint(warden.Errorf(warden.CodeCorrupt, "reading the task's record", "%s cannot be parsed", filepath.Join(dir, recordFile)),
 			"delete the file and start the daemon again: it removes the container, and the service replaces the task")
 	}
 	return r, nil
 }
 
-// bootID names this boot of the machine: process IDs of another one mean nothing.
+// bootID returns the ID of the current boot. A PID that was recorded during another boot is
+// meaningless.
 func bootID() string {
 	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(b))
 }
 
-// startTicks returns when a process started, in clock ticks since the boot: field 22 of proc_pid_stat(5), the 20th after the name,
-// which may have spaces and parentheses in it.
+// startTicks returns the start time of a process in clock ticks since boot, which is field 22 of
+// proc_pid_stat(5). The process name may contain spaces and parentheses, so the field is found as
+// the 20th after the name.
 func startTicks(pid int) (ticks uint64, err error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -121,7 +133,7 @@ func startTicks(pid int) (ticks uint64, err error) {
 	return ticks, err
 }
 
-// findProcess returns a pidfd of the container's process 1, or nil where it has ended.
+// findProcess returns a pidfd for the container's process 1, or nil if that process has exited.
 func (r record) findProcess() (*os.File, error) {
 	if r.Boot != bootID() {
 		return nil, nil
@@ -135,7 +147,9 @@ func (r record) findProcess() (*os.File, error) {
 	}
 	file := os.NewFile(uintptr(fd), "pidfd")
 	ticks, err := startTicks(r.PID)
-	if err != nil || ticks != r.Ticks || hasEnded(file) { // asked with the pidfd open: what it names is what was asked for
+	// The start time is read after the pidfd was opened. If it matches and the process is still
+	// alive, the pidfd refers to the recorded process.
+	if err != nil || ticks != r.Ticks || hasEnded(file) {
 		file.Close()
 		return nil, nil
 	}
@@ -161,29 +175,31 @@ func readable(fd uintptr) bool {
 	}
 }
 
-// watch notices the task's end. Called once.
+// watch starts a goroutine that records the task's end. It must be called only once.
 func (t *task) watch() {
 	go func() { // ends with the task
 		if t.pidfd != nil {
 			if conn, err := t.pidfd.SyscallConn(); err == nil {
-				_ = conn.Read(readable) // waits in the runtime's poller, without a thread
+				_ = conn.Read(readable) // blocks in the runtime's poller, not in a thread
 			}
 		}
 		t.end(t.settle())
 		if t.pidfd != nil {
-			_ = t.pidfd.Close() // whoever signals from now on reaches nobody
+			_ = t.pidfd.Close() // later calls of signal do nothing
 		}
 	}()
 }
 
-// end notes how the task ended.
+// end records how the task ended and wakes the callers of Wait.
 func (t *task) end(exit executor.Exit) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.exit = exit
 	t.record.Exit = &exit
 	if !t.removed {
-		if err := t.save(); err != nil { // it is known as long as the engine has the container
+		// A failed write is not fatal, because the engine knows the exit status until the container
+		// is removed.
+		if err := t.save(); err != nil {
 			t.e.logger.Warn("could not record how a task ended", "task_id", t.id, "error", err)
 		}
 	}
@@ -193,8 +209,8 @@ func (t *task) end(exit executor.Exit) {
 	close(t.done)
 }
 
-// settle asks the engine how a task ended whose processes have. An engine that does not know within settleTime is not waited for:
-// that nothing runs any more is certain.
+// settle asks the engine for the exit status of a task whose processes have ended. It gives up
+// after settleTime, because the task has certainly stopped even if the engine cannot say how.
 func (t *task) settle() executor.Exit {
 	if t.record.Exit != nil {
 		return *t.record.Exit
@@ -224,8 +240,8 @@ func (t *task) settle() executor.Exit {
 	}
 }
 
-// exitOf returns how a container ended. The engine has one number for an exit code over 128 and a signal: as in a shell, the
-// latter is taken for granted.
+// exitOf converts the state of a stopped container to an Exit. The engine does not distinguish an
+// exit code above 128 from death by a signal, so exitOf assumes a signal, as a shell does.
 func exitOf(s *container.State) executor.Exit {
 	exit := executor.Exit{Code: s.ExitCode, Error: s.Error, OutOfMemory: s.OOMKilled, At: time.Now().UTC()}
 	if s.ExitCode > 128 {
@@ -237,20 +253,23 @@ func exitOf(s *container.State) executor.Exit {
 	return exit
 }
 
-// protectInit makes the kernel choose the program, not its init, when the task's memory limit is hit: both start with oomAdjust, and
-// the program, which exists by now, keeps it.
+// protectInit resets the gate's oom_score_adj to 0, so that the kernel kills the program rather
+// than the gate when the task reaches its memory limit. The program is already running and keeps
+// the value oomAdjust that it inherited.
 func (t *task) protectInit() {
 	f, err := os.OpenFile(fmt.Sprintf("/proc/%d/oom_score_adj", t.record.PID), os.O_WRONLY, 0)
 	if err != nil {
 		return
 	}
 	defer f.Close()
-	if !hasEnded(t.pidfd) { // asked with the file open: it is init's
+	// If the gate is still alive after the open, the file is the gate's and not that of a process
+	// that reused the PID.
+	if !hasEnded(t.pidfd) {
 		_, _ = f.WriteString("0")
 	}
 }
 
-// Wait returns how the task ended, when it has.
+// Wait blocks until the task has ended and returns its exit status.
 func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	if err := executor.Await(ctx, t.done); err != nil {
 		return executor.Exit{}, err
@@ -258,12 +277,13 @@ func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	return t.exit, nil
 }
 
-// Health has the task checked by its gate. The engine takes no part: older ones know no interval for the start, and leave what hangs behind.
+// Health runs the task's health checks through its gate. The engine's own checks are not used,
+// because older engines have no start interval and leave hung checks running.
 func (t *task) Health(ctx context.Context, f func(executor.Health)) error {
 	return warden.Wrap("task "+t.id, health.Follow(ctx, t.e.taskDir(t.id), f))
 }
 
-// Refresh gives the container other values of its secrets and configs. The engine takes no part.
+// Refresh replaces the values of the container's secrets and configs. The engine is not involved.
 func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFile) error {
 	if t.pidfd == nil || hasEnded(t.pidfd) {
 		return nil
@@ -271,7 +291,7 @@ func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFi
 	op := "refreshing task " + t.id
 	conn, err := t.pidfd.SyscallConn()
 	if err != nil {
-		return nil // it has ended meanwhile
+		return nil // the task has just ended
 	}
 	var fd int
 	if err := conn.Control(func(of uintptr) { fd, err = unix.FcntlInt(of, unix.F_DUPFD_CLOEXEC, 0) }); err != nil {
@@ -284,8 +304,9 @@ func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFi
 	return warden.Wrap(op, refresh.Files(ctx, t.e.taskDir(t.id), refresh.Init{PID: t.record.PID, FD: fd}, secrets, configs))
 }
 
-// Stop ends the task: its image's stop signal to the program, SIGKILL to all after grace. Both go straight to the container's
-// process 1, so that they do not depend on the engine. The order is on record: the next daemon goes on with it.
+// Stop sends the stop signal to the program and kills the whole task after grace. Both signals go
+// directly to the container's process 1, so Stop works without the engine. The deadline is saved in
+// the record, so that a restarted daemon continues the stop.
 func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	select {
 	case <-t.done:
@@ -305,8 +326,8 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	}
 }
 
-// order has the task killed at a time, unless an earlier order has it killed before. The first order asks the program to end if
-// ask is set.
+// order schedules the task to be killed at the time by, unless an earlier deadline is already set.
+// If this is the first stop request and ask is true, it also sends the stop signal.
 func (t *task) order(by time.Time, ask bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -318,7 +339,8 @@ func (t *task) order(by time.Time, ask bool) {
 	if first && ask {
 		t.signal(stopSignal(t.record.StopSignal))
 	}
-	if err := t.save(); err != nil && !errors.Is(err, fs.ErrNotExist) { // stands in this daemon alone then
+	// If the write fails, the deadline still holds until this daemon exits.
+	if err := t.save(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.e.logger.Warn("could not record the order to stop a task", "task_id", t.id, "error", err)
 	}
 	if first {
@@ -328,8 +350,8 @@ func (t *task) order(by time.Time, ask bool) {
 	}
 }
 
-// kill ends the task for certain, if need be by way of the engine: processes of a container that somebody paused do not die before
-// it is thawed. It comes again until the task has ended.
+// kill sends SIGKILL and retries until the task has ended. The retries also go through the engine,
+// because the processes of a paused container do not die until the engine unfreezes them.
 func (t *task) kill() {
 	t.signal(unix.SIGKILL)
 	timer := time.NewTimer(killRetry)
@@ -353,7 +375,8 @@ func (t *task) kill() {
 	}
 }
 
-// signal sends a signal to the container's process 1, which passes it on. One that has ended gets none.
+// signal sends s to the container's process 1, which forwards it to the program. It does nothing if
+// that process has exited.
 func (t *task) signal(s unix.Signal) {
 	if t.pidfd == nil {
 		return
@@ -363,7 +386,8 @@ func (t *task) signal(s unix.Signal) {
 	}
 }
 
-// stopSignal returns the signal of an image's STOPSIGNAL, a name or a number; SIGTERM where it is none that a gate passes on.
+// stopSignal parses an image's STOPSIGNAL, which is a name or a number. It returns SIGTERM if text
+// is not a signal that the gate forwards.
 func stopSignal(text string) unix.Signal {
 	if s := unix.Signal(taskspec.SignalNumber(taskspec.SignalName(text))); s != 0 && s != unix.SIGCHLD && s != unix.SIGURG {
 		return s
@@ -371,7 +395,8 @@ func stopSignal(text string) unix.Signal {
 	return unix.SIGTERM
 }
 
-// Remove ends the task at once and wipes it: container, anonymous volumes, log and record. Removing a removed task is no error.
+// Remove kills the task and deletes its container, anonymous volumes, log and record. It is
+// idempotent.
 func (t *task) Remove(ctx context.Context) error {
 	if err := t.Stop(ctx, 0); err != nil {
 		return err

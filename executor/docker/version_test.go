@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/system"
@@ -24,17 +25,19 @@ import (
 	"warden/taskspec"
 )
 
-// fakeEngine answers as engines do that this machine does not have: of other versions, on other kernels, with registries that fail.
+// fakeEngine imitates engines that this machine does not have: other versions, engines on other
+// kernels, and engines whose registries fail.
 type fakeEngine struct {
 	mu       sync.Mutex // guards the fields below
-	least    string     // versions of the API
+	least    string     // least and newest are the range of supported API versions
 	newest   string
 	parts    []system.ComponentVersion
 	info     system.Info
-	pulls    []string // what the pulls to come say, as one line of their stream each; "": done
+	infoTime time.Duration // how long the answer to /info takes
+	pulls    []string      // one line of response for each future pull; "" means success
 	pulled   int
-	asked    []string // paths without version
-	warnings []string // of every container that is made
+	asked    []string // requested paths, without the version prefix
+	warnings []string // returned for every container that is created
 }
 
 var versioned = regexp.MustCompile(`^/v(\d\.\d+)(/.*)$`)
@@ -47,7 +50,7 @@ func newFake(t *testing.T) (*fakeEngine, string) {
 	return f, "unix://" + path
 }
 
-// serve has the engine answer at a socket until stop, or the test's end.
+// serve serves the fake engine on the socket at path until stop is called or the test ends.
 func (f *fakeEngine) serve(t *testing.T, path string) (stop func()) {
 	t.Helper()
 	l, err := net.Listen("unix", path)
@@ -67,9 +70,10 @@ func (f *fakeEngine) change(how func()) {
 	how()
 }
 
-// ServeHTTP refuses a version as the Docker Engine does (api/server/middleware/version.go).
+// ServeHTTP refuses unsupported API versions in the same way as the Docker Engine. See
+// api/server/middleware/version.go in the engine's source.
 func (f *fakeEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if strings.HasSuffix(r.URL.Path, "/events") { // nothing happens
+	if strings.HasSuffix(r.URL.Path, "/events") { // the fake engine never sends an event
 		w.WriteHeader(http.StatusOK)
 		_ = http.NewResponseController(w).Flush()
 		<-r.Context().Done()
@@ -86,7 +90,7 @@ func (f *fakeEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := r.URL.Path
 	if m := versioned.FindStringSubmatch(path); m != nil {
 		path = m[2]
-		switch { // versions have two digits behind the point
+		switch { // comparing strings works because every minor version has two digits
 		case m[1] < f.least:
 			refuse(400, fmt.Sprintf("client version %s is too old. Minimum supported API version is %s, please upgrade your client to a newer version", m[1], f.least))
 			return
@@ -101,6 +105,7 @@ func (f *fakeEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/version":
 		_ = json.NewEncoder(w).Encode(system.VersionResponse{Version: "1", APIVersion: f.newest, MinAPIVersion: f.least, Components: f.parts})
 	case path == "/info":
+		<-time.After(f.infoTime)
 		_ = json.NewEncoder(w).Encode(f.info)
 	case path == "/images/create" && len(f.pulls) > 0:
 		line := f.pulls[0]
@@ -133,8 +138,10 @@ func openFake(t *testing.T) (*docker.Executor, *fakeEngine) {
 	return e, f
 }
 
-// An engine is upgraded, and then downgraded, behind its socket, without any call that failed in between.
+// TestEngineChangesItsVersion upgrades and then downgrades the engine behind the same socket. The
+// executor must adapt even though no call failed in between.
 func TestEngineChangesItsVersion(t *testing.T) {
+	t.Parallel()
 	e, f := openFake(t)
 	for _, v := range [][2]string{{"1.12", "1.41"}, {"1.44", "1.52"}, {"1.12", "1.41"}, {"1.24", "1.43"}} {
 		f.change(func() { f.least, f.newest = v[0], v[1] })
@@ -151,13 +158,26 @@ func TestEngineChangesItsVersion(t *testing.T) {
 	}
 }
 
-// What a node says of itself follows an engine that comes late, goes, and comes back as another version.
+// TestBusyEngineIsNotHung checks that an engine counts as usable even if listing its features
+// takes more than 10 s, which is the timeout of other queries.
+func TestBusyEngineIsNotHung(t *testing.T) {
+	t.Parallel()
+	e, f := openFake(t)
+	f.change(func() { f.infoTime = 11 * time.Second })
+	if err := e.Look(t.Context()); err != nil {
+		t.Errorf("Look() = %v", err)
+	}
+}
+
+// TestWatch checks that the node's description is updated when the engine starts late, stops, and
+// comes back with another version.
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("the docker executor needs root")
 	}
 	f, path := &fakeEngine{least: "1.12", newest: "1.41", info: system.Info{MemoryLimit: true}}, filepath.Join(t.TempDir(), "sock")
-	e, err := docker.New(tasksDir(t), self, "unix://"+path, slog.New(slog.DiscardHandler), docker.LateGate)
+	e, err := docker.New(emptyTasksDir(t), self, "unix://"+path, slog.New(slog.DiscardHandler), docker.LateGate)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -184,8 +204,10 @@ func TestWatch(t *testing.T) {
 	says("")
 }
 
-// Podman speaks the API and is not taken for a Docker Engine.
+// TestPodmanIsNoEngine checks that Podman is not mistaken for a Docker Engine, although it serves
+// the same API.
 func TestPodmanIsNoEngine(t *testing.T) {
+	t.Parallel()
 	e, f := openFake(t)
 	f.change(func() { f.parts = []system.ComponentVersion{{Name: "Podman Engine", Version: "4.3.1"}} })
 	err := e.Look(t.Context())
@@ -197,22 +219,25 @@ func TestPodmanIsNoEngine(t *testing.T) {
 	}
 }
 
-// What an engine cannot enforce is refused before it makes anything, and so is what it drops with a warning.
+// TestLimitsThatAreDropped checks that a task with a limit that the engine cannot enforce is
+// refused before a container is created. A task is also refused if the engine discards a limit with
+// a warning.
 func TestLimitsThatAreDropped(t *testing.T) {
+	t.Parallel()
 	swaps := docker.HasSwap()
 	for name, c := range map[string]struct {
 		change func(*fakeEngine)
 		spec   executor.Spec
-		want   string // in the error; "": it gets as far as the container
+		want   string // part of the error; "" if Start should go on to create the container
 	}{
-		"no memory":    {func(f *fakeEngine) { f.info.MemoryLimit = false }, executor.Spec{Program: taskspec.Program{LimitMemoryBytes: 64 << 20}}, "its memory limit"},
-		"no CPU":       {func(f *fakeEngine) { f.info.CPUCfsQuota = false }, executor.Spec{Program: taskspec.Program{LimitNanoCPUs: 1e9}}, "its CPU limit"},
-		"no processes": {func(f *fakeEngine) { f.info.PidsLimit = false }, executor.Spec{}, "its process limit"},
+		"no memory":    {func(f *fakeEngine) { f.info.MemoryLimit = false }, executor.Spec{Program: taskspec.Program{LimitMemoryBytes: 64 << 20}}, "the task's memory limit"},
+		"no CPU":       {func(f *fakeEngine) { f.info.CPUCfsQuota = false }, executor.Spec{Program: taskspec.Program{LimitNanoCPUs: 1e9}}, "the task's CPU limit"},
+		"no processes": {func(f *fakeEngine) { f.info.PidsLimit = false }, executor.Spec{}, "the task's process limit"},
 		"a warning": {func(f *fakeEngine) {
 			f.warnings = []string{"Your kernel does not support memory soft limit capabilities. Limitation discarded."}
 		}, executor.Spec{}, "Limitation discarded"},
 		"another limit": {func(f *fakeEngine) { f.info.MemoryLimit = false }, executor.Spec{Program: taskspec.Program{LimitNanoCPUs: 1e9}}, ""},
-		"swap":          {func(f *fakeEngine) { f.info.SwapLimit = false }, executor.Spec{Program: taskspec.Program{LimitMemoryBytes: 64 << 20}}, map[bool]string{true: "its memory limit"}[swaps]},
+		"swap":          {func(f *fakeEngine) { f.info.SwapLimit = false }, executor.Spec{Program: taskspec.Program{LimitMemoryBytes: 64 << 20}}, map[bool]string{true: "the task's memory limit"}[swaps]},
 	} {
 		e, f := openFake(t)
 		f.change(func() { f.pulled = 1; c.change(f) })
@@ -224,8 +249,10 @@ func TestLimitsThatAreDropped(t *testing.T) {
 	}
 }
 
-// A registry that fails for a moment is asked again; the engine behind it is not taken for dead.
+// TestPullIsTriedAgain checks that a pull is retried after a temporary registry failure, and that
+// the failure does not make the engine count as down.
 func TestPullIsTriedAgain(t *testing.T) {
+	t.Parallel()
 	e, f := openFake(t)
 	const dropped = `{"errorDetail":{"message":"Get \"https://registry.example/v2/\": read tcp 192.0.2.1:443: connection reset by peer"},"error":"x"}`
 	f.change(func() { f.pulls = []string{dropped, ""} })
@@ -247,7 +274,8 @@ func TestPullIsTriedAgain(t *testing.T) {
 	}
 }
 
-// What engines 20.10 to 28 say of registries, and of what a user can do about it.
+// TestRegistryErrors checks the code and the advice that the executor derives from the registry
+// errors of engines 20.10 to 28.
 func TestRegistryErrors(t *testing.T) {
 	for text, want := range map[string]struct {
 		code warden.Code

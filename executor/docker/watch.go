@@ -15,25 +15,26 @@ import (
 	"warden/executor"
 )
 
-// Times between attempts to find an engine.
+// Pauses between attempts to reach an engine.
 const (
-	watchPause    = time.Second // one that may start at any time
-	watchPauseMax = time.Minute // one that answers and is of no use
+	watchPause    = time.Second // while the engine is down, because it may start at any time
+	watchPauseMax = time.Minute // longest backoff for an engine that responds but is unusable
 )
 
-// ErrPodman is why an executor does not use what answers at its address.
+// ErrPodman means that the server at the engine's address is Podman, which the executor does not
+// support.
 var ErrPodman = errors.New("it is Podman, which does not run containers as a Docker Engine does")
 
-// facts are what an engine can do.
+// facts describes the features of an engine.
 type facts struct {
 	version           string
-	memory, cpu, pids bool // limits that it enforces
-	swap              bool // it counts swap
+	memory, cpu, pids bool // which limits the engine enforces
+	swap              bool // whether the engine can limit swap
 	cpus              int
-	remapped          bool // uid 0 of its containers is another uid of the host
+	remapped          bool // whether root in a container is an unprivileged uid of the host
 }
 
-// facts returns what the engine can do, as it was last asked.
+// facts returns the cached features of the engine, and queries the engine if none are cached.
 func (e *engine) facts(ctx context.Context) (facts, error) {
 	e.mu.Lock()
 	known := e.info
@@ -44,10 +45,11 @@ func (e *engine) facts(ctx context.Context) (facts, error) {
 	return e.learn(ctx)
 }
 
-// learn asks the engine what it is and can do. Errors: those of call; CodeUnsupported with ErrPodman.
+// learn queries the engine's version and features and caches them. It returns the errors of call,
+// or ErrPodman with CodeUnsupported.
 func (e *engine) learn(ctx context.Context) (f facts, err error) {
-	const op = "asking what the engine can do"
-	err = e.call(ctx, callTime, op, func(ctx context.Context, cli *client.Client) error {
+	const op = "querying the engine's features"
+	query := func(ctx context.Context, cli *client.Client) error {
 		v, err := cli.ServerVersion(ctx, client.ServerVersionOptions{})
 		if err != nil {
 			return err
@@ -69,7 +71,16 @@ func (e *engine) learn(ctx context.Context) (f facts, err error) {
 			e.info, e.trouble = &f, nil
 		}
 		return nil
+	}
+	// The ping reveals a hung engine quickly. The query may take longer on a busy host, because the
+	// engine starts runc and other programs to learn their versions.
+	err = e.call(ctx, callTime, op, func(ctx context.Context, cli *client.Client) error {
+		_, err := cli.Ping(ctx, client.PingOptions{})
+		return err
 	})
+	if err == nil {
+		err = e.call(ctx, workTime, op, query)
+	}
 	if errors.Is(err, ErrPodman) {
 		err = warden.Hint(warden.Errorf(warden.CodeUnsupported, "looking for a Docker Engine at "+e.host, "%w", ErrPodman),
 			"install Docker Engine, name its socket in DOCKER_HOST, or run the daemon with --executor process")
@@ -82,7 +93,7 @@ func (e *engine) learn(ctx context.Context) (f facts, err error) {
 	return f, err
 }
 
-// follow returns when the engine has gone, when it has read its configuration again, or when ctx has ended.
+// follow blocks until the engine stops, the engine reloads its configuration, or ctx is done.
 func (e *engine) follow(ctx context.Context) {
 	e.mu.Lock()
 	cli, gone := e.cli, e.gone
@@ -102,8 +113,9 @@ func (e *engine) follow(ctx context.Context) {
 	}
 }
 
-// Look asks the engine what it can do, and has it known. Errors: CodeUnavailable and CodeTimeout without an engine; CodeUnsupported for one
-// that can't be used, with ErrPodman where it is Podman.
+// Look queries the engine's features and caches them for Ability and Start. Errors: CodeUnavailable
+// or CodeTimeout if no engine responds; CodeUnsupported if the engine is unusable. For Podman, the
+// error wraps ErrPodman.
 func (e *Executor) Look(ctx context.Context) error {
 	if _, err := e.engine.learn(ctx); err != nil {
 		return err
@@ -111,8 +123,8 @@ func (e *Executor) Look(ctx context.Context) error {
 	return e.placeGate()
 }
 
-// Watch keeps what Ability says true until ctx ends: an engine that comes, goes, or is replaced by another version is noticed within
-// seconds.
+// Watch keeps the result of Ability up to date until ctx is done. It notices within seconds when
+// the engine starts, stops or is replaced by another version.
 func (e *Executor) Watch(ctx context.Context) {
 	said, next := "nothing yet", watchPause
 	for ctx.Err() == nil {
@@ -140,7 +152,7 @@ func (e *Executor) Watch(ctx context.Context) {
 	}
 }
 
-// Ability returns how the engine runs images, as far as is known since Look, Watch or Start last asked it.
+// Ability describes how the engine runs images, based on the last query by Look, Watch or Start.
 func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 	e.engine.mu.Lock()
 	known, trouble := e.engine.info, cause(e.engine.trouble)
@@ -153,7 +165,7 @@ func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 	e.gate.Unlock()
 	switch {
 	case trouble != nil:
-		a.Trouble = strings.Join(strings.Fields(trouble.Error()), " ") // one line
+		a.Trouble = strings.Join(strings.Fields(trouble.Error()), " ") // collapse to one line
 	case known == nil:
 		a.Trouble = "the daemon has not connected to the Docker Engine yet"
 	default:
@@ -162,7 +174,7 @@ func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 	return a, kind == warden.KindImage
 }
 
-// cause returns err without what was tried, which differs from call to call.
+// cause strips the names of the operations from err, because they differ from call to call.
 func cause(err error) error {
 	for {
 		e, ok := err.(*warden.Error)
@@ -173,10 +185,12 @@ func cause(err error) error {
 	}
 }
 
-// limitsMemory reports whether a task stays within its memory limit: without a count of swap it can use as much of that as there is.
+// limitsMemory reports whether the engine can hold a task to its memory limit. If the machine has
+// swap and the engine cannot limit it, a task can use all of the swap.
 func (f facts) limitsMemory() bool { return f.memory && (f.swap || !hasSwap()) }
 
-// nanoCPUs returns the limit as the engine takes it, which refuses more than the machine has, and less than the kernel can count.
+// nanoCPUs clamps a CPU limit to the range that the engine accepts: no more than the machine has,
+// and no less than the kernel can enforce.
 func (f facts) nanoCPUs(limit int64) int64 {
 	if limit == 0 || f.cpus == 0 {
 		return limit
@@ -184,7 +198,8 @@ func (f facts) nanoCPUs(limit int64) int64 {
 	return min(max(limit, warden.LimitNanoCPUsMin), int64(f.cpus)*1e9)
 }
 
-// swapLimit returns the limit of memory and swap together. An engine that cannot count swap, on a machine without any, wants none.
+// swapLimit returns the combined limit for memory and swap. It returns -1 (unlimited) for an engine
+// that cannot limit swap; check allows such an engine only on a machine without swap.
 func (f facts) swapLimit(memory int64) int64 {
 	if memory > 0 && !f.swap {
 		return -1
@@ -192,7 +207,7 @@ func (f facts) swapLimit(memory int64) int64 {
 	return memory
 }
 
-// hasSwap reports whether this machine swaps.
+// hasSwap reports whether this machine has swap enabled.
 func hasSwap() bool {
 	b, err := os.ReadFile("/proc/swaps")
 	return err != nil || strings.Count(string(b), "\n") > 1 // the first line names the columns
@@ -205,14 +220,14 @@ func (f facts) check(spec executor.Spec) error {
 		what, hint string
 	}{
 		{spec.LimitMemoryBytes > 0, f.memory, "memory", ""},
-		{spec.LimitMemoryBytes > 0, f.limitsMemory(), "memory", "it does not limit swap: turn swap off on the node, or boot it with swapaccount=1"},
+		{spec.LimitMemoryBytes > 0, f.limitsMemory(), "memory", "the engine does not limit swap: turn swap off on the node, or boot it with swapaccount=1"},
 		{spec.LimitNanoCPUs > 0, f.cpu, "CPU", ""}, {true, f.pids, "process", ""},
 	} {
 		if c.asked && !c.can {
 			if c.hint == "" {
 				c.hint = "the kernel lacks the cgroup controller: see the warnings of docker info"
 			}
-			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "checking the task", "the engine cannot enforce its %s limit", c.what), c.hint)
+			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "checking the task", "the engine cannot enforce the task's %s limit", c.what), c.hint)
 		}
 	}
 	return nil

@@ -15,12 +15,15 @@ import (
 	"warden"
 )
 
-// depthMax is how deep the folders of a volume may lie in each other: each is open while it is walked.
+// depthMax is the maximum nesting depth of the directories in a volume. The walk keeps every level
+// open.
 const depthMax = 256
 
-// makeWritable gives the task the writable places of its container, before its program runs: an engine makes a volume as the image has the
-// folder, which is root's where nobody thought of another user, and runtimes may give a tmpfs the mode of the folder below it. Errors:
-// CodeInvalid for a volume whose folders lie too deep; CodeInternal.
+// makeWritable makes the container's volumes and tmpfs mounts writable for the task before its
+// program runs. This is necessary because the engine copies a volume's owner from the image, where
+// it is usually root, and because some runtimes give a tmpfs the mode of the directory that it
+// covers. Errors: CodeInvalid if the directories of a volume are nested too deeply; otherwise
+// CodeInternal.
 func (g *gateConn) makeWritable(ctx context.Context, volumes []string, tmpfs map[string]string) error {
 	const op = "making the task's directories writable"
 	root, err := unix.Open(fmt.Sprintf("/proc/%d/root", g.pid), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
@@ -28,14 +31,15 @@ func (g *gateConn) makeWritable(ctx context.Context, volumes []string, tmpfs map
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	defer unix.Close(root)
-	if err := g.alive(); err != nil { // else the process ID may be another's by now
+	// If the gate has exited, its PID may already belong to another process.
+	if err := g.alive(); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	for _, path := range slices.Concat(volumes, slices.Collect(maps.Keys(tmpfs))) {
 		if path = filepath.Clean(path); path == warden.SecretsDir {
 			continue
 		}
-		// As the engine has found it: links of the image lead to places of the container.
+		// Resolve the path as the engine did: symlinks in the image stay inside the container.
 		dir, err := unix.Openat2(root, path, &unix.OpenHow{Flags: unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS})
 		if err != nil {
 			return warden.Recode(warden.CodeInternal, op, fmt.Errorf("%s: %w", path, err))
@@ -52,8 +56,8 @@ func (g *gateConn) makeWritable(ctx context.Context, volumes []string, tmpfs map
 	return nil
 }
 
-// give makes the task the owner of a file, and of all that is in it where it is a folder, but for what is mounted there. It follows no
-// link, and returns the permissions of the file.
+// give makes the task the owner of a file or, recursively, of a directory. It skips mount points
+// and does not follow symlinks. It returns the file's permission bits.
 func (g *gateConn) give(ctx context.Context, file, depth int) (mode uint32, err error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(file, &st); err != nil {
@@ -87,7 +91,7 @@ func (g *gateConn) give(ctx context.Context, file, depth int) (mode uint32, err 
 		}
 		for _, name := range names {
 			entry, err := unix.Openat2(fd, name, &unix.OpenHow{Flags: unix.O_PATH | unix.O_NOFOLLOW | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_XDEV})
-			if errors.Is(err, unix.EXDEV) { // a mount
+			if errors.Is(err, unix.EXDEV) { // the entry is a mount point
 				continue
 			}
 			if err == nil {

@@ -10,25 +10,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What the daemon and process 1 of a task say to each other: a packet each.
+// The daemon sends a request to the task's process 1, which replies with an answer. Each message is
+// one packet.
 type (
 	request struct{ Timeout time.Duration }
 
 	answer struct {
-		Code    int    `json:",omitempty"` // of the command; 128 + number where a signal ended it
-		Late    bool   `json:",omitempty"` // it took too long, and was killed
-		Problem string `json:",omitempty"` // why it did not run
-		Output  []byte `json:",omitempty"` // the end of what it wrote
+		Code    int    `json:",omitempty"` // the exit code, or 128 plus the signal's number
+		Late    bool   `json:",omitempty"` // whether the command timed out and was killed
+		Problem string `json:",omitempty"` // why the command could not run
+		Output  []byte `json:",omitempty"` // the tail of the command's output
 	}
 )
 
 const (
-	outputMax = 1 << 10 // bytes of answer.Output
-	textMax   = 400     // bytes of what people read of it
-	packetMax = 8 << 10 // bytes
+	outputMax = 1 << 10 // maximum size of answer.Output, in bytes
+	textMax   = 400     // bytes of output that a failure message shows
+	packetMax = 8 << 10 // maximum size of a packet, in bytes
 )
 
-// failure says why the check failed, on one line; "" where it succeeded.
+// failure returns a one-line reason why the check failed, or "" if it succeeded.
 func (a answer) failure(timeout time.Duration) string {
 	why := ""
 	switch {
@@ -49,10 +50,11 @@ func (a answer) failure(timeout time.Duration) string {
 	return why
 }
 
-// codes are those that a terminal obeys (ECMA-48): control sequences, strings such as titles, and single functions.
+// codes matches terminal escape sequences (ECMA-48): control sequences, control strings such as
+// window titles, and single control functions.
 var codes = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|[\]PX^_][^\x07\x1b]*(\x07|\x1b\\)?|[ -/]*[0-~])`)
 
-// readable returns the end of the text on one line, with nothing in it but what can be printed.
+// readable returns the tail of b as one line of printable characters.
 func readable(b []byte) string {
 	s := codes.ReplaceAllString(strings.ToValidUTF8(string(b), ""), "")
 	s = strings.Join(strings.Fields(strings.Map(func(r rune) rune {

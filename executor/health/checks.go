@@ -8,30 +8,35 @@ import (
 	"warden/taskspec"
 )
 
-// Times of a task that has yet to become healthy, which Docker has not: there, nothing is checked before the first interval is over.
+// Warden checks a starting task early and often. Docker, in contrast, runs no check before the
+// first interval has passed.
 const (
-	eagerMin = 250 * time.Millisecond // from the start to the first check, and between two; it grows with the task's age up to the start interval
-	quietFor = 5 * time.Second        // after the start, failures are nothing to tell
+	// eagerMin is the delay before the first check and the shortest pause between two checks. The
+	// pause grows with the task's age, up to the start interval.
+	eagerMin = 250 * time.Millisecond
+	// quietFor is the time after the start during which the reason for a failed check is not
+	// reported.
+	quietFor = 5 * time.Second
 )
 
-// checks is what is known of a task from its checks. Pure.
+// checks derives a task's health from the results of its checks. It does no I/O.
 type checks struct {
 	plan     taskspec.Health
 	known    executor.Health
-	failures uint32 // in a row, those that count
+	failures uint32 // consecutive failures, not counting those in the grace period
 }
 
-// complete returns the plan with defaults where it says nothing, but for the start interval.
+// complete fills in the defaults for the unset fields of plan, except for the start interval.
 func complete(plan taskspec.Health) taskspec.Health {
 	plan.Interval, plan.Timeout = cmp.Or(plan.Interval, taskspec.HealthInterval), cmp.Or(plan.Timeout, taskspec.HealthTimeout)
 	plan.Retries = cmp.Or(plan.Retries, taskspec.HealthRetries)
 	return plan
 }
 
-// grace returns for how long after the start failures do not count.
+// grace returns the time after the task's start during which failed checks do not count.
 func (c *checks) grace() time.Duration { return cmp.Or(c.plan.StartPeriod, c.plan.Interval) }
 
-// pause returns how long to wait for the next check of a task of this age.
+// pause returns the time to wait before the next check, given the task's age.
 func (c *checks) pause(age time.Duration) time.Duration {
 	left := c.grace() - age
 	if c.known.State != executor.HealthStarting || left <= 0 {
@@ -44,7 +49,8 @@ func (c *checks) pause(age time.Duration) time.Duration {
 	return min(next, left)
 }
 
-// take takes the outcome of a check that began when the task had this age: why it failed, or "". It reports whether there is something new to tell.
+// take records the result of a check that began at the given age of the task. failure is the reason
+// why the check failed, or "" if it succeeded. take reports whether c.known has changed.
 func (c *checks) take(failure string, age time.Duration) bool {
 	was := c.known
 	switch {

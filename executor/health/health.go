@@ -1,13 +1,21 @@
-// Package health finds out whether the program of a task works, by the task's own health check.
+// Package health runs a task's health check to find out whether its program works.
 //
-// The daemon decides when to check, and what follows from the answers (Follow). The check itself runs in the task: its process 1, which is Warden's in
-// both executors, starts the command as it has started the program (Runner). So a check has the program's namespaces, user, capabilities, limits,
-// environment and folder, and costs a fork and no more. They speak over a socket in the task's directory, by which the next daemon finds process 1 again.
+// The daemon decides when to check and evaluates the results (Follow). The check itself runs inside
+// the task. Process 1 of the task, which is Warden's own code in both executors, starts the command
+// in the same way as it started the program (Runner). A check therefore has the program's
+// namespaces, user, capabilities, limits, environment and working directory, and costs only one
+// fork. The daemon and process 1 communicate over a socket in the task's directory, which also lets
+// a restarted daemon find process 1 again.
 //
-// What must always hold: a check and all that it has started end after its time, or with the daemon's interest; of its output so much is kept as people
-// read; the command is on no disk. The daemon trusts no answer: the program may be able to give it in the place of process 1.
+// Invariants:
+//   - A check and all its child processes are killed when the check times out or the daemon hangs
+//     up.
+//   - Only a short tail of a check's output is kept.
+//   - The command is never written to disk.
+//   - The daemon does not trust answers, because the program may be able to impersonate process 1.
 //
-// A task is ended by whoever called Follow. References: the HEALTHCHECK of Docker's image format, unix(7).
+// Stopping an unhealthy task is left to the caller of Follow. References: HEALTHCHECK in Docker's
+// image format, unix(7).
 package health
 
 import (
@@ -36,15 +44,17 @@ const (
 	socketFile = "health.sock"
 )
 
-// record is what the next daemon needs to go on. It need not survive a loss of power, since no task does.
+// record holds the state that a restarted daemon needs to continue the checks. It is not synced to
+// disk, because no task survives a power loss.
 type record struct {
-	Plan  taskspec.Health // without its test
-	Began time.Time       // the task
+	Plan  taskspec.Health // without the Test field, which holds the command
+	Began time.Time       // when the task started
 	Known executor.Health
 }
 
-// Prepare makes what the checks of a task need in its directory, before the task starts. It returns the socket for its process 1, which is to call
-// Runner.Serve. The caller closes it.
+// Prepare creates the record and the socket for health checks in a task's directory. It must be
+// called before the task starts. It returns the listening socket, which the task's process 1 passes
+// to Runner.Serve. The caller must close the socket.
 func Prepare(dir string, plan taskspec.Health) (*os.File, error) {
 	const op = "preparing the task's health check"
 	plan.Test = nil
@@ -66,7 +76,8 @@ func Prepare(dir string, plan taskspec.Health) (*os.File, error) {
 	return socket, warden.Recode(warden.CodeInternal, op, err)
 }
 
-// at calls f with the address of the socket in a task's directory. The path of a socket has at most 107 bytes.
+// at calls f with the address of the socket in a task's directory. The address goes through
+// /proc/self/fd because a socket path is limited to 107 bytes.
 func at(dir string, f func(*net.UnixAddr) error) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -88,20 +99,23 @@ func (r record) save(dir string) error {
 	return os.Rename(next, filepath.Join(dir, recordFile))
 }
 
-// Follow has the task with the directory checked until ctx or the task ends, or the task is unhealthy, as executor.Task.Health says.
+// Follow implements executor.Task.Health for the task whose directory is dir. It runs checks until
+// ctx is done, the task ends, or the task becomes unhealthy.
 func Follow(ctx context.Context, dir string, f func(executor.Health)) error {
 	const op = "checking the task's health"
 	b, err := os.ReadFile(filepath.Join(dir, recordFile))
 	_, socketErr := os.Lstat(filepath.Join(dir, socketFile))
 	noSocket := errors.Is(socketErr, fs.ErrNotExist)
 	if errors.Is(err, fs.ErrNotExist) && noSocket {
-		return nil // it has no health check, or is gone
+		return nil // the task has no health check or has been removed
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	var r record
-	if json.Unmarshal(b, &r) != nil || noSocket { // The task would otherwise run unchecked for ever.
+	// If a file is missing or damaged, report the task as unhealthy. It would otherwise run
+	// unchecked forever.
+	if json.Unmarshal(b, &r) != nil || noSocket {
 		f(executor.Health{State: executor.HealthUnhealthy, Failure: "a file of the health check on the node is missing or damaged"})
 		return nil
 	}
@@ -109,7 +123,7 @@ func Follow(ctx context.Context, dir string, f func(executor.Health)) error {
 	c := checks{plan: complete(r.Plan), known: r.Known}
 	wait := c.pause(time.Since(r.Began))
 	if r.Known.State == executor.HealthHealthy {
-		wait = rand.N(wait) // a daemon that has started again does not check all tasks at once
+		wait = rand.N(wait) // jitter, so that a restarted daemon does not check all tasks at once
 	}
 	for c.known.State != executor.HealthUnhealthy && warden.Sleep(ctx, wait) {
 		age := time.Since(r.Began)
@@ -122,7 +136,9 @@ func Follow(ctx context.Context, dir string, f func(executor.Health)) error {
 		}
 		if c.take(a.failure(c.plan.Timeout), age) {
 			r.Known = c.known
-			_ = r.save(dir) // on a full disk, the next daemon finds out by itself
+			// If the write fails, for example on a full disk, a restarted daemon learns the state
+			// from new checks.
+			_ = r.save(dir)
 			f(c.known)
 		}
 		wait = c.pause(time.Since(r.Began))
@@ -130,13 +146,15 @@ func Follow(ctx context.Context, dir string, f func(executor.Health)) error {
 	return nil
 }
 
-// errEnded says that the task's process 1 is not there any more.
+// errEnded means that the task's process 1 has exited.
 var errEnded = errors.New("the task has ended")
 
-// answerTime is how long process 1 may take beyond the time of a check, to end what that has started and to answer.
+// answerTime is the time that process 1 gets, on top of the check's timeout, to kill the check's
+// processes and to answer.
 const answerTime = sweepTime + 10*time.Second
 
-// ask has process 1 run a check. Errors: errEnded; that of ctx; else what is wrong with this daemon or its machine.
+// ask makes process 1 run one check and returns its answer. The error is errEnded, the error of
+// ctx, or a fault of this daemon or its machine.
 func ask(ctx context.Context, dir string, timeout time.Duration) (a answer, err error) {
 	var conn *net.UnixConn
 	err = at(dir, func(address *net.UnixAddr) error {
@@ -148,7 +166,7 @@ func ask(ctx context.Context, dir string, timeout time.Duration) (a answer, err 
 	} else if err != nil {
 		return a, err
 	}
-	defer conn.Close() // ends the check
+	defer conn.Close() // closing the connection also aborts the check
 	if err := conn.SetDeadline(time.Now().Add(timeout + answerTime)); err != nil {
 		return a, err
 	}
@@ -165,7 +183,8 @@ func ask(ctx context.Context, dir string, timeout time.Duration) (a answer, err 
 		n, err = conn.Read(b)
 	}
 	switch {
-	case errors.Is(err, os.ErrDeadlineExceeded): // its process 1 is stopped, or has no time to run
+	// Process 1 is stopped or gets no CPU time.
+	case errors.Is(err, os.ErrDeadlineExceeded):
 		return answer{Late: true}, ctx.Err()
 	case errors.Is(err, io.EOF), errors.Is(err, unix.ECONNRESET), errors.Is(err, unix.EPIPE), err == nil && n == 0:
 		return a, errEnded
@@ -173,7 +192,7 @@ func ask(ctx context.Context, dir string, timeout time.Duration) (a answer, err 
 		return a, err
 	}
 	if json.Unmarshal(b[:n], &a) != nil {
-		return answer{Problem: "it was answered with nonsense"}, nil
+		return answer{Problem: "the task sent a malformed answer"}, nil
 	}
 	return a, nil
 }

@@ -12,7 +12,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// TestChecks runs a task in thought: its first checks fail until the given age, later ones from another on.
+// TestChecks simulates the health checks of a task, without a clock. A check passes from the time
+// the task reaches the age well until it reaches the age ill. All other checks fail.
 func TestChecks(t *testing.T) {
 	const never = 1000 * time.Hour
 	for _, c := range []struct {
@@ -20,8 +21,8 @@ func TestChecks(t *testing.T) {
 		plan       taskspec.Health
 		well, ill  time.Duration
 		wantStates string
-		from, to   time.Duration // when it gets its last state
-		most       int           // checks until then
+		from, to   time.Duration // bounds on the task's age when it reaches its last state
+		most       int           // maximum number of checks until that state
 	}{
 		{"up at once", taskspec.Health{}, 0, never, "healthy", 250 * time.Millisecond, 250 * time.Millisecond, 1},
 		{"up after 3 s, with an interval of 30 s", taskspec.Health{}, 3 * time.Second, never, "healthy", 3 * time.Second, 6 * time.Second, 6},

@@ -6,7 +6,7 @@ import (
 	"warden/taskspec"
 )
 
-// OfImage returns the health check that an image asks for; nil: none. Pure.
+// OfImage converts the health check of an image. It returns the zero value if h is nil.
 func OfImage(h *dockerspec.HealthcheckConfig) taskspec.Health {
 	if h == nil {
 		return taskspec.Health{}

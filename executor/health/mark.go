@@ -9,25 +9,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Mark tells the processes of checks from those of the program, whatever they do: each process gets the oom_score_adj of the one that starts it, and
-// none can lower its own below that without a right that tasks lack. That of checks is also the one that has the kernel end them first when memory runs out.
+// Mark distinguishes the processes of health checks from those of the program by a special
+// oom_score_adj. Every process inherits this value from its parent and keeps it even if it leaves
+// the check's session. The value is high, so the kernel also kills checks first when memory runs
+// out.
 type Mark struct{ own *os.File }
 
-// marked is the oom_score_adj of checks. No program is known to take it.
+// marked is the oom_score_adj of checks. No known program uses this value.
 const marked = "997"
 
-// sweepTime is how long the processes of a check have to end when they are killed.
+// sweepTime is how long sweep waits for killed processes to exit.
 const sweepTime = 2 * time.Second
 
-// NewMark returns the mark for what this process starts, which is process 1 of a task. It belongs before the process gives up rights. Without one, as where /proc is
-// read-only, only those processes of a check end with it that have stayed in its session.
+// NewMark returns a Mark for the children of this process, which must be process 1 of a task. Call
+// it before the process drops its privileges. If marking is impossible, for example because /proc
+// is read-only, the Mark does nothing. Only the processes that stay in a check's process group are
+// then killed with the check.
 func NewMark() *Mark {
 	f, err := os.OpenFile("/proc/self/oom_score_adj", os.O_RDWR, 0)
 	if err != nil {
 		return &Mark{}
 	}
 	m := &Mark{f}
-	if !m.set(m.get()) { // it could not go back
+	// Without write access, give could not restore the original value.
+	if !m.set(m.get()) {
 		f.Close()
 		m.own = nil
 	}
@@ -45,7 +50,7 @@ func (m *Mark) set(value string) bool {
 	return err == nil
 }
 
-// give calls start, which starts a process, and has that marked.
+// give calls start, and marks the process that start creates.
 func (m *Mark) give(start func() error) error {
 	if m.own == nil {
 		return start()
@@ -63,7 +68,8 @@ func (m *Mark) sweep() bool {
 	}
 	stopped := map[int]bool{}
 	for deadline := time.Now().Add(sweepTime); ; time.Sleep(time.Millisecond) {
-		for more := true; more; { // until none is left that could start another
+		// Stop all marked processes before killing them, so that none can fork in between.
+		for more := true; more; {
 			more = false
 			for _, pid := range m.find() {
 				if !stopped[pid] {

@@ -11,19 +11,22 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/executor/confine"
+	"warden/internal/drain"
 )
 
-// Runner runs the checks of a task in its process 1.
+// Runner runs a task's health checks from the task's process 1.
 type Runner struct {
-	// Start starts the command with the rights and the surroundings of the program, in a session of its own. It writes to output.
+	// Start starts the check's command in a new session, with the same privileges and environment
+	// as the program. The command writes to output.
 	Start  func(output *os.File) (pid int, err error)
-	Reaper *confine.Reaper // which waits for all children of this process
+	Reaper *confine.Reaper // reaps all children of this process
 	Mark   *Mark
 
-	left bool // the last check did not end for good
+	left bool // whether processes of the previous check survived the sweep
 }
 
-// Serve does what the daemon asks for over the socket that Prepare made. It returns when the socket is of no use.
+// Serve accepts the daemon's requests on the socket that Prepare created, and runs one check for
+// each. It returns only when the socket fails.
 func (r *Runner) Serve(socket *os.File) error {
 	l, err := net.FileListener(socket)
 	socket.Close()
@@ -45,10 +48,10 @@ func (r *Runner) Serve(socket *os.File) error {
 	}
 }
 
-// requestTime is how long a daemon may take to say what it wants.
+// requestTime is how long Runner waits for the request after the daemon has connected.
 const requestTime = 10 * time.Second
 
-// answer runs one check.
+// answer reads one request from conn, runs the check, and writes the answer.
 func (r *Runner) answer(conn net.Conn) {
 	b := make([]byte, packetMax)
 	_ = conn.SetDeadline(time.Now().Add(requestTime))
@@ -61,7 +64,8 @@ func (r *Runner) answer(conn net.Conn) {
 	gone := make(chan struct{})
 	go func() { // ends with the connection
 		defer close(gone)
-		_, _ = conn.Read(make([]byte, 1)) // the daemon says nothing more
+		// The daemon sends no more data, so this read waits for a hangup.
+		_, _ = conn.Read(make([]byte, 1))
 	}()
 	if b, err = json.Marshal(r.check(asked.Timeout, gone)); err == nil {
 		_, _ = conn.Write(b)
@@ -70,10 +74,10 @@ func (r *Runner) answer(conn net.Conn) {
 	<-gone
 }
 
-// check runs the command, for as long as it may and somebody is interested.
+// check runs the command until it exits, the timeout passes, or gone is closed.
 func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
 	if r.left = r.left && !r.Mark.sweep(); r.left {
-		return answer{Problem: "processes of an earlier check do not end"}
+		return answer{Problem: "processes of an earlier check are still running"}
 	}
 	ours, theirs, err := os.Pipe()
 	if err != nil {
@@ -92,11 +96,7 @@ func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
 		return answer{Problem: err.Error()}
 	}
 	var kept tail
-	read := make(chan struct{})
-	go func() { // ends when nobody has the output open any more, or with its deadline
-		defer close(read)
-		kept.read(ours)
-	}()
+	finish := drain.Copy(&kept, ours)
 	late := time.NewTimer(timeout)
 	defer late.Stop()
 	select {
@@ -109,40 +109,34 @@ func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
 		a.Late = true
 	case <-gone:
 	}
-	_ = unix.Kill(-pid, syscall.SIGKILL) // also where marks do not work
+	_ = unix.Kill(-pid, syscall.SIGKILL) // kill the process group, which works even without a mark
 	r.left = !r.Mark.sweep()
-	_ = ours.SetReadDeadline(time.Now().Add(restTime))
-	<-read
+	finish()
 	a.Output = kept.bytes
 	return a
 }
 
-// restTime is how long the rest of the output of a check may take that has ended.
-const restTime = 100 * time.Millisecond
+// tail keeps the last outputMax bytes of a check's output.
+type tail struct {
+	bytes []byte
+	sum   int // bytes that were read since the last pause
+}
 
-// tail keeps the end of an output.
-type tail struct{ bytes []byte }
-
-// Reading at full speed, process 1 would spend on an output without end what the program needs.
+// Reading is throttled, so that a check with endless output cannot make process 1 use up the
+// program's CPU time.
 const (
-	freely = 64 << 10 // bytes that are read at once
+	freely = 64 << 10 // bytes that are read between two pauses
 	breath = time.Millisecond
 )
 
-func (t *tail) read(from *os.File) {
-	chunk, sum := make([]byte, 4<<10), 0
-	for {
-		n, err := from.Read(chunk)
-		t.bytes = append(t.bytes, chunk[:n]...)
-		if over := len(t.bytes) - outputMax; over > 0 {
-			t.bytes = t.bytes[:copy(t.bytes, t.bytes[over:])]
-		}
-		if err != nil {
-			return
-		}
-		if sum += n; sum > freely {
-			sum = 0
-			time.Sleep(breath)
-		}
+func (t *tail) Write(b []byte) (int, error) {
+	t.bytes = append(t.bytes, b...)
+	if over := len(t.bytes) - outputMax; over > 0 {
+		t.bytes = t.bytes[:copy(t.bytes, t.bytes[over:])]
 	}
+	if t.sum += len(b); t.sum > freely {
+		t.sum = 0
+		time.Sleep(breath)
+	}
+	return len(b), nil
 }

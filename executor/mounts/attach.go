@@ -13,16 +13,18 @@ import (
 	"warden/taskspec"
 )
 
-// Filling is how a task fills a new volume.
+// Filling describes how a new volume is filled with the files of the image.
 type Filling struct {
 	Volume *os.Root
-	Owner  Owner // of the copies
-	// UID and GID get all of the volume, unless they are negative: a task with strict confinement has nobody who could give it away.
+	Owner  Owner // chooses the owner of each copied file
+	// UID and GID become the owner of the whole volume, unless UID is negative. A task with strict
+	// confinement needs this because it cannot change the owner of files itself.
 	UID, GID int
 }
 
-// Attach moves a mount to its target, which exists, in the mount namespace of the calling thread, whose root is the task's. Before, it fills a new volume with
-// what the task has at the target.
+// Attach moves the detached mount tree to m.Target, which must exist. The calling thread must be in
+// the task's mount namespace and have the task's root. If f is not nil, Attach first fills the new
+// volume with the files that the task has at the target.
 func Attach(tree *os.File, m taskspec.Mount, f *Filling) error {
 	op := "mounting " + warden.Clip(m.Target)
 	if f != nil {
@@ -60,7 +62,8 @@ func (f *Filling) fill(m taskspec.Mount) error {
 	return give(f.Volume, f.UID, f.GID)
 }
 
-// Memory mounts a tmpfs at its target, as Attach does, with the options that Docker gives it. uid and gid own it.
+// Memory mounts a tmpfs at m.Target, with the same options as Docker uses and with uid and gid as
+// its owner. Like Attach, it must run inside the task.
 func Memory(m taskspec.Mount, uid, gid int) error {
 	options := []string{fmt.Sprintf("mode=%o,uid=%d,gid=%d", cmp.Or(m.TmpfsMode, 0o1777), uid, gid)}
 	if m.TmpfsBytes > 0 {
@@ -73,15 +76,19 @@ func Memory(m taskspec.Mount, uid, gid int) error {
 	return warden.Recode(warden.CodeInternal, "mounting "+warden.Clip(m.Target), unix.Mount("warden", m.Target, "tmpfs", flags, strings.Join(options, ",")))
 }
 
-// Targets are the places of a task's mounts, in the task. They are where links of its image and volumes lead.
+// Targets checks the mount points of one task for conflicts. It resolves symlinks in the task's
+// image and volumes before it compares paths.
 type Targets struct {
-	Files []string // where the task has secrets and configs
-	Above bool     // these are there already: memory that comes over them by a link would hide them
+	Files []string // paths of the task's secrets and configs
+	// Above is true if Files are already mounted. A tmpfs that reaches one of their parents through
+	// a symlink would then hide them.
+	Above bool
 	taken map[string]string
 }
 
-// Check refuses a target that is no place for the mount, which comes next: of a folder on a file, or a file on a folder; on another mount; or where secrets and
-// configs are. err is what came of making the target. Errors: CodeInvalid.
+// Check validates the target of m, which is the next mount to be attached. It rejects a directory
+// on a file, a file on a directory, a target that another mount has taken, and a target that
+// collides with a secret or config. err is the result of creating the target. Errors: CodeInvalid.
 func (t *Targets) Check(m taskspec.Mount, isDir bool, err error) error {
 	if err := checkTarget(m.Target, isDir, err); err != nil {
 		return err
@@ -98,7 +105,7 @@ func (t *Targets) Check(m taskspec.Mount, isDir bool, err error) error {
 		}
 	}
 	if whose != "" {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting "+warden.Clip(m.Target), "it leads to %s in the task, which is the place of %s", warden.Clip(real), whose), "choose a target that is no link of the image")
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting "+warden.Clip(m.Target), "the target resolves to %s in the task, which collides with %s", warden.Clip(real), whose), "choose a target that is not a symbolic link in the image")
 	}
 	if t.taken == nil {
 		t.taken = map[string]string{}
@@ -107,7 +114,7 @@ func (t *Targets) Check(m taskspec.Mount, isDir bool, err error) error {
 	return nil
 }
 
-// realPath returns where a path leads, of which the end may not exist.
+// realPath resolves the symlinks in path. The last elements of path need not exist.
 func realPath(path string) string {
 	for dir, rest := path, ""; dir != "/"; dir, rest = filepath.Dir(dir), filepath.Join(filepath.Base(dir), rest) {
 		if real, err := filepath.EvalSymlinks(dir); err == nil {
@@ -126,10 +133,10 @@ func checkTarget(target string, isDir bool, err error) error {
 	if err == nil {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting "+warden.Clip(target), "%w", err), "a folder is mounted on a folder, and a file on a file. In a read-only mount, the target has to exist")
+	return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting "+warden.Clip(target), "%w", err), "a directory can only be mounted on a directory, and a file on a file. Inside a read-only mount, the target must already exist")
 }
 
-// Root opens a volume that the task has to fill.
+// Root opens the data directory of a volume that the task has to fill.
 func (s *Source) Root() (*os.Root, error) {
 	root, err := os.OpenRoot(s.data)
 	return root, warden.Recode(warden.CodeInternal, "opening a volume", err)

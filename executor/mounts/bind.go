@@ -16,7 +16,9 @@ import (
 	"warden/taskspec"
 )
 
-// openPath opens a path of the node. What was opened is judged by where it is, and is what gets mounted, so no link can be changed in between.
+// openPath opens the source of a bind mount and checks that the task may mount it. The check uses
+// the real location of the opened file, and the same open file is mounted later. Swapping a symlink
+// in between therefore has no effect.
 func (n Node) openPath(s *Source) error {
 	if strings.HasSuffix(s.Propagation, "slave") {
 		return warden.Errorf(warden.CodeInvalid, "", "the propagation %s is refused: %s", s.Propagation, taskspec.WhyNoSlave)
@@ -24,7 +26,7 @@ func (n Node) openPath(s *Source) error {
 	fd, err := unix.Openat2(unix.AT_FDCWD, s.Mount.Source, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_MAGICLINKS})
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) {
 		host, _ := os.Hostname()
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "node %s has no %s", host, warden.Clip(s.Mount.Source)), "make it on the node, or keep the service on nodes that have it: --constraint")
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "node %s has no %s", host, warden.Clip(s.Mount.Source)), "create the path on the node, or use --constraint to keep the service on nodes that have it")
 	}
 	if err != nil {
 		return err
@@ -40,7 +42,8 @@ func (n Node) openPath(s *Source) error {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s, and the task's zone does not allow tasks to mount %s", leads, warden.Clip(strings.Join(lacks, ", "))),
 			"an operator can allow it: `wardenctl zone update --bind-mount-add "+strings.Join(lacks, " --bind-mount-add ")+" ZONE`")
 	}
-	// Somebody who may write below one allowed path must not choose what a task gets of another one.
+	// The source must resolve to a place inside the allowed path that it names. Otherwise, anyone
+	// who can write below one allowed path could plant a symlink into another one.
 	nearest := -1
 	for i, p := range s.Allowed {
 		if taskspec.Within(s.Mount.Source, p) && (nearest < 0 || len(p) > len(s.Allowed[nearest])) {
@@ -48,13 +51,14 @@ func (n Node) openPath(s *Source) error {
 		}
 	}
 	if nearest >= 0 && !taskspec.Within(real, places[nearest]) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s, out of %s", leads, warden.Clip(s.Allowed[nearest])), "write where it leads: source="+real)
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s, which is outside %s", leads, warden.Clip(s.Allowed[nearest])), "name the resolved path instead: source="+real)
 	}
 	return s.look()
 }
 
-// allowed returns where the paths lead that tasks may mount. One stays as it is where a link on the way could be somebody else's than the operator's: below
-// another of these paths, where tasks may write, or not made by root.
+// allowed resolves the symlinks in the paths that tasks may mount. A path is left unresolved if
+// someone other than the operator could have created one of its symlinks. That is the case if root
+// does not own the symlink, or if the symlink is inside an allowed path, where tasks may write.
 func allowed(paths []string) []string {
 	out, ways := make([]string, len(paths)), make([][]link, len(paths))
 	for i, p := range paths {
@@ -71,15 +75,16 @@ func allowed(paths []string) []string {
 	return out
 }
 
-// link is one on the way to a path.
+// link is a symlink that was followed while resolving a path.
 type link struct {
-	path string // without links before its last part
+	path string // the symlink's location, with its parent directories resolved
 	uid  uint32
 }
 
-// follow returns where the path leads, and over which links. One that does not exist leads nowhere, and stays.
+// follow resolves path and also returns the symlinks that it followed. A path that does not exist
+// is returned unchanged.
 func follow(path string) (end string, way []link) {
-	const linksMax = 40 // as the kernel
+	const linksMax = 40 // the kernel's limit
 	end = "/"
 	for rest := strings.Split(path, "/"); len(rest) > 0; {
 		name := rest[0]
@@ -111,7 +116,7 @@ func follow(path string) (end string, way []link) {
 	return end, way
 }
 
-// resolve returns where the paths lead. One that does not exist leads nowhere, and stays.
+// resolve resolves the symlinks in each path. A path that does not exist is returned unchanged.
 func resolve(paths []string) []string {
 	out := make([]string, len(paths))
 	for i, p := range paths {

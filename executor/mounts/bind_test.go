@@ -7,13 +7,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"warden"
 	"warden/executor/mounts"
 	"warden/taskspec"
 )
 
-// Who may write below an allowed path cannot have a task mount another place, by whatever name the operator has allowed it.
+// TestLinksOfOthers checks that a user who can write below an allowed path cannot use symbolic
+// links to make a task mount another directory. This holds whichever name the operator used to
+// allow the path.
 func TestLinksOfOthers(t *testing.T) {
 	needsRoot(t)
 	dir := t.TempDir()
@@ -36,16 +39,18 @@ func TestLinksOfOthers(t *testing.T) {
 	}
 	for _, c := range []struct{ source, allowed, want string }{
 		{"srv/app/data", "srv/app", ""},
-		{"srv/app/current", "srv/app", ""}, // a link within
+		{"srv/app/current", "srv/app", ""}, // a link that stays inside the allowed path
 		{"www", "www", ""},                 // the operator's own link
 		{"fine", "srv/app fine", ""},
 		{"srv/app/out", "srv/app", "does not allow"},
-		{"srv/app/out/data", "srv/app", "does not allow"},        // in the middle
-		{"srv/app/out", "srv/app srv/app/out", "does not allow"}, // the path itself is allowed, and could have been a folder then
-		{"data", "srv/app data", "does not allow"},               // over a link that a task could have put there
-		{"srv/app/sibling/data", "srv/app srv/other", "out of " + at("srv/app")},
+		{"srv/app/out/data", "srv/app", "does not allow"}, // a link in the middle of the path
+		// allowed itself, but may have been a directory when it was allowed
+		{"srv/app/out", "srv/app srv/app/out", "does not allow"},
+		// leads through a link that a task could have created
+		{"data", "srv/app data", "does not allow"},
+		{"srv/app/sibling/data", "srv/app srv/other", "outside " + at("srv/app")},
 		{"srv/other/data", "srv/app srv/other", ""},
-		{"home/bob/site", "home/bob/site", "does not allow"}, // who owns the link can change it
+		{"home/bob/site", "home/bob/site", "does not allow"}, // the link's owner can change it
 	} {
 		m := taskspec.Mount{Type: taskspec.MountBind, Source: at(c.source), Target: "/x"}
 		for _, path := range strings.Fields(c.allowed) {
@@ -59,7 +64,8 @@ func TestLinksOfOthers(t *testing.T) {
 	}
 }
 
-// Whoever changes a link while tasks start has them mount what is allowed, or nothing.
+// TestLinkChangesMeanwhile changes a symbolic link while tasks start. Each task must either mount
+// an allowed directory or fail.
 func TestLinkChangesMeanwhile(t *testing.T) {
 	needsRoot(t)
 	dir := t.TempDir()
@@ -82,7 +88,8 @@ func TestLinkChangesMeanwhile(t *testing.T) {
 	}()
 	defer func() { close(stop); <-stopped }()
 	got := map[bool]int{}
-	for range 2000 {
+	// The goroutine may stall for all 2000 rounds, so the loop also waits for both results.
+	for i, deadline := 0, time.Now().Add(time.Minute); i < 2000 || len(got) < 2 && time.Now().Before(deadline); i++ {
 		sources, err := mounts.Node{}.Open(t.Context(), []taskspec.Mount{{Type: taskspec.MountBind, Source: path, Target: "/x", Allowed: []string{filepath.Join(dir, "app")}}}, "")
 		got[err == nil]++
 		if err != nil {
@@ -103,7 +110,8 @@ func TestLinkChangesMeanwhile(t *testing.T) {
 	}
 }
 
-// No task gets what its node mounts later, which would come without the options of the task's mount.
+// TestNoSlave checks that slave propagation is refused. It would give the task the mounts that the
+// node makes later, and those mounts would lack the options of the task's own mount.
 func TestNoSlave(t *testing.T) {
 	needsRoot(t)
 	dir := t.TempDir()

@@ -11,8 +11,8 @@ import (
 	"warden/taskspec"
 )
 
-// TestZoneFileCutShort: no zone gets data whose zone is unreadable. The error must not advise deleting
-// the volume, and its advice works.
+// TestZoneFileCutShort checks that no zone can use a volume whose zone file is unreadable. The
+// error must not advise deleting the volume, and the advice that it does give must work.
 func TestZoneFileCutShort(t *testing.T) {
 	needsRoot(t)
 	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}

@@ -10,12 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Owner translates the uid and gid of a file of the image to those that its copy gets.
+// Owner maps the uid and gid of a file in the image to the uid and gid of its copy.
 type Owner func(uid, gid int) (int, int)
 
-// fill gives the volume what is in a folder of the image, and the owner, mode and time of the folder itself. It goes on with what another one has begun.
-// Neither folder is left, whatever links there are. Sockets, devices and pipes are no data. What lasts is on the disk when it returns: after a loss of
-// power, nobody would fill the volume again.
+// fill copies a directory of the image into a volume, including the owner, mode and modification
+// time of the directory itself. It can resume a copy that was interrupted. Symlinks never lead it
+// out of either directory, and it skips sockets, devices and pipes. If lasts is true, fill syncs
+// the data to disk, because no task would fill the volume again after a power loss.
 func fill(volume, image *os.Root, owner Owner, lasts bool) error {
 	type inode struct{ dev, ino uint64 }
 	links := map[inode]string{}
@@ -30,7 +31,7 @@ func fill(volume, image *os.Root, owner Owner, lasts bool) error {
 		}
 		st, ok := info.Sys().(*syscall.Stat_t)
 		if !ok {
-			return errors.New("the file system tells no owners")
+			return errors.New("the file system does not report file owners")
 		}
 		first := links[inode{uint64(st.Dev), st.Ino}]
 		switch mode := info.Mode(); {
@@ -63,7 +64,9 @@ func fill(volume, image *os.Root, owner Owner, lasts bool) error {
 			return err
 		}
 		uid, gid := owner(int(st.Uid), int(st.Gid))
-		if err := volume.Lchown(path, uid, gid); err != nil && !errors.Is(err, unix.EINVAL) { // of somebody whom the task does not know: it stays the task's
+		// EINVAL means that the owner is not mapped in the task's user namespace. The copy then
+		// stays owned by the task.
+		if err := volume.Lchown(path, uid, gid); err != nil && !errors.Is(err, unix.EINVAL) {
 			return err
 		}
 		if info.Mode()&fs.ModeSymlink != 0 {
@@ -85,7 +88,8 @@ func fill(volume, image *os.Root, owner Owner, lasts bool) error {
 	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
 }
 
-// syncedMax is up to how many files are synced one by one. For more, it is faster to sync all that the file system has.
+// syncedMax is the number of files that fill syncs one by one. With more files, syncing the whole
+// file system is faster.
 const syncedMax = 100
 
 func copyFile(volume, image *os.Root, path string, sync bool) error {
@@ -104,7 +108,7 @@ func copyFile(volume, image *os.Root, path string, sync bool) error {
 	return errors.Join(err, out.Close())
 }
 
-// give makes one user the owner of all that is in the volume.
+// give makes uid and gid the owner of every file in the volume.
 func give(volume *os.Root, uid, gid int) error {
 	return fs.WalkDir(volume.FS(), ".", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {

@@ -12,16 +12,21 @@ import (
 	"warden/internal/thread"
 )
 
-// IDs says which uid and gid of the node a mount shows for each that is on the disk. The zero value changes none.
+// IDs maps the uids and gids on disk to the ids of the node that an id-mapped mount shows. The zero
+// value maps nothing and leaves all ids unchanged.
 type IDs struct{ UIDs, GIDs IDMap }
 
-// IDMap has in each range, as ContainerID, the first id on the disk, and as HostID the one that is seen.
+// IDMap is a list of id ranges. In each range, ContainerID is the first id on disk and HostID is
+// the id that the mount shows for it.
 type IDMap []syscall.SysProcIDMap
 
-// Who has a task's files on the disk.
+// Ids that own the files of strictly confined tasks on disk.
 const (
-	Stranger = 60099 // a task with strict confinement whose image names no user: nobody whom an image knows
-	Nobody   = 65534 // root of such a task, in the files of the node itself
+	// Stranger is the id of a task whose image names no user. No image is expected to have a user
+	// with this id.
+	Stranger = 60099
+	// Nobody is the id that the task's root user has on files of the node.
+	Nobody = 65534
 )
 
 // AllIDs maps each id to itself.
@@ -30,7 +35,7 @@ func AllIDs() IDs {
 	return IDs{all, all}
 }
 
-// Exchange returns the ids with two on the disk changed for each other. Pure.
+// Exchange returns a copy of ids in which the mappings of the on-disk ids a and b are swapped.
 func (ids IDs) Exchange(a, b int) IDs { return IDs{ids.UIDs.exchange(a, b), ids.GIDs.exchange(a, b)} }
 
 func (m IDMap) exchange(a, b int) IDMap {
@@ -55,7 +60,7 @@ func (m IDMap) exchange(a, b int) IDMap {
 	return out
 }
 
-// Host returns the id that is seen for one on the disk; one that is not in the map stays. Pure.
+// Host returns the id that the mount shows for an id on disk. An unmapped id is returned unchanged.
 func (m IDMap) Host(disk int) int {
 	for _, r := range m {
 		if n := disk - r.ContainerID; n >= 0 && n < r.Size {
@@ -65,7 +70,8 @@ func (m IDMap) Host(disk int) int {
 	return disk
 }
 
-// Disk returns the uid and gid that a file needs on the disk for these to be seen; those that are not in the map stay. Pure.
+// Disk returns the ids that a file needs on disk for the mount to show uid and gid. An unmapped id
+// is returned unchanged.
 func (ids IDs) Disk(uid, gid int) (int, int) { return ids.UIDs.disk(uid), ids.GIDs.disk(gid) }
 
 func (m IDMap) disk(host int) int {
@@ -77,10 +83,11 @@ func (m IDMap) disk(host int) int {
 	return host
 }
 
-// userns returns a user namespace with these ids, for mount_setattr(2). It lives as long as the file is open. The process that it is made for never runs
-// an instruction: it stops at its exec, and is killed.
+// userns returns a user namespace with these mappings, for use with mount_setattr(2). The namespace
+// exists as long as the file is open. It is created with a child process that never runs an
+// instruction: ptrace stops the child at its exec, and userns kills it.
 func (ids IDs) userns() (ns *os.File, err error) {
-	err = thread.Run(func() error { // the tracer is a thread
+	err = thread.Run(func() error { // ptrace ties the child to a single thread
 		pid, err := syscall.ForkExec("/proc/self/exe", []string{"warden"}, &syscall.ProcAttr{Env: []string{}, Sys: &syscall.SysProcAttr{
 			Cloneflags: unix.CLONE_NEWUSER, UidMappings: ids.UIDs, GidMappings: ids.GIDs, GidMappingsEnableSetgroups: true, Ptrace: true, Pdeathsig: unix.SIGKILL}})
 		if err != nil {

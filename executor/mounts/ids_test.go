@@ -8,7 +8,8 @@ import (
 	"warden/executor/mounts"
 )
 
-// Exchange changes two ids for each other and no other one, and Disk is the inverse of Host.
+// TestExchange checks that Exchange swaps two IDs and leaves all others unchanged, and that Disk is
+// the inverse of Host.
 func TestExchange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const size = 50

@@ -1,17 +1,26 @@
-// Package mounts keeps the volumes of a node, and makes the mounts that tasks ask for: volumes, and files and folders of the node itself.
+// Package mounts manages the volumes of a node and creates the mounts of tasks: volumes, and bind
+// mounts of the node's files and directories.
 //
-// Each mount is found and opened on the node (Open), becomes a mount that is attached nowhere (Tree), and is attached by a thread whose root is that
-// of the task (Attach). So no mount has a path on the node, and what was checked is what is mounted, whatever links change meanwhile. An executor's
-// engine need not know of volumes: their data is the same for each executor, and no command of an engine removes it.
+// A mount is made in three steps. Open finds and opens the source on the node. Tree turns the
+// source into a detached mount. Attach attaches that mount from a thread whose root is the task's.
+// As a result, the mount never has a path on the node, and the file that was checked is the file
+// that is mounted, even if symlinks change in between. A container engine need not know about
+// volumes, so all executors share the same data and no engine command removes it.
 //
-// A volume has on the disk the uids and gids that its tasks see, although these are others on the node. For that, the mounts of tasks map them, as
-// mount_setattr(2) says. The package deliberately does not know what a task is; it mounts no tmpfs, which has no source.
+// On disk, the files of a volume have the uids and gids that its tasks see, although the tasks have
+// other ids on the node. Id-mapped mounts (mount_setattr(2)) translate between the two. The package
+// does not know about tasks themselves. A tmpfs has no source, so it skips the three steps and is
+// mounted by Memory.
 //
-// Invariants: no user of the node but root can enter a volume, and no task of another zone or cluster than the one whose data it has. A volume is filled once,
-// before a program has it. A bind mount shows nothing out of the paths that were allowed, and none of the guarded ones unless they are allowed by themselves. No mount
-// has devices or programs that change their user, and none that the node mounts later appears in it.
+// Invariants:
+//   - Of the node's users, only root can enter a volume.
+//   - A task can mount a volume only if the volume's data belongs to the task's zone and cluster.
+//   - A volume is filled once, before any program uses it.
+//   - A bind mount exposes nothing outside the allowed paths, and exposes a guarded path only if
+//     that path is allowed explicitly.
+//   - Every mount is nodev and nosuid, and later mounts on the node do not propagate into it.
 //
-// It needs Linux 5.12 and root. References: open_tree(2), mount_setattr(2), move_mount(2).
+// The package needs Linux 5.12 and root. References: open_tree(2), mount_setattr(2), move_mount(2).
 package mounts
 
 import (
@@ -29,34 +38,42 @@ import (
 	"warden/taskspec"
 )
 
-// Source is a mount whose source was found.
+// Source is a mount whose source has been opened.
 type Source struct {
 	taskspec.Mount
 	IsDir bool
 
-	file *os.File // the source, opened as a path
-	data string   // the folder of a volume, if the task has to fill it
-	lock *os.File // of such a volume
+	file *os.File // the source, opened with O_PATH
+	data string   // the volume's data directory if the task has to fill it, or ""
+	lock *os.File // the volume's lock, held while the task fills it
 }
 
-// Sources are the mounts of one task but for its memory, in the order in which they are attached.
+// Sources holds a task's volumes and bind mounts in the order in which they are attached. It has no
+// entries for tmpfs mounts.
 type Sources []*Source
 
-// Node is what a node has for its tasks.
+// Node holds the node's settings for mounts.
 type Node struct {
-	Volumes string   // the folder of its volumes, which is made with the first; all executors of the node share it
-	Guarded []string // paths that tasks see only if these are allowed by themselves
+	// Volumes is the directory that holds the volumes. It is created with the first volume, and all
+	// executors of the node share it.
+	Volumes string
+	// Guarded lists paths that tasks may mount only if they are allowed explicitly. Allowing a
+	// parent directory is not enough.
+	Guarded []string
 }
 
-// Open finds the sources of mounts. taskDir is a folder that exists for as long as the task does: volumes without a name are in it. While a new volume is
-// filled, others wait for it until Close. Errors: CodeInvalid for a source that does not exist, or that the task may not mount; ctx's.
+// Open opens the sources of a task's mounts. Anonymous volumes are created in taskDir, which must
+// exist as long as the task does. A new volume that the task has to fill stays locked against other
+// tasks until Filled or Close is called. Errors: CodeInvalid if a source does not exist or the task
+// may not mount it; the error of ctx.
 func (n Node) Open(ctx context.Context, all []taskspec.Mount, taskDir string) (opened Sources, err error) {
 	defer func() {
 		if err != nil {
 			opened.Close()
 		}
 	}()
-	// Tasks that start at once lock their volumes in the same order. Who mounts all of one fills it, so that comes before a folder in it.
+	// Sort by source so that concurrent tasks lock their volumes in the same order. A mount of a
+	// whole volume sorts before a mount of a subpath, because only the former fills the volume.
 	all = slices.SortedFunc(slices.Values(all), func(a, b taskspec.Mount) int {
 		return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Subpath, b.Subpath), cmp.Compare(a.Target, b.Target))
 	})
@@ -73,7 +90,7 @@ func (n Node) Open(ctx context.Context, all []taskspec.Mount, taskDir string) (o
 			if err = errors.Join(os.Mkdir(s.data, 0o755), os.Chmod(s.data, 0o755)); err == nil {
 				err = s.open(s.data)
 			}
-		case held[m.Source] != nil: // a volume that is mounted twice
+		case held[m.Source] != nil: // the task mounts this volume more than once
 			err = s.open(filepath.Join(n.Volumes, m.Source, dataDir))
 		default:
 			var data string
@@ -90,23 +107,24 @@ func (n Node) Open(ctx context.Context, all []taskspec.Mount, taskDir string) (o
 			return opened, warden.Wrap("mounting "+warden.Clip(m.Target), err)
 		}
 	}
-	slices.SortFunc(opened, func(a, b *Source) int { return cmp.Compare(a.Target, b.Target) }) // what is below another one comes after it
+	// Sort by target so that a nested mount comes after its parent.
+	slices.SortFunc(opened, func(a, b *Source) int { return cmp.Compare(a.Target, b.Target) })
 	return opened, nil
 }
 
-// open opens the folder of a volume, or a folder in it.
+// open opens the volume's data directory, or the mount's subpath within it.
 func (s *Source) open(data string) error {
 	dir, err := unix.Open(data, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(dir)
-	if s.Subpath != "" && s.lock != nil { // only who has all of it fills it
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "volume %s has no file or folder %s: it is new", s.Mount.Source, warden.Clip(s.Subpath)), "start a task first that mounts the whole volume")
+	if s.Subpath != "" && s.lock != nil { // only a mount of the whole volume can fill it
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "volume %s has no file or folder %s: the volume is new", s.Mount.Source, warden.Clip(s.Subpath)), "first start a task that mounts the whole volume")
 	}
 	fd, err := unix.Openat2(dir, cmp.Or(s.Subpath, "."), &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_MAGICLINKS})
 	if err != nil {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "volume %s has no file or folder %s: %w", s.Mount.Source, warden.Clip(s.Subpath), err), "make it first, with a task that mounts the whole volume")
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "volume %s has no file or folder %s: %w", s.Mount.Source, warden.Clip(s.Subpath), err), "create the path first, with a task that mounts the whole volume")
 	}
 	s.file = os.NewFile(uintptr(fd), data)
 	return s.look()
@@ -123,7 +141,7 @@ func (s *Source) look() error {
 // Fills reports whether the task has to fill the volume.
 func (s *Source) Fills() bool { return s.data != "" }
 
-// Filled lets other tasks have the volumes that this one has filled.
+// Filled marks the new volumes as filled and unlocks them for other tasks.
 func (all Sources) Filled() error {
 	var errs []error
 	for _, s := range all {
@@ -135,18 +153,21 @@ func (all Sources) Filled() error {
 	return errors.Join(errs...)
 }
 
-// Close lets go of the sources. The next task fills a volume that this one has not.
+// Close closes the sources and releases their locks. If a new volume was not marked as filled, the
+// next task fills it.
 func (all Sources) Close() {
 	for _, s := range all {
-		s.file.Close()                        // nil is fine
-		if s.lock != nil && isEmpty(s.data) { // nothing was begun. A task that has the volume may write to it before the next one comes
+		s.file.Close() // closing a nil file is harmless
+		// If nothing was copied, remove the marker. Otherwise the next task would fill the volume
+		// again, over data that another task may have written by then.
+		if s.lock != nil && isEmpty(s.data) {
 			_ = os.Remove(filepath.Join(filepath.Dir(s.data), fillingFile))
 		}
 		s.lock.Close()
 	}
 }
 
-// Tree returns the mount, attached nowhere, with the ids that the task has there. The caller closes it.
+// Tree returns the source as a detached mount that is id-mapped with ids. The caller must close it.
 func (s *Source) Tree(ids IDs) (*os.File, error) {
 	op := "mounting " + warden.Clip(cmp.Or(s.Mount.Source, "a volume"))
 	deep := uint(0)
@@ -170,7 +191,8 @@ func (s *Source) Tree(ids IDs) (*os.File, error) {
 
 func (s *Source) setAttributes(fd int, deep uint) error {
 	attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV, Propagation: unix.MS_PRIVATE}
-	if s.ReadOnly && s.Type == taskspec.MountBind && !s.WritableBelow { // a volume may have to be filled first
+	// Attach makes a volume read-only later, because the volume may have to be filled first.
+	if s.ReadOnly && s.Type == taskspec.MountBind && !s.WritableBelow {
 		attr.Attr_set |= unix.MOUNT_ATTR_RDONLY
 	}
 	err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH|deep, &attr)
@@ -180,7 +202,9 @@ func (s *Source) setAttributes(fd int, deep uint) error {
 	return os.NewSyscallError("mount_setattr", err)
 }
 
-// mapIDs maps the ids of the mount. Some file systems, such as those of the kernel, cannot do that: what is bound of them has nobody as its owner.
+// mapIDs makes the mount id-mapped. Some file systems, such as the kernel's pseudo file systems, do
+// not support that. A bind mount of such a file system stays unmapped, so its files appear to
+// belong to the user nobody.
 func (s *Source) mapIDs(fd int, deep uint, ids IDs) error {
 	if ids.UIDs == nil {
 		return nil
@@ -199,7 +223,7 @@ func (s *Source) mapIDs(fd int, deep uint, ids IDs) error {
 	case err == nil || s.Type == taskspec.MountBind:
 		return nil
 	case errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EOPNOTSUPP):
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the file system of the state directory cannot map the users of tasks: %w", err), "put it on ext4, XFS or Btrfs, with a recent kernel")
+		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the file system of the state directory cannot map the users of tasks: %w", err), "put the state directory on ext4, XFS or Btrfs, with a recent kernel")
 	}
 	return os.NewSyscallError("mount_setattr", err)
 }

@@ -18,18 +18,18 @@ import (
 	"warden/taskspec"
 )
 
-// Files of a volume's folder, which has the volume's name.
+// Each volume is a directory that has the volume's name and contains these files.
 const (
-	dataDir     = "data"        // what tasks see
-	labelsFile  = "labels.json" // as asked for when it was made
-	ownerFile   = "zone"        // CLUSTER/ZONE whose data it has
-	newFile     = "new"         // there until a task has filled it
-	lockFile    = "lock"        // locked while a task fills it, or somebody removes it
-	fillingFile = "filling"     // there while a task fills it
-	removing    = ".removing-"  // before the name of a volume on its way out
+	dataDir     = "data"        // the directory that tasks mount
+	labelsFile  = "labels.json" // the labels that the volume was created with
+	ownerFile   = "zone"        // the CLUSTER/ZONE that owns the data
+	newFile     = "new"         // exists until a task has filled the volume
+	lockFile    = "lock"        // locked while the volume is being filled or removed
+	fillingFile = "filling"     // exists while a task fills the volume
+	removing    = ".removing-"  // name prefix of a volume that is being removed
 )
 
-// Remove deletes a volume, as executor.Volumes says.
+// Remove deletes a volume; see executor.Volumes.
 func (n Node) Remove(ctx context.Context, name string) error {
 	op := "removing volume " + warden.Clip(name)
 	if err := taskspec.CheckVolumeName(name); err != nil {
@@ -56,8 +56,9 @@ func (n Node) Remove(ctx context.Context, name string) error {
 	return warden.Wrap(op, durable.RemoveAll(gone))
 }
 
-// use returns the data folder of a volume, which it makes if need be. lock is nil unless the task has to fill it, and
-// others wait meanwhile.
+// use returns the data directory of a volume, and creates the volume if necessary. If the task has
+// to fill the volume, use also returns the volume's lock, for which other tasks wait. Otherwise
+// lock is nil.
 func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.File, err error) {
 	path := filepath.Join(n.Volumes, m.Source)
 	if err := n.make(path, m.Labels); err != nil {
@@ -73,7 +74,9 @@ func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.
 	data = filepath.Join(path, dataDir)
 	_, cut := os.Lstat(filepath.Join(path, fillingFile))
 	_, isNew := os.Lstat(filepath.Join(path, newFile))
-	if cut == nil || isNew == nil && isEmpty(data) { // who restored data by hand has filled it
+	// Fill the volume if an earlier fill was interrupted, or if the volume is new and empty. Data
+	// that was restored by hand counts as filled.
+	if cut == nil || isNew == nil && isEmpty(data) {
 		if err = os.WriteFile(filepath.Join(path, fillingFile), nil, 0o600); err == nil {
 			return data, lock, nil
 		}
@@ -81,8 +84,9 @@ func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.
 	return data, nil, errors.Join(err, lock.Close())
 }
 
-// admit refuses a task of another zone or cluster than the one whose data the volume has. A volume
-// without ownerFile gets the task's zone: operators remove that file to hand the data over.
+// admit rejects a task if the volume's data belongs to another zone or cluster. A volume without
+// ownerFile is assigned to the task's zone, so operators can remove that file to hand the data
+// over.
 func admit(path string, m taskspec.Mount) error {
 	mine, file := m.Cluster+"/"+m.Zone, filepath.Join(path, ownerFile)
 	text, err := os.ReadFile(file)
@@ -96,16 +100,18 @@ func admit(path string, m taskspec.Mount) error {
 		return err
 	}
 	cluster, zone, _ := strings.Cut(owner, "/")
-	if zone == "" { // The advice below would destroy data that may be this zone's own.
+	// The owner is unknown. The advice below, to delete the volume, could destroy this zone's own
+	// data.
+	if zone == "" {
 		return warden.Errorf(warden.CodeCorrupt, "", "the file that names the zone of volume %s is damaged: if zone %s may have the volume's data, run `printf %s >%s` on the node", m.Source, m.Zone, mine, file)
 	}
 	if cluster != m.Cluster {
 		zone += " of another cluster"
 	}
-	return warden.Errorf(warden.CodeInvalid, "", "volume %s of this node has data of zone %s, which tasks of zone %s do not get: delete it with `wardenctl volume rm --force --node %s %s`", m.Source, zone, m.Zone, m.Node, m.Source)
+	return warden.Errorf(warden.CodeInvalid, "", "volume %s of this node has data of zone %s, which tasks of zone %s may not use: delete it with `wardenctl volume rm --force --node %s %s`", m.Source, zone, m.Zone, m.Node, m.Source)
 }
 
-// make makes the volume's folder in one step, so that none is there in part.
+// make creates the volume's directory atomically, so that a partly created volume is never visible.
 func (n Node) make(path string, labels map[string]string) error {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -127,17 +133,20 @@ func (n Node) make(path string, labels map[string]string) error {
 		os.WriteFile(filepath.Join(temp, lockFile), nil, 0o600), os.WriteFile(filepath.Join(temp, newFile), nil, 0o600), durable.WriteFile(filepath.Join(temp, labelsFile), text, 0o600)); err != nil {
 		return err
 	}
-	if err := os.Rename(temp, path); err != nil && !errors.Is(err, fs.ErrExist) && !errors.Is(err, unix.ENOTEMPTY) { // else another task was faster
+	// If the directory exists, another task has created the volume first, which is fine.
+	if err := os.Rename(temp, path); err != nil && !errors.Is(err, fs.ErrExist) && !errors.Is(err, unix.ENOTEMPTY) {
 		return err
 	}
 	return durable.SyncDir(n.Volumes)
 }
 
-// lockPause is how often a locked volume is tried: a task takes milliseconds to fill one, unless its image has much there.
+// lockPause is the interval between attempts to lock a volume. Filling a volume takes only
+// milliseconds, unless the image has a lot of data at the target.
 const lockPause = 10 * time.Millisecond
 
 func lockVolume(ctx context.Context, path string) (*os.File, error) {
-	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDONLY|os.O_CREATE, 0o600) // one that was restored by hand may have none
+	// Create the lock file if necessary, because a volume that was restored by hand may lack it.
+	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -153,8 +162,9 @@ func lockVolume(ctx context.Context, path string) (*os.File, error) {
 	}
 }
 
-// filled notes that the volume has what the task gave it, and lets others have it. That lasts when it returns: else a loss of power would have the next task
-// fill it again, over what the first one has written.
+// filled marks the volume as filled and releases its lock. The change is synced to disk. Otherwise,
+// after a power loss, the next task would fill the volume again and overwrite the first task's
+// data.
 func filled(data string, lock *os.File) error {
 	path := filepath.Dir(data)
 	err := os.Remove(filepath.Join(path, newFile))

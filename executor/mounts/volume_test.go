@@ -25,7 +25,8 @@ func needsRoot(t *testing.T) {
 	}
 }
 
-// A task that dies while it fills a new volume leaves the rest to the next one.
+// TestFillingGoesOn checks that if a task dies while it fills a new volume, the next task finishes
+// the job.
 func TestFillingGoesOn(t *testing.T) {
 	needsRoot(t)
 	node, task := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}, t.TempDir()
@@ -48,7 +49,8 @@ func TestFillingGoesOn(t *testing.T) {
 		}
 		sources.Close()
 	}
-	if err := os.Remove(filepath.Join(node.Volumes, "data", "lock")); err != nil { // as if the data had been restored by hand
+	// as if the data had been restored by hand
+	if err := os.Remove(filepath.Join(node.Volumes, "data", "lock")); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -61,11 +63,14 @@ func TestFillingGoesOn(t *testing.T) {
 	}
 }
 
-// Whatever there is at the target of the first task, a second one that starts at once fills nothing: the first may have begun to write.
+// TestFilledOnce checks that a second task that starts at the same time as the first does not fill
+// the volume, even if the first had no files to copy. The first task may already have written to
+// the volume.
 func TestFilledOnce(t *testing.T) {
 	needsRoot(t)
 	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
-	volume := taskspec.Mount{Type: taskspec.MountVolume, Source: "data", Target: t.TempDir()} // empty
+	// empty
+	volume := taskspec.Mount{Type: taskspec.MountVolume, Source: "data", Target: t.TempDir()}
 	first := open(t, node, volume)
 	came := make(chan mounts.Sources)
 	go func() {
@@ -85,7 +90,8 @@ func TestFilledOnce(t *testing.T) {
 	}
 }
 
-// Data that an operator has restored into a volume before its first task came is not filled over.
+// TestRestoredBeforeFirstTask checks that a volume is not filled if an operator restored data into
+// it before the first task ran.
 func TestRestoredBeforeFirstTask(t *testing.T) {
 	needsRoot(t)
 	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
@@ -101,7 +107,8 @@ func TestRestoredBeforeFirstTask(t *testing.T) {
 	}
 }
 
-// A host that joins another zone or cluster keeps its volumes, and gives them to no task there. Removing one is how an operator gives its data up.
+// TestDataOfAnotherZone checks that a host that joins another zone or cluster keeps its volumes but
+// does not give them to tasks there. An operator discards the old data by removing the volume.
 func TestDataOfAnotherZone(t *testing.T) {
 	needsRoot(t)
 	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
@@ -109,7 +116,7 @@ func TestDataOfAnotherZone(t *testing.T) {
 		return taskspec.Mount{Type: taskspec.MountVolume, Source: "data", Target: "/data", Cluster: cluster, Zone: zone, Node: "w1"}
 	}
 	file := filepath.Join(node.Volumes, "data", "data", "file")
-	open(t, node, of("", "")).Close() // from before volumes had a zone
+	open(t, node, of("", "")).Close() // creates a volume as versions did that recorded no zone
 	open(t, node, of("one", "pci")).Close()
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -130,7 +137,7 @@ func TestDataOfAnotherZone(t *testing.T) {
 	open(t, node, of("two", "default")).Close()
 }
 
-// open returns the sources of mounts that must have some.
+// open calls node.Open for the mounts and fails the test on an error.
 func open(t *testing.T, node mounts.Node, all ...taskspec.Mount) mounts.Sources {
 	t.Helper()
 	sources, err := node.Open(t.Context(), all, t.TempDir())
@@ -140,7 +147,9 @@ func open(t *testing.T, node mounts.Node, all ...taskspec.Mount) mounts.Sources 
 	return sources
 }
 
-// A start that fails before it fills a volume leaves nothing to the next task: whoever has the volume may have written to it since.
+// TestFillingNotBegun checks that a start that fails before it begins to fill a volume does not
+// make the next task fill it. Another task that uses the volume may have written to it in the
+// meantime.
 func TestFillingNotBegun(t *testing.T) {
 	needsRoot(t)
 	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
@@ -161,7 +170,8 @@ func TestFillingNotBegun(t *testing.T) {
 	}
 }
 
-// A task that mounts a folder of a volume, too, goes on with filling the volume.
+// TestFillingWithSubpath checks that a task resumes filling a volume even if the task also mounts a
+// subdirectory of that volume.
 func TestFillingWithSubpath(t *testing.T) {
 	needsRoot(t)
 	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
@@ -182,7 +192,8 @@ func TestFillingWithSubpath(t *testing.T) {
 	}
 }
 
-// A power cut after a volume was filled leaves it whole, or to be filled again.
+// TestFilledVolumeLasts simulates a power cut just after a volume was filled. The volume must then
+// either be complete or be filled again.
 func TestFilledVolumeLasts(t *testing.T) {
 	needsRoot(t)
 	disk, dir := filepath.Join(t.TempDir(), "disk"), t.TempDir()
@@ -192,7 +203,8 @@ func TestFilledVolumeLasts(t *testing.T) {
 	run := func(command ...string) {
 		t.Helper()
 		if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
-			t.Skipf("%v: %v %s", command, err, out) // some machines have no loop devices, or no mkfs.ext4
+			// some machines have no loop devices, or no mkfs.ext4
+			t.Skipf("%v: %v %s", command, err, out)
 		}
 	}
 	run("mkfs.ext4", "-q", "-F", disk)
@@ -218,7 +230,7 @@ func TestFilledVolumeLasts(t *testing.T) {
 	if err := errors.Join(f.Sync(), unix.IoctlSetPointerInt(int(f.Fd()), shutdown, withoutLog), f.Close(), unix.Unmount(dir, unix.MNT_DETACH)); err != nil {
 		t.Fatal(err)
 	}
-	run("cp", disk, disk+"2") // other mount namespaces may still have the first
+	run("cp", disk, disk+"2") // other mount namespaces may still have the first disk mounted
 	run("mount", "-o", "loop", disk+"2", dir)
 	sources := open(t, node, volume)
 	defer sources.Close()
@@ -229,7 +241,7 @@ func TestFilledVolumeLasts(t *testing.T) {
 	}
 }
 
-// fill fills a new volume with what is at its target.
+// fill fills a new volume with the files at its target path.
 func fill(t *testing.T, sources mounts.Sources) {
 	t.Helper()
 	defer sources.Close()
@@ -253,7 +265,7 @@ func fill(t *testing.T, sources mounts.Sources) {
 	}
 }
 
-// A disk without room for a volume is said to be full.
+// TestFullDisk checks that the error says that the disk is full when there is no room for a volume.
 func TestFullDisk(t *testing.T) {
 	needsRoot(t)
 	dir := t.TempDir()

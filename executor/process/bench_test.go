@@ -22,8 +22,9 @@ import (
 	"warden/taskspec"
 )
 
-// benchSelf is the binary that supervisors and inits of benchmarks are: the helper, run from memory as a daemon of the build does;
-// with WARDEN_BENCH_SELF another, such as the daemon itself.
+// benchSelf returns the binary that supervisors and inits run in benchmarks. By default this is the
+// helper, run from memory as in a release build. WARDEN_BENCH_SELF selects another binary, such as
+// the daemon itself.
 func benchSelf(b *testing.B) string {
 	if path := os.Getenv("WARDEN_BENCH_SELF"); path != "" {
 		return path
@@ -31,13 +32,22 @@ func benchSelf(b *testing.B) string {
 	return process.InMemory(b, process.BuildHelper(b))
 }
 
-// pause is between starts where each is to find an idle machine: then the kernel has forgotten that cgroups just changed.
+// pause is the delay between starts that should each find the machine idle. After this delay, the
+// previous change to cgroups does not affect how fast the kernel makes the next.
 const pause = 200 * time.Millisecond
 
-// BenchmarkStart measures from Start to the program's first words, with a secret, of tasks in a row and of single ones: the program is date(1), which says when it ran by
-// the clock that the benchmark goes by, some 0.5 ms of dynamic linking after its first instruction. It reports the median as
-// first-ms, the least as first-min-ms, Start's return as start-ms, and as cpu-ms what supervisor, init and program took of the processors,
-// which other load on the machine changes little. The mean that Go prints has the removal of tasks in it.
+// BenchmarkStart measures the time from the call of Start to the first output of a task with a
+// secret. It starts tasks both back to back and with pauses. The program is date(1), which prints
+// the time by the same clock that the benchmark uses. That time includes about 0.5 ms of dynamic
+// linking.
+//
+// The benchmark reports these metrics:
+//   - first-ms is the median of that time, and first-min-ms is the minimum.
+//   - start-ms is the time until Start returns.
+//   - cpu-ms is the CPU time of the supervisor, the init and the program. Other load on the machine
+//     has little effect on it.
+//
+// The mean that Go prints also includes removing the tasks.
 func BenchmarkStart(b *testing.B) {
 	b.Run("row", func(b *testing.B) { benchmarkStart(b, 0) })
 	b.Run("single", func(b *testing.B) { benchmarkStart(b, pause) })
@@ -81,7 +91,8 @@ func benchmarkStart(b *testing.B, wait time.Duration) {
 	b.ReportMetric(float64(cpuOfChildren(b)-before)/1e6/float64(len(first)), "cpu-ms")
 }
 
-// BenchmarkExec is the share of BenchmarkStart that one re-execution of the binary has, of two: until main.
+// BenchmarkExec measures one execution of the binary, up to its main function. Each start in
+// BenchmarkStart includes two such executions.
 func BenchmarkExec(b *testing.B) {
 	binary := benchSelf(b)
 	var took []time.Duration
@@ -89,13 +100,13 @@ func BenchmarkExec(b *testing.B) {
 		begin := time.Now()
 		cmd := exec.Command(binary, "internal-supervise", "x")
 		cmd.Env = []string{"GOMAXPROCS=1"}
-		_ = cmd.Run() // there is no job: it ends at once
+		_ = cmd.Run() // exits at once because it gets no job
 		took = append(took, time.Since(begin))
 	}
 	b.ReportMetric(median(took), "exec-ms")
 }
 
-// cpuOfChildren returns the processor time of all processes that were started and waited for.
+// cpuOfChildren returns the CPU time of all child processes that have been waited for.
 func cpuOfChildren(b *testing.B) time.Duration {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_CHILDREN, &u); err != nil {
@@ -109,8 +120,10 @@ func median(d []time.Duration) float64 {
 	return float64(d[len(d)/2]) / 1e6
 }
 
-// BenchmarkImage measures, in turns, from the call to the program's first words: a task of the image host, one of an image, and the same image by
-// docker run on this machine's engine. The program is date(1), as in BenchmarkStart. It reports medians.
+// BenchmarkImage measures the time from the call to the program's first output. It alternates
+// between three cases: a task with the image "host", a task with a real image, and docker run with
+// the same image on this machine's engine. The program is date(1), as in BenchmarkStart. The
+// benchmark reports medians.
 func BenchmarkImage(b *testing.B) {
 	all := images{conformance.NewImages(b)}
 	e, err := process.New(filepath.Join(b.TempDir(), "tasks"), benchSelf(b), slog.New(slog.DiscardHandler), process.WithImages(all))
@@ -172,7 +185,8 @@ func BenchmarkImage(b *testing.B) {
 	}
 }
 
-// engineImage gives this machine's engine image "debian" until the end of the benchmark, and returns its name there; "" where there is no engine.
+// engineImage loads the image "debian" into this machine's engine until the benchmark ends. It
+// returns the image's name in the engine, or "" if there is no engine.
 func engineImage(b *testing.B, all images) string {
 	if exec.Command("docker", "version").Run() != nil {
 		b.Log("no Docker Engine to compare with")

@@ -9,23 +9,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// securebits (linux/securebits.h): uid 0 gains nothing by exec, nothing is kept over setuid or raised as ambient, all of it
-// locked.
+// securebits holds flags from linux/securebits.h. With them, uid 0 gains no capabilities through
+// exec, capabilities are not kept across setuid, and no ambient capability can be raised. All three
+// settings are locked.
 const securebits = 1<<0 | 1<<1 | 1<<5 | 1<<6 | 1<<7
 
 func lockSecurebits() error { return unix.Prctl(unix.PR_SET_SECUREBITS, securebits, 0, 0, 0) }
 
-// inits are the capabilities that an init needs to start a program as another user, with a terminal that is that user's.
+// inits holds the capabilities that init needs to start the program as another user and to give
+// that user the terminal.
 const inits = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_KILL | 1<<unix.CAP_CHOWN
 
-// dropBounding leaves only the capabilities keep in the calling thread's bounding set, so that no exec on it gives another one.
+// dropBounding removes all capabilities except keep from the calling thread's bounding set, so that
+// no exec can regain them.
 func dropBounding(keep uint64) error {
 	for c := uintptr(0); c < 64; c++ {
 		if keep&(1<<c) != 0 {
 			continue
 		}
 		if err := unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0); errors.Is(err, unix.EINVAL) {
-			return nil // past the kernel's last one
+			return nil // c is beyond the kernel's last capability
 		} else if err != nil {
 			return err
 		}
@@ -33,8 +36,9 @@ func dropBounding(keep uint64) error {
 	return nil
 }
 
-// setCapabilities leaves the process only the capabilities keep. In a binary with cgo, which is a test's and never a release's,
-// only the calling thread loses them, and with it all that it starts.
+// setCapabilities drops all capabilities of the process except keep. In a binary with cgo, only the
+// calling thread and its future children lose them. Test binaries may use cgo, but releases never
+// do.
 func setCapabilities(keep uint64) error {
 	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0); err != nil {
 		return err
@@ -52,14 +56,15 @@ func setCapabilities(keep uint64) error {
 	return nil
 }
 
-// hide keeps other processes of the same uid, and core dumps, away from this process's memory.
+// hide protects this process's memory from other processes with the same uid and from core dumps.
 func hide() error { return errors.Join(undumpable(), noCore()) }
 
 func undumpable() error { return unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) }
 
 func noCore() error { return unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{}) }
 
-// dieWithParent has the kernel kill this process with the thread that started it. A change of uid undoes it.
+// dieWithParent makes the kernel kill this process when the thread that started it exits. Changing
+// the uid clears this setting.
 func dieWithParent() error {
 	return os.NewSyscallError("prctl", unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0))
 }

@@ -14,10 +14,11 @@ import (
 	"warden/internal/cgroups"
 )
 
-// cgroup is the cgroup of one task, or with Parent alone the one of all tasks of a state directory. It is in the task's record, since
-// the next daemon may itself be in another place.
+// cgroup identifies the cgroup of one task. If Task is empty, it identifies the parent cgroup of
+// all tasks of a state directory. The value is saved in the task's record, because a restarted
+// daemon may run in a different cgroup.
 type cgroup struct {
-	Dirs   map[string]string `json:",omitempty"` // controller -> hierarchy
+	Dirs   map[string]string `json:",omitempty"` // directory of each controller's hierarchy
 	Parent string
 	Task   string
 }
@@ -30,7 +31,8 @@ func (c cgroup) paths() map[string]string {
 	return paths
 }
 
-// create makes the cgroup and sets l. Errors: CodeUnsupported for a limit that this machine cannot enforce.
+// create creates the cgroup with the limits l. Errors: CodeUnsupported if this machine cannot
+// enforce a limit.
 func (c cgroup) create(l cgroups.Limits) error {
 	const op = "creating the task's cgroup"
 	for controller, want := range map[string]bool{"cpu": l.NanoCPUs > 0, "memory": l.MemoryBytes > 0} {
@@ -47,16 +49,21 @@ func (c cgroup) create(l cgroups.Limits) error {
 	return nil
 }
 
-// start starts the process that make describes in the cgroup, and returns it. To move a process that runs, the kernel holds up all
-// forks and exits of the machine until every processor has noticed: some 10 ms. So the calling thread itself enters a v1 cgroup, which
-// waits for nobody, and goes back once it has forked; into a v2 one the kernel puts the new process (Linux 5.7). A process is moved
-// only where that can't be done. The caller has locked its goroutine to its thread; make may be called twice.
+// start starts the command that make returns inside the cgroup. The caller must have locked its
+// goroutine to its thread. make may be called twice.
+//
+// Moving a running process into a cgroup takes about 10 ms, during which the kernel blocks all
+// forks and exits on the machine. start therefore moves the process only as a last resort. With
+// cgroup v1, the calling thread enters the cgroup itself, which causes no such delay, and returns
+// after the fork. With cgroup v2, the kernel creates the process directly in the cgroup (Linux
+// 5.7).
 func (c cgroup) start(make func() *exec.Cmd) (_ *exec.Cmd, err error) {
 	const op = "starting the task's init in its cgroup"
-	var homes []*os.File // where the thread goes back to
+	var homes []*os.File // thread lists of the cgroups that this thread returns to
 	defer func() {
 		for _, f := range homes {
-			if _, herr := f.WriteString("0"); herr != nil { // it would be killed with the task
+			// If the thread stayed in the task's cgroup, it would be killed with the task.
+			if _, herr := f.WriteString("0"); herr != nil {
 				err = errors.Join(err, warden.Recode(warden.CodeInternal, "leaving the task's cgroup", herr))
 			}
 			f.Close()
@@ -65,7 +72,7 @@ func (c cgroup) start(make func() *exec.Cmd) (_ *exec.Cmd, err error) {
 	cmd, into, late := make(), "", []string{}
 	for controller, path := range c.paths() {
 		if cgroups.IsUnified(path) {
-			into = path // of all its controllers
+			into = path // in cgroup v2, all controllers share one directory
 			continue
 		}
 		home, herr := os.OpenFile(filepath.Join(ownGroup(controller, c.Dirs[controller]), threadsFile), os.O_WRONLY, 0)
@@ -73,7 +80,7 @@ func (c cgroup) start(make func() *exec.Cmd) (_ *exec.Cmd, err error) {
 			homes = append(homes, home)
 			continue
 		}
-		home.Close() // nil is fine
+		home.Close() // closing a nil file is harmless
 		late = append(late, path)
 	}
 	if into != "" {
@@ -94,11 +101,12 @@ func (c cgroup) start(make func() *exec.Cmd) (_ *exec.Cmd, err error) {
 	return cmd, c.add(cmd.Process.Pid, late)
 }
 
-// threadsFile lists the threads in a v1 cgroup; "0" is the one that writes.
+// threadsFile lists the threads of a v1 cgroup. A thread joins the cgroup by writing "0" to it.
 const threadsFile = "tasks"
 
-// ownGroup returns the directory of the calling thread's cgroup in the v1 hierarchy of a controller that is mounted on mount. In a container
-// that sees its own part of the hierarchy alone, that is the mount itself.
+// ownGroup returns the directory of the calling thread's cgroup in the v1 hierarchy of controller,
+// which is mounted at mount. In a container that sees only its own part of the hierarchy, the
+// result is mount itself.
 func ownGroup(controller, mount string) string {
 	b, _ := os.ReadFile("/proc/thread-self/cgroup")
 	for line := range strings.Lines(string(b)) { // ID:controllers:path, cgroups(7)
@@ -113,7 +121,7 @@ func ownGroup(controller, mount string) string {
 	return mount
 }
 
-// add moves the process pid into the directories of the cgroup.
+// add moves the process pid into the cgroup directories in paths.
 func (c cgroup) add(pid int, paths []string) error {
 	for _, path := range paths {
 		if err := cgroups.Set(filepath.Join(path, "cgroup.procs"), strconv.Itoa(pid)); err != nil {
@@ -123,7 +131,8 @@ func (c cgroup) add(pid int, paths []string) error {
 	return nil
 }
 
-// outOfMemory reports whether the kernel killed something in the cgroup for its memory limit.
+// outOfMemory reports whether the kernel has killed a process in the cgroup because of the memory
+// limit.
 func (c cgroup) outOfMemory() bool {
 	path, ok := c.paths()["memory"]
 	if !ok {
@@ -140,15 +149,16 @@ func (c cgroup) outOfMemory() bool {
 	return false
 }
 
-// remove kills what is left in the cgroup and takes it away, and the parent with the last one. What is not there is no error.
+// remove kills the remaining processes in the cgroup and deletes it. It also deletes the parent
+// cgroup if no other task is left there. A missing cgroup is not an error.
 func (c cgroup) remove() error {
 	var failed error
 	for _, path := range c.paths() {
 		if err := cgroups.Remove(path); err != nil {
 			failed = errors.Join(failed, err)
 		}
-		if !c.scoped() { // that one is systemd's
-			_ = os.Remove(filepath.Dir(path)) // succeeds for the last one only
+		if !c.scoped() { // systemd removes a scope itself
+			_ = os.Remove(filepath.Dir(path)) // fails while the parent has other tasks
 		}
 	}
 	return warden.Wrap("removing the task's cgroup", failed)

@@ -15,8 +15,10 @@ import (
 	"warden/taskspec"
 )
 
-// A task is in its cgroup from its first process on; its supervisor, which goes there to start it, has come back.
+// TestSupervisorLeavesTheCgroup checks that a task's processes are in the task's cgroup from the
+// start. The supervisor enters that cgroup to start them, and must have left it again.
 func TestSupervisorLeavesTheCgroup(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "tasks")
 	e := open(t, dir)
 	id := warden.NewID()
@@ -46,7 +48,7 @@ func TestSupervisorLeavesTheCgroup(t *testing.T) {
 			for _, file := range []string{"cgroup.procs", "tasks"} {
 				b, err := os.ReadFile(filepath.Join(g, file))
 				if err != nil {
-					continue // version 2 has no tasks
+					continue // cgroup v2 has no file named "tasks"
 				}
 				found++
 				members := strings.Fields(string(b))

@@ -10,7 +10,8 @@ import (
 	"warden/taskspec"
 )
 
-// check starts the command of the health check, as run has started the program. Init has the rights for it: see retire.
+// check starts the health check command in the same way as run starts the program. Init keeps the
+// privileges that this needs; see retire.
 func (j initJob) check(output *os.File) (pid int, err error) {
 	null, err := os.Open("/dev/null")
 	if err != nil {
@@ -30,7 +31,8 @@ func (j initJob) check(output *os.File) (pid int, err error) {
 	return pid, nil
 }
 
-// limit gives a process the task's ulimit, or what init itself has where that is less. It may have ended.
+// limit sets the ulimit u on the process pid, capped at the hard limit that the process inherited
+// from init. Errors are ignored because the process may already have exited.
 func limit(pid int, u taskspec.Ulimit) {
 	n, want := taskspec.UlimitNumber(u.Name), rlimit(u)
 	var has unix.Rlimit

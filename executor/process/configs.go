@@ -13,14 +13,15 @@ import (
 	"warden"
 )
 
-// While the root is made, the configs are in configsHold, and what a folder of the host held before configs came into it is in hostHold.
+// Temporary mount points that are used while the task's root is built. configsHold holds the
+// configs. hostHold holds the original contents of a read-only directory while open replaces it.
 const (
 	configsHold = "/.warden-configs"
 	hostHold    = "/.warden-host"
 )
 
-// configs puts the files of the mount at configsHold where the task wants them. The calling process's root is the task's, so that links lead to places
-// of the task.
+// configs mounts each file from configsHold at its target. The calling process must already have
+// the task's root, so that symlinks resolve inside the task.
 func (b *builder) configs(targets []string) {
 	if len(targets) == 0 {
 		return
@@ -31,11 +32,11 @@ func (b *builder) configs(targets []string) {
 		}
 	}
 	if b.err == nil {
-		b.do("tidying the configs", errors.Join(unix.Unmount(configsHold, unix.MNT_DETACH), os.Remove(configsHold)))
+		b.do("removing the temporary mount of the configs", errors.Join(unix.Unmount(configsHold, unix.MNT_DETACH), os.Remove(configsHold)))
 	}
 }
 
-// place mounts one file, and makes what is missing of its path.
+// place bind-mounts file at target, and creates the target if it is missing.
 func (b *builder) place(file, target string) error {
 	op := "placing the config " + target
 	err := b.target(target, touch)
@@ -43,7 +44,7 @@ func (b *builder) place(file, target string) error {
 		err = unix.EISDIR
 	}
 	if errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.EISDIR) || errors.Is(err, unix.ELOOP) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has a directory there, or a file in its path"), "choose another target=")
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the target is a directory, or one of its parent directories is a file"), "choose another target=")
 	}
 	if err == nil {
 		err = unix.Mount(file, target, "", unix.MS_BIND, "")
@@ -51,7 +52,9 @@ func (b *builder) place(file, target string) error {
 	return warden.Recode(warden.CodeInternal, op, err)
 }
 
-// target makes what is missing of a path to mount on, with create. It opens folders for that which cannot be written; close is their end.
+// target calls create to create the mount point path if it is missing. If the parent directory is
+// read-only, target replaces it with a writable copy (see open), which stays writable until close
+// is called.
 func (b *builder) target(path string, create func(string) error) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -67,14 +70,14 @@ func (b *builder) target(path string, create func(string) error) error {
 	return err
 }
 
-// close makes the folders read-only again that were opened.
+// close makes the directories that target made writable read-only again.
 func (b *builder) close() {
 	for _, dir := range b.opened {
 		b.readOnly(dir, 0)
 	}
 }
 
-// touch makes an empty file to mount on, and its folders.
+// touch creates an empty file as a mount point, along with its parent directories.
 func touch(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -86,7 +89,7 @@ func touch(path string) error {
 	return f.Close()
 }
 
-// existing returns the deepest folder of the path that is there.
+// existing returns the deepest parent directory of path that exists.
 func existing(path string) string {
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
 		if _, err := os.Stat(dir); err == nil || dir == "/" {
@@ -95,7 +98,8 @@ func existing(path string) string {
 	}
 }
 
-// open puts a folder in memory in the place of one that cannot be written. It has the same entries: links, and mounts of the files and folders.
+// open makes a read-only directory writable by covering it with a tmpfs that has the same entries.
+// Symlinks are copied, and files and subdirectories are bind-mounted.
 func open(dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil {
@@ -125,7 +129,7 @@ func open(dir string) error {
 	return errors.Join(unix.Unmount(hostHold, unix.MNT_DETACH), os.Remove(hostHold))
 }
 
-// again shows an entry of a folder at another path.
+// again makes the directory entry e, which is at the path from, also appear at the path to.
 func again(from, to string, e fs.DirEntry) error {
 	if e.Type()&fs.ModeSymlink != 0 {
 		target, err := os.Readlink(from)

@@ -11,8 +11,11 @@ import (
 	"warden/taskspec"
 )
 
-// TestHostContainer: programs of the node find around them what their service asks for, with strict confinement, and what they cannot have is refused.
+// TestHostContainer checks that a task that runs one of the node's own programs gets its service's
+// container settings, under strict confinement. Settings that such a task cannot have must be
+// refused.
 func TestHostContainer(t *testing.T) {
+	t.Parallel()
 	e := open(t, filepath.Join(t.TempDir(), "tasks"))
 	for name, c := range map[string]struct {
 		container taskspec.Container

@@ -10,7 +10,8 @@ import (
 	"warden"
 )
 
-// TestBlankCutShort: with a damaged file, tasks would get file systems without a size limit.
+// TestBlankCutShort checks that makeBlank replaces a truncated file. With a damaged file, tasks
+// would get file systems without a size limit.
 func TestBlankCutShort(t *testing.T) {
 	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
 		t.Skip("there is no mkfs.ext4")
@@ -35,14 +36,15 @@ func TestBlankCutShort(t *testing.T) {
 	}
 }
 
-// TestDamagedRecordOfARunningTask: the daemon cannot take the task over, and says what to do.
+// TestDamagedRecordOfARunningTask checks that the daemon does not adopt a running task whose record
+// is damaged, and that it tells the operator what to do.
 func TestDamagedRecordOfARunningTask(t *testing.T) {
 	e, id := &Executor{dir: t.TempDir()}, warden.NewID()
 	dir := filepath.Join(e.dir, id)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	lock, err := lockDir(dir) // A supervisor holds it for as long as it runs.
+	lock, err := lockDir(dir) // A running supervisor would hold this lock.
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,8 @@ import (
 	"warden/tmpfsmount"
 )
 
-// furnish makes the mounts of an image's task, and finds its user. Its init is there, and waits.
+// furnish creates the mounts for a task that runs an image, and looks up the task's user. The
+// task's init must already be running and waiting for its job.
 func (s *supervisor) furnish(ij *initJob, files []tmpfsmount.File) (m imageMounts, err error) {
 	defer func() {
 		if err != nil {
@@ -50,7 +51,8 @@ func (s *supervisor) furnish(ij *initJob, files []tmpfsmount.File) (m imageMount
 	if m.sys, err = detachedSysfs(); err != nil {
 		return m, warden.Recode(warden.CodeInternal, "mounting /sys", err)
 	}
-	if path := s.job.Cgroup.paths()["memory"]; path != "" && cgroups.IsUnified(path) { // runtimes look there for their limits
+	// Language runtimes read their resource limits from /sys/fs/cgroup.
+	if path := s.job.Cgroup.paths()["memory"]; path != "" && cgroups.IsUnified(path) {
 		if m.cgroups, err = openTree(path); err == nil {
 			err = readOnlyMount(m.cgroups)
 		}
@@ -64,7 +66,8 @@ func readOnlyMount(mount *os.File) error {
 	return unix.MountSetattr(int(mount.Fd()), "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: kernelFiles})
 }
 
-// detachedSysfs returns a read-only /sys, which shows the network devices of the calling thread's namespace.
+// detachedSysfs returns a detached, read-only sysfs mount. It shows the network devices of the
+// calling thread's namespace.
 func detachedSysfs() (*os.File, error) {
 	fs, err := unix.Fsopen("sysfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
@@ -81,7 +84,7 @@ func detachedSysfs() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "sysfs"), nil
 }
 
-// socketPair returns two ends over which descriptors can be sent.
+// socketPair returns a pair of connected sockets that can pass file descriptors.
 func socketPair() (ours, theirs *os.File, err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -96,11 +99,12 @@ func (m imageMounts) all() []*os.File {
 
 func (m imageMounts) close() {
 	for _, f := range m.all() {
-		f.Close() // nil is fine
+		f.Close() // closing a nil file is harmless
 	}
 }
 
-// send sends the mounts, with a byte for each that says whether the task has it.
+// send passes the mounts' file descriptors over the socket to. The message has one byte for each
+// mount, which tells whether the task has that mount.
 func (m imageMounts) send(to *os.File) error {
 	var has []byte
 	var fds []int

@@ -16,7 +16,8 @@ import (
 	"warden/taskspec"
 )
 
-// BenchmarkHealthCheck has one task checked by a shell for 5 ms times b.N, and measures the CPU that a check takes, of the daemon and of the task.
+// BenchmarkHealthCheck runs shell health checks on one task for one second plus b.N times 5 ms. It
+// reports the CPU time per check, of the daemon and the task together.
 func BenchmarkHealthCheck(b *testing.B) {
 	e, err := process.New(filepath.Join(b.TempDir(), "tasks"), benchSelf(b), slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -48,7 +49,7 @@ func BenchmarkHealthCheck(b *testing.B) {
 	b.ReportMetric(float64((cpu(b)-before).Microseconds())/float64(checks), "cpu-µs/check")
 }
 
-// cpu returns what this process and its children that have ended have used.
+// cpu returns the CPU time of this process and of its children that have exited.
 func cpu(b *testing.B) (sum time.Duration) {
 	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var u syscall.Rusage

@@ -1,7 +1,6 @@
 package process_test
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,18 +10,17 @@ import (
 	"warden/executor/process"
 )
 
-// TestConformanceHelper: the same with the helper that the build puts into the daemon, run from memory.
+// TestConformanceHelper runs the conformance suite with the helper binary that the build embeds in
+// the daemon. The helper runs from memory.
 func TestConformanceHelper(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("the process executor needs root")
 	}
 	helper := process.InMemory(t, process.BuildHelper(t))
+	// Other tests must not fork before this point, because a child would inherit the helper's file
+	// while it is open for writing.
+	t.Parallel()
 	conformance.Run(t, func(t *testing.T) executor.Executor {
-		dir := filepath.Join(t.TempDir(), "tasks")
-		e, err := process.New(dir, helper, slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatalf("New() = %v", err)
-		}
-		return opened{e, dir, nil}
+		return openWith(t, helper, filepath.Join(t.TempDir(), "tasks"))
 	}, host(true))
 }

@@ -15,36 +15,42 @@ import (
 	"warden/taskspec"
 )
 
-// Unpacked is an image on this node's disk, and what it says of its program.
+// Unpacked describes an image that is unpacked on this node's disk, including the image's settings
+// for its program.
 type Unpacked struct {
-	Layers                    []string // folders, lowest first: files with the image's own uids, and whiteouts as overlayfs has them
+	// Layers lists the layer directories, lowest first. Their files have the image's own uids, and
+	// their whiteouts are in the format of overlayfs.
+	Layers                    []string
 	Entrypoint, Command, Env  []string
 	User, Workdir, StopSignal string
 	Health                    taskspec.Health
-	Shell                     []string // that a line of the health check is for; empty: /bin/sh -c
-	Volumes                   []string // folders that a program writes to even where its root is read-only
-	Hold                      *os.File // keeps the image on the node while a process has it open; may be nil
+	Shell                     []string // runs a health check in shell form; empty means /bin/sh -c
+	Volumes                   []string // directories that stay writable under a read-only root
+	Hold                      *os.File // while open, keeps the image from being removed; may be nil
 }
 
-// Images finds the image of a task, and gets it where the node does not have it. The caller closes Hold.
+// Images provides the image of a task, and pulls it if the node does not have it. The caller of Get
+// must close Unpacked.Hold.
 type Images interface {
 	Get(ctx context.Context, spec executor.Spec) (Unpacked, error)
 }
 
-// WithImages has the executor run images, too, where this machine can.
+// WithImages lets the executor run images as well as host programs, if this machine supports that.
 func WithImages(images Images) Option { return func(e *Executor) { e.images = images } }
 
-// WithoutImages says why the executor has no images. It runs programs of the host.
+// WithoutImages restricts the executor to host programs. why is the reason that it reports for not
+// running images.
 func WithoutImages(why string) Option { return func(e *Executor) { e.noImages = why } }
 
-// WithLayerBytes sets how much a task can write to its image, in the place of LayerBytesMax.
+// WithLayerBytes sets how many bytes a task can write to its root file system. The default is
+// LayerBytesMax.
 func WithLayerBytes(n int64) Option { return func(e *Executor) { e.layerBytes = n } }
 
-// The first kernel that puts an overlay over layers with mapped ids.
+// Linux 5.19 is the first kernel that supports overlayfs on id-mapped layers.
 const kernelMajor, kernelMinor = 5, 19
 
-// tryImages finds out whether this machine can run images, with a task that has an empty one. It returns the file system that tasks write to, as job.Blank, or
-// why there can be none.
+// tryImages tests whether this machine can run images by starting a trial task with an empty image.
+// It returns the value for job.Blank, or the reason why images cannot run.
 func (e *Executor) tryImages() (blank, trouble string) {
 	defer func() {
 		if trouble != "" {
@@ -67,7 +73,8 @@ func (e *Executor) tryImages() (blank, trouble string) {
 	if err == nil {
 		err = e.probe(true, blank)
 	}
-	if err != nil { // some machines have no loop devices, or no mkfs.ext4
+	// Some machines have no loop devices or no mkfs.ext4, so try again without a size limit.
+	if err != nil {
 		if trial := e.probe(true, ""); trial != nil {
 			return "", fmt.Sprintf("this node cannot mount images: %v", trial)
 		}
@@ -77,7 +84,7 @@ func (e *Executor) tryImages() (blank, trouble string) {
 	return blank, ""
 }
 
-// oldKernel says why a kernel of this release cannot run images; "" if it can. Pure.
+// oldKernel returns the reason why the given kernel release cannot run images, or "" if it can.
 func oldKernel(release string) string {
 	var major, minor int
 	if n, _ := fmt.Sscanf(release, "%d.%d", &major, &minor); n == 2 && (major < kernelMajor || major == kernelMajor && minor < kernelMinor) {
@@ -86,20 +93,21 @@ func oldKernel(release string) string {
 	return ""
 }
 
-// fromImage completes the job with what the image says and the service does not. Errors: CodeInvalid for a task that cannot run so.
+// fromImage fills in the image's defaults for the settings that the service leaves open. Errors:
+// CodeInvalid if the resulting task cannot run.
 func (j *job) fromImage(img Unpacked) error {
 	const op = "checking the task"
 	c := &j.Container
 	switch {
 	case j.Network == "":
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "without a Docker Engine there is no default bridge for an image without a network"),
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has no network, and a node without a Docker Engine has no default bridge"),
 			"connect the service to a network, or choose one of --network host and --network none")
 	case len(img.Layers) > layersMax:
 		return warden.Errorf(warden.CodeInvalid, op, "the image has %d layers; the limit is %d", len(img.Layers), layersMax)
 	}
 	j.Command = j.CommandLine(img.Entrypoint, img.Command)
 	if len(j.Command) == 0 || j.Command[0] == "" {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it has no command, and the image %s has no entrypoint or default command", warden.Clip(j.Program.Image)),
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has no command, and the image %s has no entrypoint or default command", warden.Clip(j.Program.Image)),
 			"give a command after the image")
 	}
 	j.Env = merge(img.Env, j.Env)
@@ -120,7 +128,8 @@ func (j *job) fromImage(img Unpacked) error {
 	j.Layers = img.Layers
 	c.ReadOnly = c.ReadOnly || c.IsStrict()
 	if c.ReadOnly {
-		j.Writable = slices.DeleteFunc(slices.Clone(img.Volumes), func(v string) bool { // what the service mounts there takes its place
+		// A mount of the service replaces an image volume at the same path.
+		j.Writable = slices.DeleteFunc(slices.Clone(img.Volumes), func(v string) bool {
 			return slices.ContainsFunc(j.Mounts, func(m taskspec.Mount) bool { return m.Target == filepath.Clean(v) })
 		})
 	}
@@ -132,7 +141,7 @@ func (j *job) fromImage(img Unpacked) error {
 	return nil
 }
 
-// merge returns the variables of base and of over, which wins. Pure.
+// merge combines two lists of environment variables. If both set a variable, over wins.
 func merge(base, over []string) []string {
 	out := slices.Clone(over)
 	for _, v := range base {
@@ -144,16 +153,17 @@ func merge(base, over []string) []string {
 	return out
 }
 
-// checkContainer refuses what this executor cannot give a task. Errors: CodeInvalid.
+// checkContainer rejects container settings that this executor does not support. Errors:
+// CodeInvalid.
 func (e *Executor) checkContainer(p taskspec.Program) error {
 	const op = "checking the task"
 	c := p.Container
 	if name := c.NodeCapability(); name != "" {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the process executor cannot give a task the capability %s: it belongs to the node", name),
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the process executor cannot give a task the capability %s: it would give the task power over the node", name),
 			"remove it with --cap-drop, or run the service on a node with a Docker Engine")
 	}
 	if len(c.Capabilities()) > 0 && !e.userNS {
-		return warden.Errorf(warden.CodeInvalid, op, "tasks of this node have no capabilities, since it has no user namespaces for them")
+		return warden.Errorf(warden.CodeInvalid, op, "this node cannot give tasks capabilities, because it has no user namespaces for them")
 	}
 	for _, u := range c.Ulimits {
 		if taskspec.UlimitNumber(u.Name) < 0 {
@@ -164,7 +174,7 @@ func (e *Executor) checkContainer(p taskspec.Program) error {
 		return warden.Errorf(warden.CodeInvalid, op, "the stop signal %.100q does not exist", c.StopSignal)
 	}
 	if warden.KindOf(p.Image) == warden.KindHost && (c.User != "" || len(c.Groups) > 0) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a program of the node always runs as a user of its own, who is nobody there"), "leave out the user and the groups, or run an image")
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a task with the image host always runs as its own unprivileged user"), "leave out the user and the groups, or run an image")
 	}
 	return nil
 }

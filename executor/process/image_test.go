@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,9 +18,10 @@ import (
 	"warden/executor/conformance"
 	"warden/executor/process"
 	"warden/taskspec"
+	"warden/test/leaktest"
 )
 
-// images are those of a test.
+// images provides the conformance suite's images to the executor.
 type images struct{ *conformance.Images }
 
 func (all images) Get(_ context.Context, spec executor.Spec) (process.Unpacked, error) {
@@ -31,10 +33,31 @@ func (all images) Get(_ context.Context, spec executor.Spec) (process.Unpacked, 
 		StopSignal: img.StopSignal, Volumes: img.Volumes, Health: img.Health}, nil
 }
 
-// openImages opens an executor that runs images, or skips where this machine cannot.
-func openImages(t *testing.T, all images, options ...process.Option) opened {
+var shared struct {
+	sync.Mutex // guards images
+	images     *conformance.Images
+}
+
+// sharedImages returns the images that all tests of this process share.
+func sharedImages(t *testing.T) images {
 	t.Helper()
-	e := open(t, filepath.Join(t.TempDir(), "tasks"), append([]process.Option{process.WithImages(all), process.WithLayerBytes(256 << 20)}, options...)...)
+	shared.Lock()
+	defer shared.Unlock()
+	if shared.images == nil {
+		dir, err := os.MkdirTemp("", "warden-images-")
+		if err != nil {
+			t.Fatal(err)
+		}
+		leaktest.AtEnd(func() { os.RemoveAll(dir) })
+		shared.images = conformance.NewImagesIn(t, dir)
+	}
+	return images{shared.images}
+}
+
+// openImages opens an executor that runs images. It skips the test if this machine cannot run them.
+func openImages(t *testing.T, helper string, options ...process.Option) opened {
+	t.Helper()
+	e := openWith(t, helper, filepath.Join(t.TempDir(), "tasks"), append([]process.Option{process.WithImages(sharedImages(t)), process.WithLayerBytes(256 << 20)}, options...)...)
 	if a, _ := e.Ability(warden.KindImage); a.Trouble != "" {
 		t.Fatal(a.Trouble)
 	}
@@ -47,27 +70,31 @@ func imageHost() conformance.Host {
 	return h
 }
 
-// TestConformanceImages: an image with strict confinement keeps what the image host does.
+// TestConformanceImages checks that a task with a real image and strict confinement gets the same
+// guarantees as a task with the image "host".
 func TestConformanceImages(t *testing.T) {
-	all := images{conformance.NewImages(t)}
-	conformance.Run(t, func(t *testing.T) executor.Executor { return openImages(t, all) }, imageHost())
+	t.Parallel()
+	conformance.Run(t, func(t *testing.T) executor.Executor {
+		return openImages(t, helperFor(t, "Refusals", "Secrets", "Configs", "Refresh", "Volumes", "MountOverSecrets", "VolumeFill", "VolumeOwners", "BindMounts", "Tmpfs", "Isolation", "NetworkOwn"))
+	}, imageHost())
 }
 
-// TestOrdinary: images run as they are.
+// TestOrdinary checks that ordinary images run unmodified.
 func TestOrdinary(t *testing.T) {
-	all := images{conformance.NewImages(t)}
-	conformance.RunOrdinary(t, func(t *testing.T) executor.Executor { return openImages(t, all) }, imageHost())
+	t.Parallel()
+	conformance.RunOrdinary(t, func(t *testing.T) executor.Executor { return openImages(t, self) }, imageHost())
 }
 
 func TestPrograms(t *testing.T) {
-	all := images{conformance.NewImages(t)}
-	conformance.RunPrograms(t, func(t *testing.T) executor.Executor { return openImages(t, all) }, imageHost(), all.Images)
+	t.Parallel()
+	conformance.RunPrograms(t, func(t *testing.T) executor.Executor { return openImages(t, helperFor(t, "nginx", "redis")) }, imageHost(), sharedImages(t).Images)
 }
 
-// TestLayerLimit: a task can write to its image as much as it may, and not more; then its disk is full, not the node's. What it wrote goes with it.
+// TestLayerLimit checks that a task can write to its root file system only up to the limit. At the
+// limit, the task's disk is full and the node's disk is not. The data is removed with the task.
 func TestLayerLimit(t *testing.T) {
-	all := images{conformance.NewImages(t)}
-	e := openImages(t, all, process.WithLayerBytes(64<<20))
+	t.Parallel()
+	e := openImages(t, self, process.WithLayerBytes(64<<20))
 	before := loops(t)
 	spec := executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: "debian", Network: taskspec.NetworkNone,
 		Command: []string{"/bin/sh", "-c", "exec 2>&1; head -c 40m /dev/zero >/a && rm /a && head -c 40m /dev/zero >/b && echo room; head -c 40m /dev/zero >/c; echo end; sleep 600"}}}
@@ -89,7 +116,7 @@ func TestLayerLimit(t *testing.T) {
 	if err := task.Remove(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(time.Minute); slices.ContainsFunc(loops(t), func(l string) bool { return !slices.Contains(before, l) && strings.Contains(l, spec.TaskID) }); {
+	for deadline := time.Now().Add(time.Minute); slices.ContainsFunc(loops(t), func(l string) bool { return !slices.Contains(before, l) && strings.Contains(l, spec.TaskID) }); <-time.After(pollTime) {
 		if time.Now().After(deadline) {
 			t.Fatalf("the task's file system outlives it: %q", loops(t))
 		}
@@ -114,10 +141,11 @@ func loops(t *testing.T) (files []string) {
 	return files
 }
 
-// TestImageSupervisorKilled: a task of an image, its file system included, ends with its supervisor.
+// TestImageSupervisorKilled checks that killing the supervisor ends a task that runs an image, and
+// releases the task's file system.
 func TestImageSupervisorKilled(t *testing.T) {
-	all := images{conformance.NewImages(t)}
-	e := openImages(t, all)
+	t.Parallel()
+	e := openImages(t, self)
 	spec := executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: "debian", Network: taskspec.NetworkNone}}
 	spec.Command = []string{"setpriv", "--reuid=33", "--regid=33", "--clear-groups", "/bin/sh", "-c", "echo ready; sleep 600; exit", spec.TaskID}
 	spec.Container.Confinement = taskspec.ConfinementOrdinary
@@ -139,7 +167,7 @@ func TestImageSupervisorKilled(t *testing.T) {
 	if err := task.Remove(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(time.Minute); len(pids(t, spec.TaskID)) > 0 || strings.Contains(strings.Join(loops(t), "\n"), spec.TaskID); {
+	for deadline := time.Now().Add(time.Minute); len(pids(t, spec.TaskID)) > 0 || strings.Contains(strings.Join(loops(t), "\n"), spec.TaskID); <-time.After(pollTime) {
 		if time.Now().After(deadline) {
 			t.Fatalf("processes %v and file systems %q outlive the supervisor", pids(t, spec.TaskID), loops(t))
 		}

@@ -12,15 +12,18 @@ import (
 	"warden"
 )
 
-// scratch are the folders that strict confinement has in memory.
+// scratch lists the directories that are a tmpfs under strict confinement.
 var scratch = []string{"/tmp", "/var/tmp", "/run"}
 
-// imageMounts are what the supervisor gives to the init of an image's task, since it takes rights on the host to make them. Each is detached, and nil where
-// the task has none.
+// imageMounts holds the detached mounts that the supervisor passes to the init of a task that runs
+// an image. The supervisor creates them because that needs privileges on the host. A field is nil
+// if the task does not have that mount.
 type imageMounts struct{ root, secrets, configs, sys, cgroups *os.File }
 
-// enterImage changes to the root of an image's task in the calling process's own mount namespace, and adds to it what each program expects. The image's
-// files were anybody's to write: its links lead to places of the image, since that is the root by then.
+// enterImage makes the image the root of the calling process, which must have its own mount
+// namespace. It then adds the files and mounts that programs expect, such as /proc and /dev. The
+// image is untrusted, so the root is changed first and the image's symlinks resolve inside the
+// image.
 func (j initJob) enterImage() error {
 	m, err := receiveMounts(initMountFD)
 	if err != nil {
@@ -44,7 +47,9 @@ func (j initJob) enterImage() error {
 	b.base = ""
 	b.do("entering the image", os.Chdir(base))
 	if b.err == nil {
-		b.do("changing the root", unix.PivotRoot(".", ".")) // the host's root is on top of it, and seen by its descriptor alone
+		// The host's root ends up stacked on the new root, and is reached only through the
+		// descriptor host.
+		b.do("changing the root", unix.PivotRoot(".", "."))
 	}
 	b.do("entering the image", os.Chdir("/"))
 	writable := b.subtrees(j.Writable)
@@ -63,7 +68,8 @@ func (j initJob) enterImage() error {
 	b.masks()
 	b.mask(hiddenKernel)
 	if b.err == nil {
-		b.do("tidying /dev", errors.Join(os.Remove(b.masked), os.Remove(b.masked+".d"))) // what is mounted stays
+		// Deleting the source files does not affect the masks that are already mounted.
+		b.do("removing temporary files from /dev", errors.Join(os.Remove(b.masked), os.Remove(b.masked+".d")))
 	}
 	b.write("/etc/resolv.conf", names)
 	b.write("/etc/hosts", hosts)
@@ -76,7 +82,8 @@ func (j initJob) enterImage() error {
 	for i, path := range j.Writable {
 		b.mkdir(path, 0o755)
 		b.attach(writable[i], path)
-		if j.Container.IsStrict() && b.err == nil { // else its root gives it to whom it wants
+		// With ordinary confinement, the task's root user can change the volume's owner itself.
+		if j.Container.IsStrict() && b.err == nil {
 			b.do("giving the task its volume "+path, give(path, j.User.UID, j.User.GID))
 		}
 	}
@@ -103,7 +110,8 @@ func (j initJob) enterImage() error {
 	return b.err
 }
 
-// subtrees returns parts of the image as mounts of their own, which stay writable where the rest does not.
+// subtrees returns a detached mount for each of the image's directories in paths. These mounts stay
+// writable when the root becomes read-only.
 func (b *builder) subtrees(paths []string) []*os.File {
 	trees := make([]*os.File, len(paths))
 	for i, path := range paths {
@@ -117,17 +125,18 @@ func (b *builder) subtrees(paths []string) []*os.File {
 	return trees
 }
 
-// folders makes folders of the image that are not there, and refuses links in their place.
+// folders creates the directories in paths if the image lacks them. It fails if one of the paths is
+// a symlink or another kind of file.
 func (b *builder) folders(paths ...string) {
 	for _, path := range paths {
 		b.mkdir(path, 0o755)
 		if info, err := os.Lstat(path); b.err == nil && (err != nil || !info.IsDir()) {
-			b.err = warden.Errorf(warden.CodeInvalid, "entering the image", "its %s is not a folder", path)
+			b.err = warden.Errorf(warden.CodeInvalid, "entering the image", "the image's %s is not a folder", path)
 		}
 	}
 }
 
-// write makes a file of the image, in the place of any other.
+// write creates a file in the task's root, replacing any file or symlink at path.
 func (b *builder) write(path string, content []byte) {
 	if b.err != nil {
 		return
@@ -140,7 +149,7 @@ func (b *builder) write(path string, content []byte) {
 	}
 }
 
-// give makes a user the owner of a folder and of all that is in it. It follows no link.
+// give recursively changes the owner of the directory root. It does not follow symlinks.
 func give(root string, uid, gid int) error {
 	return filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {

@@ -19,42 +19,46 @@ import (
 	"warden"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/internal/drain"
 	"warden/taskspec"
 )
 
-// Descriptors of an init, after the standard ones.
+// File descriptors that init inherits, in addition to 0, 1 and 2.
 const (
-	initJobFD    = 3 // initJob, from the supervisor; closes with it
-	initReportFD = 4 // reports, to the supervisor
-	initMountFD  = 5 // the detached mount with the secrets, where there is one; for an image the socket over which mounts come
-	initConfigFD = 6 // the detached mount with the configs, where there is one
-	initChecksFD = 7 // the socket for health checks, where the task has some
+	initJobFD    = 3 // carries the initJob; reaches EOF when the supervisor exits
+	initReportFD = 4 // carries reports to the supervisor
+	// initMountFD is the detached mount with the secrets, if there is one. For a task that runs an
+	// image, it is the socket that delivers the imageMounts.
+	initMountFD  = 5
+	initConfigFD = 6 // the detached mount with the configs, if any
+	initChecksFD = 7 // the socket for health checks, if any
 )
 
-// defaultPath is where a command is looked for when the task's environment names no PATH.
+// defaultPath is the search path for commands if the task's environment has no PATH.
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// runInit is the life of a task's process 1: it makes the root, gives up all rights, starts the program, passes signals on,
-// reaps, and ends with the program. With it ends all of the pid namespace.
+// runInit is the main function of a task's process 1. It builds the root, drops its privileges,
+// starts the program, forwards signals and reaps children. It exits when the program exits, and the
+// kernel then kills every other process in the PID namespace.
 func runInit() int {
 	reports := os.NewFile(initReportFD, "report")
 	refuse := func(err error) int {
 		_ = writeFrame(reports, reportOf(err))
 		return 1
 	}
-	err := undumpable() // and without core dumps, as the supervisor
+	err := undumpable() // core dumps are already off, inherited from the supervisor
 	if err == nil {
 		err = dieWithParent()
 	}
 	if err != nil {
-		return refuse(warden.Recode(warden.CodeInternal, "hiding the task's init", err))
+		return refuse(warden.Recode(warden.CodeInternal, "protecting the memory of the task's init", err))
 	}
 	lifeline := os.NewFile(initJobFD, "job")
 	var j initJob
 	if err := readFrame(lifeline, &j); err != nil {
 		return 1 // the supervisor died
 	}
-	noted := make(chan struct{}) // closed when the supervisor has noted that new volumes are full
+	noted := make(chan struct{}) // closed when the supervisor has marked new volumes as filled
 	go func() {                  // ends with the process
 		if err := readFrame(lifeline, &struct{}{}); err == nil {
 			close(noted)
@@ -73,7 +77,8 @@ func runInit() int {
 	if j.ProbeOnly {
 		return refuse(nil)
 	}
-	if slices.ContainsFunc(j.Mounted, func(m mounted) bool { return m.Fills }) { // before the program writes to them
+	// New volumes must be marked as filled before the program can write to them.
+	if slices.ContainsFunc(j.Mounted, func(m mounted) bool { return m.Fills }) {
 		if err := writeFrame(reports, report{Filled: true}); err != nil {
 			return 1
 		}
@@ -110,12 +115,14 @@ func runInit() int {
 	return reap(reaper, pid, reports, drained)
 }
 
-// defaultSignals gives ignored real-time signals, which Go's runtime leaves as it found them, their default action: a program
-// must not ignore what some ancestor of the daemon ignored. Those that have a handler the exec resets; Go needs one of them to call the kernel on all
-// threads.
+// defaultSignals resets ignored real-time signals to their default action. Go's runtime leaves
+// these signals as it found them, but the program must not ignore a signal only because an ancestor
+// of the daemon did. Signals with a handler are left alone: exec resets them anyway, and Go needs
+// one of them to run a system call on all threads.
 func defaultSignals() {
 	const realTimeMin, realTimeMax, setBytes, ignore = 32, 64, 8, 1
-	type action [4]uint64 // of the kernel: handler (SIG_DFL is 0), flags, restorer, mask
+	// action is the kernel's struct sigaction: handler (SIG_DFL is 0), flags, restorer and mask.
+	type action [4]uint64
 	for n := uintptr(realTimeMin); n <= realTimeMax; n++ {
 		var now, usual action
 		_, _, errno := unix.RawSyscall6(unix.SYS_RT_SIGACTION, n, 0, uintptr(unsafe.Pointer(&now)), setBytes, 0, 0)
@@ -125,10 +132,10 @@ func defaultSignals() {
 	}
 }
 
-// enter makes the root, changes to it and gives up all rights.
+// enter builds the task's root, changes into it and drops privileges.
 func (j initJob) enter() error {
 	if err := unix.Sethostname([]byte(j.Hostname)); err != nil {
-		return warden.Recode(warden.CodeInternal, "naming the task's host", err)
+		return warden.Recode(warden.CodeInternal, "setting the task's hostname", err)
 	}
 	_ = unix.Umask(0)
 	enter := j.enterHost
@@ -144,14 +151,17 @@ func (j initJob) enter() error {
 			return warden.Errorf(warden.CodeInvalid, "entering the working directory", "%w", err)
 		}
 	}
-	_ = unix.Unshare(unix.CLONE_NEWCGROUP) // only hides the path; kernels before 4.6 show it
+	// The cgroup namespace only hides the cgroup's path, so an error is ignored. Kernels before 4.6
+	// have no such namespace.
+	_ = unix.Unshare(unix.CLONE_NEWCGROUP)
 	if err := j.giveUp(); err != nil {
 		return warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
 	}
 	return nil
 }
 
-// giveUp gives up all rights that the program does not have. Init keeps some for itself where it has to start the program as another user; see retire.
+// giveUp drops the privileges that the program must not have. If init has to start the program as
+// another user, it keeps a few more until retire is called.
 func (j initJob) giveUp() error {
 	steps := []func() error{func() error { return dropBounding(0) }, lockSecurebits, j.changeID, func() error { return setCapabilities(0) }}
 	if keep := j.capabilities(); j.privileged() {
@@ -165,7 +175,7 @@ func (j initJob) giveUp() error {
 	return nil
 }
 
-// capabilities returns those that the program can have, as bits.
+// capabilities returns the capabilities that the program may have, as a bit mask.
 func (j initJob) capabilities() (bits uint64) {
 	for _, name := range j.Container.Capabilities() {
 		bits |= 1 << taskspec.CapabilityNumber(name)
@@ -173,23 +183,26 @@ func (j initJob) capabilities() (bits uint64) {
 	return bits
 }
 
-// privileged reports whether init has more rights than the program, until it retires.
+// privileged reports whether init keeps more privileges than the program until retire is called.
 func (j initJob) privileged() bool { return j.capabilities() != 0 || !j.Container.IsStrict() }
 
-// retire leaves to init what it needs to pass signals on. An init of an image can be looked at by its program, and has nothing else to hide: images
-// write their logs to /proc/1/fd/1.
+// retire drops the privileges that init needed only to start the program. Init keeps enough to
+// forward signals and to run health checks. In a task that runs an image, init also becomes
+// dumpable, because images write their logs to /proc/1/fd/1 and init has nothing left to hide.
 func (j initJob) retire() error {
 	if !j.privileged() {
 		return nil
 	}
-	if j.User.UID != 0 || len(j.Check) > 0 { // who then reaches its program, which stays the same user
+	// Init becomes the program's user. It can still signal the program, because a program that is
+	// not root cannot change its user.
+	if j.User.UID != 0 || len(j.Check) > 0 {
 		if err := errors.Join(j.User.become(), dieWithParent()); err != nil {
 			return err
 		}
 	}
 	left := uint64(1) << unix.CAP_KILL
 	if len(j.Check) > 0 {
-		left |= j.capabilities() // for the checks, which are as free as the program
+		left |= j.capabilities() // health checks get the same capabilities as the program
 	}
 	if j.User.UID != 0 {
 		left = 0
@@ -200,7 +213,8 @@ func (j initJob) retire() error {
 	return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0)
 }
 
-// changeID takes the uid and gid of the task. In a user namespace init has them, as 0, and no groups, unless an image has another user.
+// changeID switches to the task's uid and gid. In a user namespace, init already runs as 0 without
+// supplementary groups, so a switch is needed only if an image has another user.
 func (j initJob) changeID() error {
 	u := j.User
 	if !j.FromImage {
@@ -212,7 +226,7 @@ func (j initJob) changeID() error {
 	return u.become()
 }
 
-// noCore forbids core dumps, unless the task asks for them.
+// noCore disables core dumps, unless the task sets the core ulimit itself.
 func (j initJob) noCore() error {
 	for _, u := range j.Container.Ulimits {
 		if u.Name == "core" {
@@ -224,7 +238,8 @@ func (j initJob) noCore() error {
 
 func closeOnExec() error { return unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) }
 
-// run starts the program. drained waits for the rest of its terminal's output. Errors: CodeInvalid where it can never run.
+// run starts the program. The returned function drained copies the remaining output of the
+// program's terminal, if it has one. Errors: CodeInvalid if the program can never run.
 func (j initJob) run() (pid int, drained func(), err error) {
 	op := "starting the command"
 	attr := &syscall.ProcAttr{Env: j.environment(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setsid: true}}
@@ -239,7 +254,7 @@ func (j initJob) run() (pid int, drained func(), err error) {
 		}
 		defer t.program.Close()
 		fd := t.program.Fd()
-		attr.Files, attr.Sys.Setctty, drained = []uintptr{fd, fd, fd}, true, t.copy(os.Stdout)
+		attr.Files, attr.Sys.Setctty, drained = []uintptr{fd, fd, fd}, true, drain.Copy(os.Stdout, t.ours)
 	} else {
 		null, err := os.Open("/dev/null")
 		if err != nil {
@@ -258,7 +273,8 @@ func (j initJob) run() (pid int, drained func(), err error) {
 	return pid, drained, j.refused(err)
 }
 
-// refused says why the program did not start.
+// refused converts an error from starting the program into an error for the user, with a code and a
+// hint.
 func (j initJob) refused(err error) error {
 	const op = "starting the command"
 	switch {
@@ -276,14 +292,15 @@ func (j initJob) refused(err error) error {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: not executable for all users", j.Command[0]),
 			"a task runs as its own user: the file and its directories need the x permission for others")
 	case errors.Is(err, unix.ENOEXEC):
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: it or its interpreter is no program for linux/%s", j.Command[0], runtime.GOARCH), "a script begins with #! and its interpreter")
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: the program or its interpreter is not an executable for linux/%s", j.Command[0], runtime.GOARCH), "a script must begin with #! and the path of its interpreter")
 	case errors.Is(err, unix.E2BIG):
 		return warden.Errorf(warden.CodeInvalid, op, "the arguments and the environment are too long")
 	}
 	return warden.Recode(warden.CodeInternal, op, err)
 }
 
-// find returns the path of a program that can run here.
+// find returns the path of the named program. It returns ENOEXEC for a 32-bit program, which the
+// seccomp filter would kill.
 func (j initJob) find(name string) (string, error) {
 	path, err := lookPath(name, j.Env)
 	if err == nil && confine.Foreign(path) {
@@ -292,7 +309,7 @@ func (j initJob) find(name string) (string, error) {
 	return path, err
 }
 
-// lookPath finds the program as a shell would, in the environment of the task.
+// lookPath searches for a program as a shell would, using the PATH in env.
 func lookPath(name string, env []string) (string, error) {
 	if strings.Contains(name, "/") {
 		return name, nil
@@ -318,7 +335,8 @@ func lookPath(name string, env []string) (string, error) {
 	return "", err
 }
 
-// environment returns the task's variables, with PATH, HOME and others that programs expect where it has none.
+// environment returns the task's environment variables, with defaults for PATH, HOME and other
+// variables that programs expect.
 func (j initJob) environment() []string {
 	defaults := []string{"PATH=" + defaultPath, "HOME=/tmp"}
 	if j.FromImage {
@@ -330,7 +348,8 @@ func (j initJob) environment() []string {
 	return merge(defaults, j.Env)
 }
 
-// reap waits for all children until the program ends, and reports how when the rest of its output is written.
+// reap reaps children until the program exits. It then waits for the remaining output and reports
+// the exit status to the supervisor.
 func reap(reaper *confine.Reaper, program int, reports io.Writer, drained func()) int {
 	status, err := reaper.Until(program)
 	if err != nil {

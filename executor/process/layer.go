@@ -17,26 +17,34 @@ import (
 	"warden/internal/durable"
 )
 
-// What a task writes to its image goes to a file system of its own, in a file of the task's directory. So it has a size that holds on any disk, and
-// goes with the file. The file has holes where nothing was written, and gets them back where something was deleted. No task outlives a
-// loss of power, so that nothing in it need be safe from one: it has no journal, and syncs nothing.
+// A task's writes to its image go to a separate file system, which is stored in a file in the
+// task's directory. This enforces a size limit on any kind of disk, and deleting the file deletes
+// the data. The file is sparse: space that is unused or freed again takes no room on disk. The file
+// system has no journal and never syncs, because no task survives a power loss.
 
-// LayerBytesMax is how much a task can write to its image.
+// LayerBytesMax is the default limit, in bytes, on a task's writes to its image.
 const LayerBytesMax = 10 << 30
 
 const (
-	layerFile = "layer"             // in a task's directory: the file system, or where none can be made a folder
-	blankFile = ".layer"            // in the state directory: what an empty one has beside holes
-	layerTime = 100                 // attempts to get a loop device while others take them, too
-	layerData = "discard,nobarrier" // options of the mount
+	// layerFile, in a task's directory, holds the task's file system. It is a plain directory on
+	// machines that cannot create such a file system.
+	layerFile = "layer"
+	// blankFile, in the state directory, holds an empty file system in packed form; see pack.
+	blankFile = ".layer"
+	// layerTime is the number of attempts to get a loop device, for which other processes compete.
+	layerTime = 100
+	// layerData holds the mount options of the file system.
+	layerData = "discard,nobarrier"
 )
 
-// makeBlank makes the file that tasks get their empty file system from, and returns its path. It is small: whoever copies or searches the state
-// directory reads holes, too.
+// makeBlank creates the template of an empty file system for tasks, and returns its path. The
+// template is packed into a small file, because tools that copy or search the state directory would
+// read all the holes of a sparse file.
 func makeBlank(dir string, size int64) (string, error) {
 	path := filepath.Join(dir, fmt.Sprintf("%s-%d", blankFile, size))
 	temp := path + ".new"
-	if whole, err := unpack(path, temp); err == nil { // A file that is missing or cut short is made anew.
+	// Reuse an intact template. A missing or truncated template is created again.
+	if whole, err := unpack(path, temp); err == nil {
 		return path, errors.Join(whole.Close(), os.Remove(temp))
 	}
 	f, err := os.Create(temp)
@@ -57,7 +65,7 @@ func makeBlank(dir string, size int64) (string, error) {
 	return path, durable.WriteFile(path, packed, 0o600)
 }
 
-// mountLayer mounts a copy of the file system blank on target. The copy is the file at path.
+// mountLayer unpacks the template blank into a file at path and mounts that file system on target.
 func mountLayer(blank, path, target string) error {
 	file, err := unpack(blank, path)
 	if err != nil {
@@ -68,14 +76,15 @@ func mountLayer(blank, path, target string) error {
 	if err != nil {
 		return err
 	}
-	defer device.Close() // the mount holds it, and lets it go
+	defer device.Close() // the mount keeps the device attached until it is unmounted
 	return os.NewSyscallError("mounting the task's file system", unix.Mount(device.Name(), target, "ext4", unix.MS_NODEV|unix.MS_NOSUID, layerData))
 }
 
-// extent is a part of a file that is no hole. A packed file has the size of the file, and then each extent before its data.
+// extent is a range of a sparse file that contains data. A packed file consists of the original
+// file's size, followed by each extent and its data.
 type extent struct{ Start, Length int64 }
 
-// pack returns what the file has beside holes.
+// pack returns the contents of a sparse file without its holes.
 func pack(path string) ([]byte, error) {
 	source, err := os.Open(path)
 	if err != nil {
@@ -86,7 +95,7 @@ func pack(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var packed bytes.Buffer // to which writing never fails
+	var packed bytes.Buffer // writes to a bytes.Buffer never fail
 	_ = binary.Write(&packed, binary.LittleEndian, info.Size())
 	for end := int64(0); ; {
 		start, err := unix.Seek(int(source.Fd()), end, unix.SEEK_DATA)
@@ -106,7 +115,8 @@ func pack(path string) ([]byte, error) {
 	}
 }
 
-// unpack makes the file to from what pack returned, which is in the file from, and returns it open.
+// unpack reverses pack. It reads the packed file at the path from, creates a sparse file at the
+// path to, and returns the new file open.
 func unpack(from, to string) (*os.File, error) {
 	source, err := os.Open(from)
 	if err != nil {
@@ -137,7 +147,8 @@ func unpack(from, to string) (*os.File, error) {
 	return nil, err
 }
 
-// attachLoop returns a block device with the content of file, which the kernel takes back when nobody uses it any more.
+// attachLoop returns a loop device that is backed by file. The kernel detaches the device when its
+// last user closes it.
 func attachLoop(file *os.File) (*os.File, error) {
 	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
 	if err != nil {
@@ -160,9 +171,10 @@ func attachLoop(file *os.File) (*os.File, error) {
 			return device, nil
 		}
 		device.Close()
-		if !errors.Is(err, unix.EBUSY) { // another task was faster
-			return nil, os.NewSyscallError("setting a loop device up", err)
+		// EBUSY means that another process took the device first, so try the next one.
+		if !errors.Is(err, unix.EBUSY) {
+			return nil, os.NewSyscallError("setting up a loop device", err)
 		}
 	}
-	return nil, warden.Errorf(warden.CodeInternal, "setting a loop device up", "others took each of %d free ones", layerTime)
+	return nil, warden.Errorf(warden.CodeInternal, "setting up a loop device", "other processes took the free device in each of %d attempts", layerTime)
 }

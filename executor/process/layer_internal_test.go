@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// TestPack: a file comes back with its data and its size, also where it begins or ends with a hole.
+// TestPack checks that packing and unpacking preserves a file's data and size, even if the file
+// begins or ends with a hole.
 func TestPack(t *testing.T) {
 	for _, at := range [][]int64{{}, {0}, {1 << 20}, {0, 3 << 20, 5<<20 - 4}} {
 		dir := t.TempDir()
@@ -50,7 +51,8 @@ func TestPack(t *testing.T) {
 	}
 }
 
-// TestBlankIsWhole: what could not be written is not there for the next start either.
+// TestBlankIsWhole checks that makeBlank leaves only the finished file, and no partial file that a
+// later start could find.
 func TestBlankIsWhole(t *testing.T) {
 	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
 		t.Skip("there is no mkfs.ext4")

@@ -14,7 +14,8 @@ import (
 	"warden/taskspec"
 )
 
-// setSysctls sets what the task asks for in its namespaces: those of the network in that of the calling thread, the others in init's.
+// setSysctls applies the task's sysctls. Network sysctls are set in the calling thread's network
+// namespace, which the task shares. The others are set in init's IPC and UTS namespaces.
 func (s *supervisor) setSysctls() error {
 	var ours, inits []string
 	for name := range s.job.Container.Sysctls {
@@ -39,7 +40,8 @@ func (s *supervisor) setSysctls() error {
 		if err = s.writeSysctls(inits); err == nil {
 			return nil
 		}
-		// Newer kernels (6.x) ask for root of the namespace, which this thread can be.
+		// Newer kernels (6.x) allow the write only for root of the task's user namespace, so switch
+		// this thread to that uid and retry.
 		if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, uintptr(s.job.IDBase), uintptr(s.job.IDBase), uintptr(s.job.IDBase)); errno != 0 {
 			return err
 		}
@@ -57,7 +59,8 @@ func (s *supervisor) writeSysctls(names []string) error {
 	return nil
 }
 
-// sysctlPath returns the file of a sysctl. As in sysctl(8), the first separator counts, and the other one stands for a dot. Pure.
+// sysctlPath returns the file in /proc/sys for a sysctl. As in sysctl(8), the first "." or "/" in
+// the name determines the separator. If the separator is ".", a "/" stands for a literal dot.
 func sysctlPath(name string) string {
 	if i := strings.IndexAny(name, "./"); i >= 0 && name[i] == '.' {
 		name = strings.Map(func(r rune) rune {
@@ -73,8 +76,9 @@ func sysctlPath(name string) string {
 	return "/proc/sys/" + name
 }
 
-// setLimits sets the task's sysctls, and lets init raise its ulimits as far as the task asks: it has no right to. restore takes them back from
-// init, which its program's limits might stop.
+// setLimits sets the task's sysctls and raises init's hard ulimits to the task's values, because
+// init lacks the privilege to raise them itself. Once the program runs, the caller uses restore to
+// give init its original limits back, because the program's limits might make init fail.
 func (s *supervisor) setLimits() (restore func(), err error) {
 	if err := s.setSysctls(); err != nil {
 		return nil, err
@@ -82,7 +86,7 @@ func (s *supervisor) setLimits() (restore func(), err error) {
 	before := map[int]unix.Rlimit{}
 	restore = func() {
 		for n, l := range before {
-			_ = unix.Prlimit(s.init.Process.Pid, n, &l, nil) // it may have ended
+			_ = unix.Prlimit(s.init.Process.Pid, n, &l, nil) // fails if init has already exited
 		}
 	}
 	for _, u := range s.job.Container.Ulimits {
@@ -106,15 +110,17 @@ func (s *supervisor) setLimits() (restore func(), err error) {
 	return restore, nil
 }
 
+// rlimit converts a ulimit for the kernel. A limit of -1 becomes RLIM_INFINITY.
 func rlimit(u taskspec.Ulimit) unix.Rlimit {
 	return unix.Rlimit{Cur: uint64(u.Soft), Max: uint64(u.Hard)}
-} // -1 is RLIM_INFINITY
+}
 
-// takeLimits gives this process the task's ulimits, for the program to inherit.
+// takeLimits sets the task's ulimits on this process, so that the program inherits them.
 func (j initJob) takeLimits() error {
 	for _, u := range j.Container.Ulimits {
 		l := syscall.Rlimit(rlimit(u))
-		// By package syscall, which else gives a program the limit of open files that this process began with.
+		// This must be syscall.Setrlimit. Otherwise package syscall would reset the program's open
+		// file limit to the value that this process started with.
 		if err := syscall.Setrlimit(taskspec.UlimitNumber(u.Name), &l); err != nil {
 			return fmt.Errorf("setting the ulimit %s: %w", u.Name, err)
 		}

@@ -15,10 +15,12 @@ import (
 	"warden/executor"
 )
 
-// followPeriod is how often a follower looks for more. Polling has no per-user limit, as inotify has.
+// followPeriod is the interval at which a followed log is polled for new lines. Polling is used
+// because inotify has a per-user limit.
 const followPeriod = 100 * time.Millisecond
 
-// readLogs calls f with the lines of the log in dir, and with follow also with those to come until ended is closed.
+// readLogs calls f with each line of the log in dir. With o.Follow, it keeps delivering new lines
+// until ended is closed.
 func readLogs(ctx context.Context, dir string, o executor.LogOptions, ended <-chan struct{}, f func(executor.Line) error) error {
 	if o.Tail > warden.TailLogMax {
 		return warden.Errorf(warden.CodeInvalid, "reading logs", "ask for at most %d lines, or for all", warden.TailLogMax)
@@ -35,7 +37,7 @@ func readLogs(ctx context.Context, dir string, o executor.LogOptions, ended <-ch
 			return err
 		}
 		emit = func(l executor.Line) error {
-			if left == 0 && !o.Follow { // written since they were counted
+			if left == 0 && !o.Follow { // this line was written after skipTo counted the lines
 				return errTail
 			}
 			left--
@@ -65,22 +67,25 @@ func readLogs(ctx context.Context, dir string, o executor.LogOptions, ended <-ch
 	}
 }
 
-// errTail ends a drain that has had all lines that were asked for.
+// errTail stops drain once all requested lines have been delivered.
 var errTail = errors.New("the tail is complete")
 
-// logReader reads the two files in order and goes over to a new one when the writer has.
+// logReader reads the old and the current log file in order, and follows the writer's rotations.
 type logReader struct {
-	ctx   context.Context
-	dir   string
-	files []*os.File // to be read, oldest first; the last is, or was, the current one
-	held  []byte     // the start of a record whose end is not there yet
-	since time.Time  // lines from before are left out
-	skip  int64      // so many of the lines to come are left out
-	ends  bool       // the file says where lines have no end
+	ctx context.Context
+	dir string
+	// files holds the files left to read, oldest first. The last one was the task's current log
+	// file when the reader opened it.
+	files []*os.File
+	held  []byte    // the start of a record that is not complete yet
+	since time.Time // older lines are skipped
+	skip  int64     // number of lines still to skip
+	ends  bool      // whether the file began with logHead and so marks unfinished lines
 }
 
-// skipTo makes the reader go on with the last lines of those that are there, and returns how many these are: tail, or all. It reads the files
-// twice, so that no lines are held in memory.
+// skipTo makes the reader skip all but the last tail existing lines. It returns the number of lines
+// that remain, which is less than tail for a short log. The files are read twice so that no lines
+// have to be buffered.
 func (r *logReader) skipTo(tail int64) (int64, error) {
 	var lines int64
 	for _, file := range r.files {
@@ -111,7 +116,7 @@ func (r *logReader) openFile(name string) (*os.File, error) {
 	return f, err
 }
 
-// start opens both files as they are at one moment.
+// start opens the old and the current log file. It retries if the writer rotates them in between.
 func (r *logReader) start() error {
 	for {
 		current, err := r.openFile(logFile)
@@ -135,7 +140,8 @@ func (r *logReader) start() error {
 	}
 }
 
-// rotated reports whether the writer has gone over to another file than f. In the middle of a rotation it has not yet.
+// rotated reports whether the writer has switched from f to a new file. It returns false in the
+// middle of a rotation, while the new file does not exist yet.
 func (r *logReader) rotated(f *os.File) bool {
 	now, err := os.Stat(filepath.Join(r.dir, logFile))
 	if err != nil {
@@ -151,7 +157,7 @@ func same(a, b *os.File) bool {
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
-// drain reads all that is there now.
+// drain calls f with every line that has been written so far and not yet read.
 func (r *logReader) drain(f func(executor.Line) error) error {
 	for {
 		for len(r.files) > 1 {
@@ -168,7 +174,8 @@ func (r *logReader) drain(f func(executor.Line) error) error {
 			continue
 		}
 		last := r.files[0]
-		rotated := r.rotated(last) // asked before reading: what is then at the end of last is its end
+		// Check before reading: if the file was already rotated, this read reaches its final end.
+		rotated := r.rotated(last)
 		if err := r.read(last, f); err != nil || !rotated {
 			return err
 		}
@@ -226,7 +233,7 @@ func (r *logReader) read(file *os.File, f func(executor.Line) error) error {
 	}
 }
 
-// parseRecord is the inverse of what logWriter.copy writes; a torn record is none.
+// parseRecord parses one record that logWriter.copy wrote. It returns false for a torn record.
 func parseRecord(text []byte) (executor.Line, bool) {
 	stamp, rest, ok := bytes.Cut(text, []byte(" "))
 	ns, err := strconv.ParseInt(string(stamp), 10, 64)

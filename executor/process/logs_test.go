@@ -21,7 +21,8 @@ import (
 	"warden/internal/cgroups"
 )
 
-// TestFollowAcrossRotation: a follower sees each line once and in order, however often the writer goes over to a new file.
+// TestFollowAcrossRotation checks that a follower sees each line once and in order, no matter how
+// often the writer rotates the log.
 func TestFollowAcrossRotation(t *testing.T) {
 	dir := t.TempDir()
 	w, err := newLogWriter(dir)
@@ -31,7 +32,9 @@ func TestFollowAcrossRotation(t *testing.T) {
 	pad := strings.Repeat("x", warden.LogLineMax-10)
 	const lines = 3 * warden.TaskLogMax / warden.LogLineMax
 	ended, written := make(chan struct{}), make(chan struct{}, 1)
-	go func() { // ends when all is written: a burst each time that the reader has caught up
+	// This goroutine writes a burst of lines each time the reader has caught up. It ends after the
+	// last line.
+	go func() {
 		defer close(ended)
 		for n := range lines {
 			w.copy(strings.NewReader(fmt.Sprintf("%d %s\n", n, pad)), 'o')
@@ -70,7 +73,8 @@ func TestFollowAcrossRotation(t *testing.T) {
 	}
 }
 
-// TestReaderMissesRotations: a reader that is two files behind goes on with the older one that is kept.
+// TestReaderMissesRotations checks that a reader that falls two files behind continues with the
+// oldest file that still exists.
 func TestReaderMissesRotations(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) {
@@ -112,7 +116,8 @@ func TestParseRecord(t *testing.T) {
 	}
 }
 
-// TestCopySplits: lines come out as they went in, whatever pieces they are read in.
+// TestCopySplits checks that the logged lines match the input, no matter how the input is split
+// across reads.
 func TestCopySplits(t *testing.T) {
 	for _, c := range []struct {
 		in   string
@@ -148,7 +153,8 @@ func TestCopySplits(t *testing.T) {
 	}
 }
 
-// TestLogOfOlderVersion: its line ends are not known.
+// TestLogOfOlderVersion checks that lines in a log file of an older version are reported with
+// EndUnknown, because that format did not record how lines end.
 func TestLogOfOlderVersion(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{oldLogFile: "1 o a\n", logFile: logHead + "2 o b\n+3 o c\n"} {
@@ -165,7 +171,8 @@ func TestLogOfOlderVersion(t *testing.T) {
 	}
 }
 
-// TestFloodOfOutput: a program that writes nothing but line ends costs its supervisor no more than logRate.
+// TestFloodOfOutput checks that the supervisor writes its log no faster than logRate, even if the
+// program prints nothing but newlines.
 func TestFloodOfOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, err := newLogWriter(t.TempDir())
@@ -175,7 +182,8 @@ func TestFloodOfOutput(t *testing.T) {
 		start, written := time.Now(), 0
 		for range 2 {
 			w.copy(strings.NewReader(strings.Repeat("\n", 1<<20)), 'o')
-			written += 23 << 20 // a record without text: 19 digits, two spaces, the stream, the end
+			// an empty record has 19 digits, two spaces, the stream and a newline
+			written += 23 << 20
 		}
 		if took, least := time.Since(start), time.Duration(written/logRate-2)*time.Second; took < least {
 			t.Errorf("%d bytes of records were written in %v, want %v at least", written, took, least)
@@ -212,7 +220,7 @@ func TestFrames(t *testing.T) {
 	}
 }
 
-// TestNoCgroup: a limit that nothing enforces is refused.
+// TestNoCgroup checks that a limit is refused if no cgroup can enforce it.
 func TestNoCgroup(t *testing.T) {
 	err := cgroup{Parent: "p", Task: "t"}.create(cgroups.Limits{MemoryBytes: 64 << 20})
 	if warden.CodeOf(err) != warden.CodeUnsupported || warden.HintOf(err) == "" {
@@ -223,12 +231,14 @@ func TestNoCgroup(t *testing.T) {
 	}
 }
 
-// TestClaimIDs: slots are not given twice, nor those of users of the host.
+// TestClaimIDs checks that claimIDs never returns a slot twice, or a slot that contains an ID of a
+// host user.
 func TestClaimIDs(t *testing.T) {
 	all := int64(confine.IDSlots) * confine.IDsPerTask
 	e := &Executor{tasks: map[string]*task{}, claimed: map[uint32]bool{}, foreign: []confine.Range{{First: 0, Count: confine.IDFirst + 1}, {First: confine.IDFirst + 3*confine.IDsPerTask - 1, Count: all}}}
 	seen := map[uint32]bool{}
-	if base := e.claimIDs(); base != confine.IDFirst+confine.IDsPerTask { // of the slots 0 to 2 only this is nobody's
+	// The foreign ranges leave only slot 1 free.
+	if base := e.claimIDs(); base != confine.IDFirst+confine.IDsPerTask {
 		t.Errorf("claimIDs() = %d, want %d", base, confine.IDFirst+confine.IDsPerTask)
 	} else {
 		e.unclaimIDs(base)

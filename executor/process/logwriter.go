@@ -15,10 +15,16 @@ import (
 	"warden"
 )
 
-// logWriter keeps a task's output in two files of which the older is thrown away, warden.TaskLogMax in all. Each begins with logHead. A record is
-// "<nanoseconds since 1970> <o or e> <line>\n"; a "+" before it says that no newline stood behind the line: it goes on in the next record of
-// its output, or the output has ended. When the disk is full lines are lost; the task is not held up. One that writes faster than logRate is:
-// its supervisor, which no limit of the task holds, is not to be made to burn the host's CPU and disk.
+// logWriter stores a task's output in two files of warden.TaskLogMax bytes in total. A file that
+// has become full replaces the older file. Each file begins with logHead.
+//
+// A record has the form "<nanoseconds since 1970> <o or e> <line>\n". A leading "+" means that no
+// newline followed the line: either the line continues in the next record of the same output, or
+// the output has ended.
+//
+// If the disk is full, lines are dropped and the task is not blocked. A task that writes faster
+// than logRate is slowed down, because the supervisor is outside the task's limits and must not be
+// made to waste the host's CPU and disk.
 type logWriter struct {
 	pace *rate.Limiter
 
@@ -28,10 +34,11 @@ type logWriter struct {
 	size int64
 }
 
-// logHead is the first line of a file in which "+" is used. Files of older versions have none; to them it is a torn record.
+// logHead is the first line of a log file that uses the "+" prefix. Older versions of Warden do not
+// write this line, and skip it as a torn record when they read it.
 const logHead = "warden log 2\n"
 
-// logRate is how many bytes of records a task may have written in a second, and at once.
+// logRate is the limit on a task's log records in bytes per second. It is also the burst size.
 const logRate = 8 << 20
 
 func newLogWriter(dir string) (*logWriter, error) {
@@ -42,13 +49,15 @@ func newLogWriter(dir string) (*logWriter, error) {
 func (w *logWriter) open() (err error) {
 	w.file, err = os.OpenFile(filepath.Join(w.dir, logFile), os.O_WRONLY|os.O_CREATE|os.O_TRUNC|os.O_APPEND, 0o600)
 	if err == nil {
-		_, _ = w.file.WriteString(logHead) // without it a reader is less sure of line ends
+		// If this write fails, readers only report the line ends as unknown.
+		_, _ = w.file.WriteString(logHead)
 	}
 	w.size = int64(len(logHead))
 	return err
 }
 
-// append writes whole records, so that a reader finds a record's end before another's start.
+// append writes complete records under the lock, so that records never interleave. It rotates the
+// files first if the current one is full.
 func (w *logWriter) append(records []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -61,7 +70,8 @@ func (w *logWriter) append(records []byte) {
 	}
 	n, err := w.file.Write(records)
 	w.size += int64(n)
-	if err != nil && n > 0 { // a torn record would swallow the next one
+	// End the torn record with a newline, so that it does not corrupt the next record.
+	if err != nil && n > 0 {
 		_, _ = w.file.Write([]byte("\n"))
 	}
 }
@@ -94,7 +104,8 @@ func (w *logWriter) copy(r io.Reader, stream byte) {
 		}
 		if len(records) > 0 {
 			w.append(records)
-			_ = w.pace.WaitN(context.Background(), min(len(records), logRate)) // fails for more than logRate alone
+			// WaitN fails only for more than logRate bytes, which min rules out.
+			_ = w.pace.WaitN(context.Background(), min(len(records), logRate))
 		}
 		held = append([]byte(nil), held...)
 		if err != nil {

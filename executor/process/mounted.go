@@ -13,15 +13,16 @@ import (
 	"warden/taskspec"
 )
 
-// mounted is a mount of a task on its way into it.
+// mounted describes one mount that the supervisor hands to init.
 type mounted struct {
 	taskspec.Mount
-	FD    int  // of a detached mount, in the task's init; 0: memory, which init mounts itself
-	IsDir bool // what is mounted is a folder
-	Fills bool // it is a new volume, and gets what the task has at the target
+	FD    int  // init's descriptor of the detached mount; 0 for a tmpfs, which init mounts itself
+	IsDir bool // whether the source is a directory
+	Fills bool // whether this is a new volume, to be filled with the files at the target
 }
 
-// diskIDs returns the uids and gids of the node that stand for those on the disk. On the node's own files, root of a task with strict confinement is nobody.
+// diskIDs returns the mapping from ids on disk to the task's ids on the node. In a bind mount, the
+// root user of a strictly confined task acts as the user nobody.
 func (j job) diskIDs(m taskspec.Mount) mounts.IDs {
 	all := mounts.IDMap{{HostID: int(j.IDBase), Size: confine.IDsPerTask}}
 	ids := mounts.IDs{UIDs: all, GIDs: all}
@@ -31,7 +32,8 @@ func (j job) diskIDs(m taskspec.Mount) mounts.IDs {
 	return ids
 }
 
-// mountAll makes the mounts that the task asks for. Those with a source are in trees, which are passed to its init from the descriptor first on.
+// mountAll prepares the task's mounts. trees holds the detached mounts of the volumes and bind
+// mounts. Init inherits them as consecutive file descriptors, starting at first.
 func (s *supervisor) mountAll(first int) (sources mounts.Sources, trees []*os.File, all []mounted, err error) {
 	if sources, err = s.job.Node.Open(context.Background(), s.job.Mounts, s.job.Dir); err != nil {
 		return nil, nil, nil, err
@@ -51,7 +53,8 @@ func (s *supervisor) mountAll(first int) (sources mounts.Sources, trees []*os.Fi
 		all = append(all, mounted{Mount: source.Mount, FD: first + len(trees), IsDir: source.IsDir, Fills: source.Fills()})
 		trees = append(trees, tree)
 	}
-	slices.SortFunc(all, func(a, b mounted) int { return cmp.Compare(a.Target, b.Target) }) // what is below another one comes after it
+	// Sort by target so that a nested mount comes after its parent.
+	slices.SortFunc(all, func(a, b mounted) int { return cmp.Compare(a.Target, b.Target) })
 	return sources, trees, all, nil
 }
 
@@ -61,8 +64,9 @@ func closeAll(files []*os.File) {
 	}
 }
 
-// mounts attaches what the task asks for. The calling process's root is the task's. owner gets new volumes and memory where the task has nobody who could give
-// them away. files is where secrets and configs come.
+// mounts attaches the task's mounts. The calling process must already have the task's root. With
+// strict confinement, owner becomes the owner of new volumes and tmpfs mounts, because such a task
+// cannot change owners itself. files lists the paths of the secrets and configs.
 func (b *builder) mounts(all []mounted, owner user, isStrict bool, files []string) {
 	targets := mounts.Targets{Files: files}
 	for _, m := range all {

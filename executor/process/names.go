@@ -13,11 +13,12 @@ import (
 	"warden/taskspec"
 )
 
-// What a task finds in /etc/resolv.conf and /etc/hosts.
+// This file generates a task's /etc/resolv.conf and /etc/hosts.
 
-const nameFileMax = 1 << 20 // bytes that are read of such a file
+const nameFileMax = 1 << 20 // limit for reading either file of the host, in bytes
 
-// resolvConf returns the task's /etc/resolv.conf where it is another than the node's, else nil.
+// resolvConf returns the task's /etc/resolv.conf, or nil if the task uses the node's file
+// unchanged.
 func (j initJob) resolvConf() []byte {
 	c := j.Container
 	if j.Network != taskspec.NetworkOwn && len(c.DNSServers)+len(c.DNSSearches)+len(c.DNSOptions) == 0 {
@@ -26,12 +27,14 @@ func (j initJob) resolvConf() []byte {
 	return resolvConfOf(readNames("/etc/resolv.conf"), j.Network == taskspec.NetworkOwn, c)
 }
 
-// resolvConfOf returns a resolv.conf(5) with what c asks for, and the rest as in host. With own, the only server is that of the task's network, which
-// asks the servers of c itself. Pure.
+// resolvConfOf returns a resolv.conf(5) with the DNS settings of c. Settings that c leaves open
+// come from host, which is the node's file. If own is true, the only server is executor.Nameserver,
+// which forwards queries to the servers of c.
 func resolvConfOf(host []byte, own bool, c taskspec.Container) []byte {
 	servers, searches, options := c.DNSServers, either(c.DNSSearches, executor.SearchDomains(host)), c.DNSOptions
 	if own {
-		servers, options = []string{executor.Nameserver}, append([]string{"ndots:0"}, options...) // of two values the last counts
+		// The last value of an option wins, so the service can override ndots.
+		servers, options = []string{executor.Nameserver}, append([]string{"ndots:0"}, options...)
 	}
 	var theirs struct{ servers, options []string }
 	for line := range strings.Lines(string(host)) {
@@ -69,7 +72,9 @@ func either(a, b []string) []string {
 	return b
 }
 
-// hosts returns the /etc/hosts of a task that has a name or entries of its own, else nil. Its name is that of its address, or of the loopback.
+// hosts returns the task's /etc/hosts, or nil for a host program without its own hostname or host
+// entries. The hostname resolves to the task's own addresses, or to the loopback address if it has
+// none.
 func (j initJob) hosts() []byte {
 	if !j.FromImage && j.Container.Hostname == "" && len(j.Container.Hosts) == 0 {
 		return nil
@@ -81,7 +86,8 @@ func (j initJob) hosts() []byte {
 	return hostsOf(known, j.Hostname, ownAddresses(j.Network), j.Container.HostsOn(executor.Loopback))
 }
 
-// hostsOf returns a hosts(5) with known at its beginning, or the loopback where that is empty. Pure.
+// hostsOf returns a hosts(5) file that begins with known and continues with the hostname and the
+// entries. If known is empty, the file begins with the usual lines for localhost.
 func hostsOf(known []byte, hostname string, addresses []string, entries []taskspec.HostEntry) []byte {
 	b := bytes.NewBuffer(bytes.TrimRight(known, "\n"))
 	if b.Len() == 0 {
@@ -97,7 +103,7 @@ func hostsOf(known []byte, hostname string, addresses []string, entries []tasksp
 	return b.Bytes()
 }
 
-// ownAddresses returns the addresses that a task's hostname stands for.
+// ownAddresses returns the addresses that the task's hostname resolves to.
 func ownAddresses(network string) (addresses []string) {
 	if network == taskspec.NetworkOwn {
 		all, _ := net.InterfaceAddrs()
@@ -113,7 +119,8 @@ func ownAddresses(network string) (addresses []string) {
 	return addresses
 }
 
-// readNames reads the beginning of a file of the host; nothing where it cannot.
+// readNames returns up to nameFileMax bytes of a file of the host, or nil if the file cannot be
+// opened.
 func readNames(path string) []byte {
 	f, err := os.Open(path)
 	if err != nil {

@@ -14,16 +14,18 @@ import (
 	"warden/taskspec"
 )
 
-// The supervisor makes the task's network namespace for itself, and init is born into it. So it belongs to the user namespace of the host,
-// and nobody in the task has a right over its devices, addresses and rules.
+// The supervisor creates the task's network namespace and enters it, and init inherits it. The
+// namespace therefore belongs to the host's user namespace, and no process of the task can change
+// its devices, addresses or rules.
 
 // ownNetns reports whether the task gets a network namespace of its own.
 func (j job) ownNetns() bool {
 	return j.Network == taskspec.NetworkNone || j.Network == taskspec.NetworkOwn
 }
 
-// makeNetns moves the calling thread, the supervisor's first, to a new namespace with its loopback up, where the task has one, and tells the
-// daemon to connect it.
+// makeNetns moves the calling thread, which is the supervisor's main thread, to a new network
+// namespace and brings its loopback device up. For taskspec.NetworkOwn, it then asks the daemon to
+// connect the namespace. It does nothing if the task uses the host's network.
 func (s *supervisor) makeNetns() error {
 	const op = "making the task's network namespace"
 	if !s.job.ownNetns() {
@@ -44,12 +46,13 @@ func (s *supervisor) makeNetns() error {
 	case err != nil:
 		return warden.Recode(warden.CodeInternal, op, err)
 	case s.job.Network == taskspec.NetworkOwn:
-		return warden.Recode(warden.CodeInternal, "telling the daemon of the task's network namespace", writeFrame(s.daemon, report{Netns: true}))
+		return warden.Recode(warden.CodeInternal, "reporting the task's network namespace to the daemon", writeFrame(s.daemon, report{Netns: true}))
 	}
 	return nil
 }
 
-// awaitConnection returns when the daemon has connected the task's network, where it is to do that.
+// awaitConnection blocks until the daemon has connected the task's network. It returns at once
+// unless the task uses taskspec.NetworkOwn.
 func (s *supervisor) awaitConnection() error {
 	if s.job.Network != taskspec.NetworkOwn {
 		return nil
@@ -58,7 +61,8 @@ func (s *supervisor) awaitConnection() error {
 	return warden.Recode(warden.CodeInternal, "waiting for the task's network", readFrame(s.answers, &c))
 }
 
-// netSettings returns the settings, below net.ipv4, with which the program may listen on each port and send pings: it has no capabilities.
+// netSettings returns the sysctls below net.ipv4 that let the program listen on any port and send
+// pings without capabilities.
 func (j job) netSettings() map[string]string {
 	last := j.IDBase
 	if id, err := j.hostID(confine.IDsPerTask - 1); err == nil {

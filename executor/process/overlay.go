@@ -14,11 +14,14 @@ import (
 	"warden/internal/thread"
 )
 
-// The supervisor makes the root of an image's task, since that takes rights on the host: an overlay of the image's layers, below what the
-// task writes. The layers are mounted with the ids of the task's user namespace, so that the image's root is the task's, and tasks of
-// different ids share them. What the task writes has its ids on disk: the kernel writes to no upper layer with ids of another namespace.
+// The root of a task that runs an image is an overlay of the image's layers with a writable layer
+// on top. The supervisor creates it, because that needs privileges on the host. The image's layers
+// are id-mapped to the task's user namespace, so that the image's root user is the task's root user
+// and tasks with different ids can share the layers. The writable layer stores the task's host ids,
+// because the kernel does not write to an upper layer with the ids of another namespace.
 
-// layersMax is what the kernel takes; an image has 127 at most, by convention.
+// layersMax is the kernel's limit on the layers of an overlay. By convention, an image has at most
+// 127.
 const layersMax = 500
 
 // makeRoot returns the root of the task as a detached mount. userns is the task's user namespace.
@@ -37,7 +40,7 @@ func (j job) mountRoot(userns *os.File) (*os.File, error) {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return nil, os.NewSyscallError("making mounts private", err)
 	}
-	// What is below base is found before something is mounted there.
+	// Open the layers before mounting anything on base, because they may be located below base.
 	var lower []*os.File
 	defer func() {
 		for _, f := range lower {
@@ -59,11 +62,13 @@ func (j job) mountRoot(userns *os.File) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer upper.Close() // nil is fine
+	defer upper.Close() // closing a nil file is harmless
 	if err := unix.Mount("warden", base, "tmpfs", unix.MS_NODEV|unix.MS_NOSUID, "mode=0700,size="+strconv.Itoa(rootBytesMax)); err != nil {
 		return nil, os.NewSyscallError("mounting a tmpfs", err)
 	}
-	if err := unix.Chdir(base); err != nil { // so that the task, which can read the options of its root, sees no path of the host
+	// Use relative paths, because the task can read the mount options of its root and must not see
+	// paths of the host.
+	if err := unix.Chdir(base); err != nil {
 		return nil, err
 	}
 	names := make([]string, 0, len(lower))
@@ -73,7 +78,7 @@ func (j job) mountRoot(userns *os.File) (*os.File, error) {
 			return nil, err
 		}
 	}
-	if len(names) == 0 { // an overlay has one at least
+	if len(names) == 0 { // an overlay needs at least one lower layer
 		names = []string{"0"}
 		if err := os.Mkdir("0", 0o755); err != nil {
 			return nil, err
@@ -89,7 +94,8 @@ func (j job) mountRoot(userns *os.File) (*os.File, error) {
 	}
 	err = os.Mkdir("root", 0o755)
 	for _, d := range []string{"w/upper", "w/work"} {
-		err = errors.Join(err, os.Mkdir(d, 0o755), os.Chmod(d, 0o755), os.Chown(d, int(j.IDBase), int(j.IDBase))) // whatever the umask
+		// Chmod sets the mode regardless of the umask.
+		err = errors.Join(err, os.Mkdir(d, 0o755), os.Chmod(d, 0o755), os.Chown(d, int(j.IDBase), int(j.IDBase)))
 	}
 	if err != nil {
 		return nil, err
@@ -101,8 +107,8 @@ func (j job) mountRoot(userns *os.File) (*os.File, error) {
 	return openTree("root")
 }
 
-// overlaid returns the folders as overlayfs wants them: the topmost first, and each once. Images repeat layers; of two alike, the lower one
-// changes nothing. Pure.
+// overlaid returns the layer directories as overlayfs expects them: topmost first, and without
+// duplicates. If an image repeats a layer, the lower copy has no effect and is dropped.
 func overlaid(layers []string) (dirs []string) {
 	for _, dir := range slices.Backward(layers) {
 		if !slices.Contains(dirs, dir) {
@@ -112,7 +118,8 @@ func overlaid(layers []string) (dirs []string) {
 	return dirs
 }
 
-// openLayer returns the mount of what the task writes; nil where it can write nothing that need be kept on disk.
+// openLayer returns the detached mount that stores the task's writes. It returns nil if the task's
+// root is read-only and has no writable directories.
 func (j job) openLayer() (*os.File, error) {
 	path := filepath.Join(j.Dir, layerFile)
 	switch {
@@ -131,7 +138,7 @@ func (j job) openLayer() (*os.File, error) {
 	return tree, errors.Join(err, unix.Unmount(base, unix.MNT_DETACH))
 }
 
-// openTree returns a copy of the mount at path, with path as its root, that is attached nowhere.
+// openTree returns a detached bind mount of path.
 func openTree(path string) (*os.File, error) {
 	fd, err := unix.OpenTree(unix.AT_FDCWD, path, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {
@@ -140,7 +147,7 @@ func openTree(path string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// moveTo attaches a mount to a new folder.
+// moveTo creates the directory dir and attaches a detached mount there.
 func moveTo(mount *os.File, dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err

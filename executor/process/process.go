@@ -1,28 +1,39 @@
-// Package process runs tasks as processes of this machine in namespaces of their own, with no engine.
+// Package process runs tasks as processes in their own namespaces, without a container engine.
 //
-// Each task has three kinds of processes. Its supervisor is a part of this same binary (Self), in a session of its own: it outlives
-// the daemon, owns the task's output, exit status and cgroup, and writes how the task ended. Its init, again that part, is
-// process 1 of the task: it builds the root, gives up every right, starts the program, passes signals on and reaps. The
-// program is init's child. When the supervisor dies, init and all of the task die with it.
+// Each task consists of a supervisor, an init and the program. The first two are parts of this
+// binary (see Self). The supervisor runs in its own session and outlives the daemon. It owns the
+// task's output, exit status and cgroup, and records how the task ended. Init is process 1 of the
+// task. It builds the root, drops its privileges, starts the program as its child, forwards signals
+// and reaps children. If the supervisor dies, init and the whole task die with it.
 //
-// A task has its own mount, pid, ipc, uts, cgroup and user namespaces. Uid 0 in it is one of 65536 uids of the host that no
-// other task of this daemon has; without user namespaces the task has one such uid and sees it as it is. It has no
-// capabilities, no_new_privs, a seccomp filter, and sees of the host only what enterHost puts there.
+// A task has its own mount, PID, IPC, UTS, cgroup and user namespaces. Its user namespace maps to
+// 65536 uids of the host that no other task of this daemon has. Without user namespaces, the task
+// runs directly as one of those uids. A task has no capabilities, runs with no_new_privs and a
+// seccomp filter, and sees only the parts of the host that enterHost mounts.
 //
-// A task of an image has the image as its root (overlay.go, imageroot.go). With ordinary confinement, root of the image has a few capabilities over the
-// image's own users and files, and can write to it; it is nobody on the host like any other uid of the task.
+// A task that runs an image has the image as its root (overlay.go, imageroot.go). With ordinary
+// confinement, the image's root user can write to the image and has a few capabilities over the
+// image's own users and files. On the host, that user is as unprivileged as every other uid of the
+// task.
 //
-// By default, a task of the image host uses the host network: it reaches everything that listens on the host's loopback and on abstract sockets, and cannot listen on
-// ports below net.ipv4.ip_unprivileged_port_start. Other tasks get a network namespace of their own (netns.go).
+// A task with the image "host" uses the host's network by default. It can reach everything that
+// listens on the host's loopback device or on abstract sockets, and it cannot listen on ports below
+// net.ipv4.ip_unprivileged_port_start. Other tasks get their own network namespace (netns.go).
 //
-// Invariants: secrets go from the daemon to the supervisor by a pipe, from there to a tmpfs that has no path on the host, and
-// are wiped (package refresh replaces that tmpfs without the supervisor); the task's directory holds neither a secret nor a command nor an environment; no process of a task has a right on
-// the host that "nobody" lacks; Remove leaves no file, mount, cgroup or process.
+// Invariants:
+//   - Secrets travel through a pipe from the daemon to the supervisor, which writes them to a tmpfs
+//     that has no path on the host and then wipes its copy. Package refresh replaces that tmpfs
+//     without the supervisor.
+//   - The task's directory contains no secret, command or environment variable.
+//   - No process of a task has more privileges on the host than the user nobody.
+//   - Remove leaves no file, mount, cgroup or process behind.
 //
-// Where systemd manages cgroup v2, each task has a scope of its own (scope.go), so that its daemon can be restarted.
+// If systemd manages cgroup v2, each task gets its own scope (scope.go), so that it survives a
+// restart of the daemon.
 //
-// It needs Linux 5.12, and 5.19 for images. It trusts the kernel, root on this host, and the state directory, which only root may open. References: namespaces(7),
-// user_namespaces(7), pivot_root(2), seccomp(2), capabilities(7), cgroups(7).
+// The package needs Linux 5.12, or 5.19 for images. It trusts the kernel, root on this host, and
+// the state directory, which only root may open. References: namespaces(7), user_namespaces(7),
+// pivot_root(2), seccomp(2), capabilities(7), cgroups(7).
 package process
 
 import (
@@ -58,25 +69,25 @@ import (
 	"warden/tmpfsmount"
 )
 
-// Image is the only image of this executor: the host's own files, read-only.
+// Image is the name of the built-in image, which consists of the host's own files, read-only.
 const Image = warden.HostImage
 
-// The words that make this binary a supervisor or an init.
+// As the first argument, these words make this binary run as a supervisor or as an init.
 const (
 	superviseVerb = "internal-supervise"
 	initVerb      = "internal-init"
 )
 
-// A supervisor and an init stay on their first thread: rights are a thread's, and so is being somebody's parent for
-// PR_SET_PDEATHSIG.
+// A supervisor and an init stay on their main thread, because privileges belong to a thread and
+// because PR_SET_PDEATHSIG watches the parent's thread rather than its process.
 func init() {
 	if len(os.Args) > 1 && (os.Args[1] == superviseVerb || os.Args[1] == initVerb) {
 		runtime.LockOSThread()
 	}
 }
 
-// Main does the job of a supervisor or an init if args, which are os.Args, say so, and does not return then. Else it reports
-// false. It belongs first in main, and in TestMain of tests that start tasks.
+// Main runs this process as a supervisor or an init and exits if args (os.Args) ask for that.
+// Otherwise it returns false. Call it first in main, and in TestMain of tests that start tasks.
 func Main(args []string) (handled bool) {
 	if len(args) < 2 {
 		return false
@@ -98,45 +109,57 @@ type Executor struct {
 	mounts            string
 	userNS            bool
 	cgroups           map[string]string
-	scoped            bool // tasks have scopes of systemd
+	scoped            bool // whether each task gets a systemd scope
 	foreign           []confine.Range
 	logger            *slog.Logger
-	images            Images // nil: it runs none
-	noImages          string // why it has none
+	images            Images // nil if the executor runs no images
+	noImages          string // the reason why it runs no images
 	layerBytes        int64
-	tried             func() (blank, trouble string) // tryImages, once
+	tried             func() (blank, trouble string) // calls tryImages once and caches the result
 	node              mounts.Node
 
-	trials sync.Mutex   // held across a trial and across Adopt, which would take its task for one of the daemon's
-	starts sync.RWMutex // held for reading across a start and for writing across Adopt, which removes what is half made
+	// trials is held during a trial task and during Adopt, which would otherwise mistake the trial
+	// task for a real one.
+	trials sync.Mutex
+	// starts is read-locked while a task starts and write-locked during Adopt, which would
+	// otherwise remove the partly created task.
+	starts sync.RWMutex
 
-	mu      sync.Mutex // guards the fields below; held across nothing that blocks
+	mu      sync.Mutex // guards the fields below; never held across a blocking call
 	tasks   map[string]*task
-	claimed map[uint32]bool // slots of uids of tasks that are being started
+	claimed map[uint32]bool // first uid of each task that is being started
 }
 
-// Option changes what New finds out by itself.
+// Option overrides a setting that New would otherwise detect or default.
 type Option func(*Executor)
 
-// WithNode says where the volumes are (in the state directory unless told otherwise), and which paths of the node tasks see only if these are allowed by themselves.
+// WithNode sets the directory of the volumes and the guarded paths of the node; see mounts.Node. By
+// default, volumes are kept in the state directory.
 func WithNode(node mounts.Node) Option { return func(e *Executor) { e.node = node } }
 
-// WithoutUserNamespaces gives each task a plain uid, as on kernels that cannot do more.
+// WithoutUserNamespaces runs each task as a plain uid of the host, as on a kernel without user
+// namespaces.
 func WithoutUserNamespaces(e *Executor) { e.userNS = false }
 
-// WithBindMounts mounts secrets as where detached mounts cannot be built. Then there are no user namespaces either.
+// WithBindMounts delivers secrets through bind mounts, as on a kernel without detached mounts. This
+// also disables user namespaces.
 func WithBindMounts(e *Executor) { e.mounts = tmpfsmount.Bind }
 
-// WithoutCgroups leaves tasks without limits, as where no hierarchy is writable.
+// WithoutCgroups runs tasks without resource limits, as on a machine without a writable cgroup
+// hierarchy.
 func WithoutCgroups(e *Executor) { e.cgroups, e.scoped = nil, false }
 
-// New returns an executor that keeps tasks under stateDir, which it creates, and executes self, a path that everybody may execute
-// of a binary whose main is Main: see Self, or of this very binary ("/proc/self/exe"). It starts one task for a moment to see what this machine can do. Call
-// Adopt before Start. Errors: CodePermissions unless run by root; CodeUnsupported if no task can be started here.
+// New returns an executor that creates stateDir and keeps its tasks there. self is the path of a
+// binary that calls Main and that every user may execute, such as the result of Self or
+// "/proc/self/exe". New briefly runs a trial task to find out which features this machine supports.
+// Call Adopt before Start.
+//
+// Errors: CodePermissions if the caller is not root; CodeUnsupported if this machine cannot start
+// any task.
 func New(stateDir, self string, logger *slog.Logger, options ...Option) (*Executor, error) {
 	const op = "opening the process executor"
 	if os.Geteuid() != 0 {
-		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "it needs root to create namespaces and users"), "run the daemon as root")
+		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "the executor needs root to create namespaces and users"), "run the daemon as root")
 	}
 	dir, err := filepath.Abs(stateDir)
 	if err != nil {
@@ -159,7 +182,8 @@ func New(stateDir, self string, logger *slog.Logger, options ...Option) (*Execut
 		e.node.Volumes = filepath.Join(dir, ".volumes")
 	}
 	if e.mounts == tmpfsmount.Bind {
-		e.userNS = false // uid 0 of one may not open the directory that is bound
+		// Root of a user namespace may not open the directory that is to be bind-mounted.
+		e.userNS = false
 	}
 	if e.userNS {
 		if err := e.probe(false, ""); err != nil {
@@ -185,8 +209,9 @@ func (e *Executor) Name() string { return "process" }
 // SecretMounts returns tmpfsmount.Detached or tmpfsmount.Bind.
 func (e *Executor) SecretMounts() string { return e.mounts }
 
-// Ability returns how it runs images of a kind, with the limits that this machine's cgroups enforce. Whether the machine can run images is tried when that is
-// first asked: where a Docker Engine runs them all, nobody asks.
+// Ability describes how the executor runs the given kind of image, including the limits that this
+// machine's cgroups enforce. The first call for warden.KindImage runs a trial task. A node whose
+// Docker Engine runs all images never makes that call.
 func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 	a := executor.Ability{Kind: kind, Executor: e.Name(), LimitsCPU: e.cgroups["cpu"] != "", LimitsMemory: e.cgroups["memory"] != ""}
 	if kind == warden.KindImage && (e.images != nil || e.noImages != "") {
@@ -196,7 +221,8 @@ func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 	return a, kind == warden.KindHost
 }
 
-// probe starts a task that has no command; of an image with the file system blank, where it is to have one.
+// probe starts and removes a trial task that has no command. If image is true, the task has an
+// image as its root, and blank is the template of its writable layer.
 func (e *Executor) probe(image bool, blank string) error {
 	e.trials.Lock()
 	defer e.trials.Unlock()
@@ -213,15 +239,19 @@ func (e *Executor) probe(image bool, blank string) error {
 	return t.Remove(context.Background())
 }
 
-// Start starts a task as executor.Executor says. Errors: CodeInvalid for another image than host, no command, a bad ID,
-// environment or secret, and a command that is not there or cannot run; CodeExists for a task that is there; CodeUnsupported
-// for a limit that cannot be enforced. It takes about 10 ms.
+// Start starts a task; see executor.Executor. It takes about 10 ms.
+//
+// Errors:
+//   - CodeInvalid if the executor does not run that kind of image, if the ID, the environment or a
+//     secret is invalid, or if the command is empty, missing or cannot run.
+//   - CodeExists if the task already exists.
+//   - CodeUnsupported if a limit cannot be enforced.
 func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
 	j, err := e.job(spec)
 	if err == nil && j.FromImage {
 		var img Unpacked
 		if img, err = e.images.Get(ctx, spec); err == nil {
-			defer img.Hold.Close() // nil is fine
+			defer img.Hold.Close() // closing a nil file is harmless
 			j.hold, err = img.Hold, j.fromImage(img)
 		}
 	}
@@ -238,12 +268,12 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 	return t, nil
 }
 
-// RemoveVolume deletes a volume, as executor.Volumes says.
+// RemoveVolume deletes a volume; see executor.Volumes.
 func (e *Executor) RemoveVolume(ctx context.Context, name string) error {
 	return e.node.Remove(ctx, name)
 }
 
-// job checks a spec.
+// job validates a spec and converts it into a job for a supervisor.
 func (e *Executor) job(spec executor.Spec) (job, error) {
 	const op = "checking the task"
 	if err := spec.Check(); err != nil {
@@ -267,7 +297,7 @@ func (e *Executor) job(spec executor.Spec) (job, error) {
 		}
 		j.Blank, _ = e.tried()
 	} else if j.Command = j.CommandLine(nil, nil); len(j.Command) == 0 || j.Command[0] == "" {
-		return job{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it has no command, and the image host has no default"),
+		return job{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has no command, and the image host has no default"),
 			"give a command after the image")
 	}
 	files := make([]tmpfsmount.File, 0, len(spec.Secrets))
@@ -285,7 +315,8 @@ func (e *Executor) job(spec executor.Spec) (job, error) {
 	return j, err
 }
 
-// headers returns what a supervisor has to know of secrets or configs before their values.
+// headers returns the metadata of secrets or configs, which the supervisor receives ahead of their
+// values.
 func (j job) headers(files []executor.SecretFile) (headers []secretHeader, err error) {
 	for _, f := range files {
 		headers = append(headers, secretHeader{Target: f.Target, UID: f.UID, GID: f.GID, Mode: f.Mode, Size: f.Data.Len()})
@@ -298,8 +329,10 @@ func (j job) headers(files []executor.SecretFile) (headers []secretHeader, err e
 	return headers, nil
 }
 
-// claimIDs draws a slot of uids that no task of this executor has, and no user of this host by /etc/subuid: whoever has a
-// task's uid reads its secrets. The claim holds until unclaimIDs; by then the task is known, or gone.
+// claimIDs picks a random slot of uids that belongs to no other task of this executor and to no
+// range in /etc/subuid. The uids must be unique because any process with a task's uid can read the
+// task's secrets. The claim lasts until unclaimIDs, by which time the task is in e.tasks or has
+// failed to start.
 func (e *Executor) claimIDs() uint32 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -324,7 +357,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	defer e.starts.RUnlock()
 	j.Dir = filepath.Join(e.dir, j.TaskID)
 	if err := os.Mkdir(j.Dir, 0o700); errors.Is(err, fs.ErrExist) {
-		return nil, warden.Errorf(warden.CodeExists, "creating the task's directory", "it exists")
+		return nil, warden.Errorf(warden.CodeExists, "creating the task's directory", "the directory already exists")
 	} else if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, "creating the task's directory", err)
 	}
@@ -349,7 +382,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	defer stderr.Close()
-	var checks *os.File // nil is a descriptor that is closed
+	var checks *os.File // if nil, the supervisor gets a closed descriptor
 	if len(j.Check) > 0 {
 		if checks, err = health.Prepare(j.Dir, j.Health); err != nil {
 			return nil, err
@@ -365,7 +398,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		return nil, errors.Join(warden.Recode(warden.CodeInternal, op, err), jobR.Close(), jobW.Close())
 	}
 	defer reportR.Close()
-	hold := j.hold // the supervisor has it for as long as the task lives
+	hold := j.hold // the supervisor keeps this file open while the task runs
 	if hold == nil {
 		hold = lock
 	}
@@ -379,7 +412,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	}
 	t.pid, t.process = cmd.Process.Pid, cmd.Process
 	go func() { // ends with the supervisor
-		_ = cmd.Wait() // how the task ended is in its file
+		_ = cmd.Wait() // the task's exit status is in exitFile
 		t.end()
 	}()
 	if e.scoped {
@@ -408,9 +441,11 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	return t, nil
 }
 
-// instruct gives the supervisor its job, connects the task's network namespace where it has one to connect, and returns what the supervisor reports.
+// instruct sends the job to the supervisor and connects the task's network namespace if the
+// supervisor asks for that. It returns the error that the supervisor reports, or nil once the
+// program runs.
 func (t *task) instruct(ctx context.Context, j job, spec executor.Spec, jobs io.Writer, reports io.Reader) error {
-	const op = "instructing the task's supervisor"
+	const op = "sending the job to the task's supervisor"
 	sendErr := j.send(jobs, slices.Concat(spec.Secrets, spec.Configs))
 	var r report
 	err := readFrame(reports, &r)
@@ -441,7 +476,8 @@ func (e *Executor) cgroupOf(taskID string) cgroup {
 	return c
 }
 
-// lockDir makes and takes the lock of a task's directory. The open file carries it from the daemon to the supervisor.
+// lockDir creates and locks the lock file in a task's directory. The supervisor inherits the open
+// file, and with it the lock.
 func lockDir(dir string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_RDONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -465,12 +501,12 @@ func locked(dir string) bool {
 }
 
 const (
-	removing  = ".removing-"     // prefix of a directory on its way out
-	startTime = 10 * time.Second // for a supervisor to write its record
+	removing  = ".removing-"     // name prefix of a directory that is being removed
+	startTime = 10 * time.Second // how long Adopt waits for a supervisor's record
 )
 
-// Adopt returns the tasks of the state directory, as executor.Executor says. It also removes what was left half made or half
-// removed, and cgroups without a task.
+// Adopt returns the tasks of the state directory; see executor.Executor. It also cleans up partly
+// created and partly removed tasks, and cgroups that belong to no task.
 func (e *Executor) Adopt(ctx context.Context) ([]executor.Task, error) {
 	const op = "adopting tasks"
 	e.trials.Lock()
@@ -512,7 +548,8 @@ func (e *Executor) Adopt(ctx context.Context) ([]executor.Task, error) {
 	return tasks, nil
 }
 
-// adopt returns the task of one directory; nil for one that was never started, which it removes.
+// adopt returns the task with the given ID. If the task never started or was a trial, adopt removes
+// it and returns nil.
 func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 	e.mu.Lock()
 	known := e.tasks[id]
@@ -524,7 +561,9 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 	var r record
 	err := readJSON(t.dir, recordFile, &r)
 	for deadline := time.Now().Add(startTime); errors.Is(err, fs.ErrNotExist) && locked(t.dir) && time.Now().Before(deadline); {
-		if !warden.Sleep(ctx, 10*time.Millisecond) { // a supervisor whose daemon died just now
+		// The previous daemon died while starting this supervisor, which has not written its record
+		// yet.
+		if !warden.Sleep(ctx, 10*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 		err = readJSON(t.dir, recordFile, &r)

@@ -9,8 +9,10 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -30,7 +32,8 @@ import (
 
 const self = "/proc/self/exe"
 
-// daemonVerb makes the test binary a daemon that starts one task and waits to be killed.
+// daemonVerb is the argument that makes the test binary act as a daemon that starts one task and
+// waits to be killed.
 const daemonVerb = "test-daemon"
 
 func TestMain(m *testing.M) {
@@ -41,23 +44,51 @@ func TestMain(m *testing.M) {
 	leaktest.Main(m)
 }
 
-// opened is an executor with what its constructor was told.
+// pollTime is the interval between scans of the machine's processes or loop devices.
+const pollTime = 50 * time.Millisecond
+
+// opened is an executor together with the arguments that it was created with.
 type opened struct {
 	*process.Executor
+	helper  string
 	dir     string
 	options []process.Option
 }
 
+// open opens an executor whose supervisors and inits run this test binary, so that the race
+// detector sees their code.
 func open(t *testing.T, dir string, options ...process.Option) opened {
+	t.Helper()
+	return openWith(t, self, dir, options...)
+}
+
+// helperFor returns the binary for the supervisors and inits of one conformance case. The cases
+// named in raced get this test binary, and all others get the release's helper. The helper is
+// preferred because, with the race detector, the test binary needs many times more CPU to start and
+// a second to exit.
+//
+// TestConformance already runs every case with the test binary. Other passes over the suite
+// therefore name only the cases in which a supervisor or an init runs different code than in
+// TestConformance.
+func helperFor(t *testing.T, raced ...string) string {
+	t.Helper()
+	if slices.Contains(raced, path.Base(t.Name())) {
+		return self
+	}
+	return process.BuildHelper(t)
+}
+
+// openWith opens an executor whose supervisors and inits run the binary helper.
+func openWith(t *testing.T, helper, dir string, options ...process.Option) opened {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("the process executor needs root")
 	}
-	e, err := process.New(dir, self, slog.New(slog.DiscardHandler), options...)
+	e, err := process.New(dir, helper, slog.New(slog.DiscardHandler), options...)
 	if err != nil {
 		t.Fatalf("New() = %v", err)
 	}
-	return opened{e, dir, options}
+	return opened{e, helper, dir, options}
 }
 
 func residue(t *testing.T, e executor.Executor, id string) (left []string) {
@@ -83,7 +114,7 @@ func host(ids bool) conformance.Host {
 	h := conformance.Host{
 		Image: process.Image, NoImage: "warden-no-such-image:latest", IDs: ids, Residue: residue,
 		Reopen: func(t *testing.T, e executor.Executor) executor.Executor {
-			return open(t, e.(opened).dir, e.(opened).options...)
+			return openWith(t, e.(opened).helper, e.(opened).dir, e.(opened).options...)
 		},
 		Paths: func(e executor.Executor) []string { return []string{e.(opened).dir, "/dev/shm", "/run"} },
 	}
@@ -98,13 +129,17 @@ func host(ids bool) conformance.Host {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	conformance.Run(t, func(t *testing.T) executor.Executor { return open(t, filepath.Join(t.TempDir(), "tasks")) }, host(true))
 }
 
-// TestConformanceOldKernel: the same on a machine without user namespaces and detached mounts.
+// TestConformanceOldKernel runs the conformance suite as if the kernel had neither user namespaces
+// nor detached mounts.
 func TestConformanceOldKernel(t *testing.T) {
+	t.Parallel()
 	conformance.Run(t, func(t *testing.T) executor.Executor {
-		e := open(t, filepath.Join(t.TempDir(), "tasks"), process.WithoutUserNamespaces, process.WithBindMounts)
+		helper := helperFor(t, "Secrets", "Configs", "Refresh", "Health", "Isolation", "NetworkOwn")
+		e := openWith(t, helper, filepath.Join(t.TempDir(), "tasks"), process.WithoutUserNamespaces, process.WithBindMounts)
 		if e.SecretMounts() != "bind" {
 			t.Errorf("SecretMounts() = %q, want bind", e.SecretMounts())
 		}
@@ -112,7 +147,8 @@ func TestConformanceOldKernel(t *testing.T) {
 	}, host(false))
 }
 
-// daemon starts a task whose script comes from the environment of nobody but this helper, prints its ID, and waits.
+// daemon reads a secret from standard input and starts a task that runs script with that secret. It
+// then prints the task's ID and waits to be killed.
 func daemon(dir, script string) {
 	fail := func(err error) {
 		fmt.Println("error", err)
@@ -135,12 +171,14 @@ func daemon(dir, script string) {
 	select {}
 }
 
-// killedDaemon runs such a daemon until its task runs, and kills it.
+// killedDaemon runs the function daemon in a child process, and kills that process once its task is
+// running.
 func killedDaemon(t *testing.T, dir, script, secret string) (taskID string) {
 	t.Helper()
 	cmd := exec.Command(self, daemonVerb, dir, script)
 	cmd.Stdin = strings.NewReader(secret)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Groups: []uint32{0, 42}}} // which no task may inherit
+	// The task must not inherit these groups.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Groups: []uint32{0, 42}}}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -197,12 +235,14 @@ func firstLine(t *testing.T, task executor.Task) string {
 	return first
 }
 
-// TestI7DaemonKilled: kill -9 of the daemon changes neither task nor secret; the next daemon finds both.
+// TestI7DaemonKilled checks that a task and its secret survive a kill -9 of the daemon, and that
+// the next daemon adopts the task.
 func TestI7DaemonKilled(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "tasks")
 	e := open(t, dir)
 	canary := "canary-" + warden.NewID()
-	id := killedDaemon(t, dir, "trap 'cat /run/secrets/password; exit 6' TERM; echo ready; while :; do sleep 0.01; done", canary)
+	id := killedDaemon(t, dir, "trap 'cat /run/secrets/password; exit 6' TERM; echo ready; "+conformance.Idle, canary)
 	task := adopt(t, e)
 	if task.ID() != id || firstLine(t, task) != "ready" {
 		t.Fatalf("adopted %s with log %q, want %s", task.ID(), logs(t, task), id)
@@ -212,7 +252,7 @@ func TestI7DaemonKilled(t *testing.T) {
 	if exit, err := task.Wait(ctx); err == nil {
 		t.Fatalf("the task ended with its daemon: %+v", exit)
 	}
-	if err := task.Stop(t.Context(), warden.StopGraceDefault); err != nil {
+	if err := task.Stop(t.Context(), time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	exit, err := task.Wait(t.Context())
@@ -221,8 +261,10 @@ func TestI7DaemonKilled(t *testing.T) {
 	}
 }
 
-// TestDaemonKilledInStart: wherever the daemon is killed, its task either runs on or leaves nothing.
+// TestDaemonKilledInStart kills the daemon at each stage of starting a task. The task must then
+// either keep running or leave nothing behind.
 func TestDaemonKilledInStart(t *testing.T) {
+	t.Parallel()
 	for _, stage := range []string{"*", "*/lock", "*/supervisor", "*/task.json", "*/log", "*/exit.json"} {
 		dir := filepath.Join(t.TempDir(), "tasks")
 		e := open(t, dir)
@@ -235,7 +277,7 @@ func TestDaemonKilledInStart(t *testing.T) {
 				break
 			}
 			if tasks, _ := filepath.Glob(filepath.Join(dir, "*/task.json")); stage == "*/exit.json" && len(tasks) > 0 {
-				break // its moment was missed
+				break // the task is running, so this stage will not be reached
 			}
 		}
 		_ = cmd.Process.Kill()
@@ -258,8 +300,9 @@ func TestDaemonKilledInStart(t *testing.T) {
 	}
 }
 
-// TestCPULimit: the quota is in force while the task runs.
+// TestCPULimit checks that the CPU quota is in force while the task runs.
 func TestCPULimit(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "tasks")
 	e := open(t, dir)
 	task, err := e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: process.Image, Command: []string{"/bin/sleep", "60"}, LimitNanoCPUs: 250_000_000}})
@@ -285,8 +328,10 @@ func TestCPULimit(t *testing.T) {
 	}
 }
 
-// TestEndedUnderNoDaemon: a task that ends while there is no daemon is found with its exit and its log.
+// TestEndedUnderNoDaemon checks that Adopt finds the exit status and the log of a task that ended
+// while no daemon was running.
 func TestEndedUnderNoDaemon(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "tasks")
 	e := open(t, dir)
 	killedDaemon(t, dir, "while test -d /proc/$$ && ! test $(cat /proc/uptime | cut -d. -f1) -gt 0; do :; done; grep Groups: /proc/self/status; exit 4", "x")
@@ -297,7 +342,7 @@ func TestEndedUnderNoDaemon(t *testing.T) {
 	}
 }
 
-// pids returns the processes of a task by what they see as their host's name.
+// pids returns the processes whose command line contains the task's ID.
 func pids(t *testing.T, id string) (found []int) {
 	t.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*")
@@ -325,9 +370,11 @@ func supervisorOf(t *testing.T, id string) int {
 	return 0
 }
 
-// TestInitHasNoRights: process 1 of a task, which is ours, has no more rights on this host than the program, and neither it
-// nor the supervisor can be looked into or dumps core.
+// TestInitHasNoRights checks that a task's process 1, which is Warden's init, has no more rights on
+// the host than the program. Neither the init nor the supervisor may be open to inspection or dump
+// core.
 func TestInitHasNoRights(t *testing.T) {
+	t.Parallel()
 	for _, options := range [][]process.Option{nil, {process.WithoutUserNamespaces}} {
 		e := open(t, filepath.Join(t.TempDir(), "tasks"), options...)
 		task, err := e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: process.Image, Command: []string{"/bin/sleep", "60"}}})
@@ -351,7 +398,9 @@ func TestInitHasNoRights(t *testing.T) {
 			}
 		}
 		for who, path := range map[string]string{"init": "/proc/" + init, "supervisor": fmt.Sprintf("/proc/%d", supervisor)} {
-			var s unix.Stat_t // what is not dumpable belongs to root, or to root of its namespace
+			// The /proc files of a process that is not dumpable belong to root, or to the root user
+			// of the process's namespace.
+			var s unix.Stat_t
 			if err := unix.Stat(path+"/environ", &s); err != nil || who == "supervisor" && s.Uid != 0 {
 				t.Errorf("%s: owner %d, %v", who, s.Uid, err)
 			}
@@ -371,9 +420,11 @@ func TestInitHasNoRights(t *testing.T) {
 	}
 }
 
-// TestSupervisorKilled: all of the task dies with its supervisor, its secret with it, and Wait says so, in each mode and
-// also of a handle that was adopted. Without cgroups nothing but the kernel sees to it.
+// TestSupervisorKilled checks that all processes of a task and its secret disappear when the
+// supervisor is killed, and that Wait reports the end. This must hold in each mode, and for an
+// adopted task as well. Without cgroups, only the kernel ends the processes.
 func TestSupervisorKilled(t *testing.T) {
+	t.Parallel()
 	for _, options := range [][]process.Option{nil, {process.WithoutCgroups}, {process.WithoutCgroups, process.WithoutUserNamespaces}} {
 		dir := filepath.Join(t.TempDir(), "tasks")
 		e := open(t, dir, options...)
@@ -402,7 +453,7 @@ func TestSupervisorKilled(t *testing.T) {
 		if err := adopted.Remove(t.Context()); err != nil {
 			t.Error(err)
 		}
-		for deadline := time.Now().Add(time.Minute); len(pids(t, id)) > 0; {
+		for deadline := time.Now().Add(time.Minute); len(pids(t, id)) > 0; <-time.After(pollTime) {
 			if time.Now().After(deadline) {
 				t.Fatalf("processes %v outlived the supervisor", pids(t, id))
 			}
@@ -410,8 +461,10 @@ func TestSupervisorKilled(t *testing.T) {
 	}
 }
 
-// TestAdoptClearsAway: what dead daemons left half made or half removed goes.
+// TestI7StopOnAFullDisk checks that tasks can be stopped and removed when the disk of the state
+// directory is full.
 func TestI7StopOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	open(t, filepath.Join(dir, "probe")) // skips without root
 	if err := unix.Mount("test", dir, "tmpfs", 0, "mode=700,size=1m"); err != nil {
@@ -441,7 +494,9 @@ func TestI7StopOnAFullDisk(t *testing.T) {
 	if err := tasks[0].Stop(t.Context(), 100*time.Millisecond); err != nil {
 		t.Errorf("Stop() on a full disk = %v", err)
 	}
-	if took := time.Since(start); took >= warden.StopGraceDefault { // which the supervisor, who has no word of another, gives it
+	// The supervisor would wait for the default grace period if it had not learned of the shorter
+	// one.
+	if took := time.Since(start); took >= warden.StopGraceDefault {
 		t.Errorf("Stop() took %v with a grace of 100 ms", took)
 	}
 	for _, task := range tasks {
@@ -457,7 +512,10 @@ func TestI7StopOnAFullDisk(t *testing.T) {
 	}
 }
 
+// TestAdoptClearsAway checks that Adopt removes the task directories that a dead daemon had only
+// partly created or partly removed.
 func TestAdoptClearsAway(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "tasks")
 	e := open(t, dir)
 	half, gone := filepath.Join(dir, warden.NewID()), filepath.Join(dir, ".removing-"+warden.NewID())
@@ -478,8 +536,10 @@ func TestAdoptClearsAway(t *testing.T) {
 	}
 }
 
-// TestI7StateHoldsNoCommand: the task's directory names neither command nor environment, and is closed to others.
+// TestI7StateHoldsNoCommand checks that the task's directory contains neither the command nor the
+// environment, and that other users cannot read it.
 func TestI7StateHoldsNoCommand(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "tasks")
 	e := open(t, dir)
 	task, err := e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: process.Image, Command: []string{"/bin/sleep", "60.00125"},
@@ -504,6 +564,7 @@ func TestI7StateHoldsNoCommand(t *testing.T) {
 }
 
 func TestNewRefusesOpenDirectory(t *testing.T) {
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("the process executor needs root")
 	}

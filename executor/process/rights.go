@@ -13,18 +13,22 @@ import (
 	"warden/internal/cgroups"
 )
 
-// needed are the capabilities without which no task can start.
+// needed lists the capabilities that the daemon must have to start any task.
 var needed = []struct {
 	bit  int
 	name string
 }{
-	{unix.CAP_SYS_ADMIN, "SYS_ADMIN"},                                                                                // namespaces and mounts
-	{unix.CAP_SETUID, "SETUID"}, {unix.CAP_SETGID, "SETGID"}, {unix.CAP_CHOWN, "CHOWN"}, {unix.CAP_FOWNER, "FOWNER"}, // a task's own uid, and its files
-	{unix.CAP_KILL, "KILL"}, // to end tasks
+	// SYS_ADMIN is for namespaces and mounts.
+	{unix.CAP_SYS_ADMIN, "SYS_ADMIN"},
+	// These four give a task its own uid and its files.
+	{unix.CAP_SETUID, "SETUID"}, {unix.CAP_SETGID, "SETGID"}, {unix.CAP_CHOWN, "CHOWN"}, {unix.CAP_FOWNER, "FOWNER"},
+	// KILL is for stopping tasks.
+	{unix.CAP_KILL, "KILL"},
 }
 
-// explain names the right that the daemon lacks where the kernel denied a trial task something: root in a container has less than root
-// on a host. Other errors stay as they are, and so does the code.
+// explain adds the privileges that the daemon lacks to a permission error from a trial task. This
+// helps in a container, where root has fewer privileges than on a host. The error keeps its code,
+// and other errors are returned unchanged.
 func explain(err error) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
@@ -39,8 +43,9 @@ func explain(err error) error {
 		"in a container, give it these rights with: docker run "+strings.Join(flags, " "))
 }
 
-// missingRights returns what may keep a process from starting tasks, and the flags of docker run that give it. status and mounts are those files
-// of its folder in /proc. Pure.
+// missingRights returns the missing privileges that may keep a process from starting tasks, and the
+// docker run flags that grant them. status and mounts are the contents of the process's files with
+// those names in /proc.
 func missingRights(status, mounts string) (lacks, flags []string) {
 	for line := range strings.Lines(status) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":\t")
@@ -70,15 +75,16 @@ func missingRights(status, mounts string) (lacks, flags []string) {
 	return lacks, flags
 }
 
-// denied is the text of an error that crossed a process border and was the kernel's refusal.
+// denied is a permission error that another process reported as text.
 type denied string
 
 func (d denied) Error() string { return string(d) }
 
-// Is reports that it is fs.ErrPermission.
+// Is makes the error match fs.ErrPermission.
 func (d denied) Is(target error) bool { return target == fs.ErrPermission }
 
-// unlimited returns the controllers that no task can be limited by. Pure.
+// unlimited returns the cgroup controllers that are missing from found and therefore cannot limit
+// tasks.
 func unlimited(found map[string]string) (missing []string) {
 	for _, c := range cgroups.Controllers {
 		if found[c] == "" {

@@ -14,8 +14,9 @@ import (
 
 func TestMissingRights(t *testing.T) {
 	const (
-		all     = "Name:\twarden\nCapEff:\t000001ffffffffff\nSeccomp:\t0\n"
-		docker  = "Name:\twarden\nCapEff:\t00000000a80425fb\nSeccomp:\t2\n" // what docker run gives
+		all = "Name:\twarden\nCapEff:\t000001ffffffffff\nSeccomp:\t0\n"
+		// the defaults of docker run
+		docker  = "Name:\twarden\nCapEff:\t00000000a80425fb\nSeccomp:\t2\n"
 		dropped = "CapEff:\t0000000000000000\nSeccomp:\t0\n"
 		host    = "proc /proc proc rw,nosuid 0 0\n"
 		masked  = host + "tmpfs /proc/acpi tmpfs ro 0 0\nproc /proc/bus proc ro 0 0\n"
@@ -40,7 +41,8 @@ func TestMissingRights(t *testing.T) {
 	}
 }
 
-// That the kernel denied something is known of an error that a supervisor reports, too, and of no other error.
+// TestReportKeepsDenials checks that a permission error from the kernel is still recognized after a
+// supervisor has reported it, and that no other error is mistaken for one.
 func TestReportKeepsDenials(t *testing.T) {
 	for err, want := range map[error]bool{
 		warden.Recode(warden.CodeInternal, "mounting /proc", os.NewSyscallError("mount", unix.EPERM)): true,

@@ -25,14 +25,17 @@ const (
 	rootBytesMax = 1 << 20
 )
 
-// base is where the new root is put together. It lies in the mount namespace of the task, over the host's own /tmp.
+// base is the directory in which the new root is assembled. It covers the host's /tmp, but only in
+// the task's mount namespace.
 const base = "/tmp"
 
-// hostDirs are the parts of the host that a task sees, read-only, where they exist. Each may be a link, as /bin is to usr/bin.
+// hostDirs lists the host's directories that a task sees read-only, if they exist. Each may be a
+// symlink, such as /bin to usr/bin.
 var hostDirs = []string{"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/etc"}
 
-// hidden and hiddenKernel are masked wherever they exist; so is each entry of /etc and /etc/ssl of the host that not everybody may
-// read. The task's uid could not open these anyway.
+// The paths in hidden and hiddenKernel are masked if they exist. So is every entry of the host's
+// /etc and /etc/ssl that is not world-readable. This is a second line of defence, because the
+// task's uid could not open them anyway.
 var (
 	hidden = append([]string{"/etc/shadow", "/etc/shadow-", "/etc/gshadow", "/etc/gshadow-", "/etc/sudoers", "/etc/krb5.keytab",
 		"/etc/ssh", "/etc/ssl/private", "/etc/sudoers.d", "/etc/warden"}, hiddenKernel...)
@@ -45,7 +48,8 @@ var (
 
 const hardened = unix.MS_NOSUID | unix.MS_NODEV
 
-// enterHost makes the root of a task of the image host in the calling process's own mount namespace and changes to it.
+// enterHost builds the root for a task with the image "host" and changes into it. The calling
+// process must have its own mount namespace.
 func (j initJob) enterHost() error {
 	var secrets *os.File
 	if j.SecretsFD {
@@ -100,7 +104,9 @@ func (j initJob) enterHost() error {
 	b.base = ""
 	b.leaveHost()
 	b.mounts(j.Mounted, user{UID: j.ID, GID: j.ID}, true, j.files(secrets != nil || secretsDir != ""))
-	if secrets != nil { // they may be in memory that was mounted just now
+	// Secrets are attached after the task's mounts, because their directory may be inside one of
+	// the task's tmpfs mounts.
+	if secrets != nil {
 		b.mkdir(warden.SecretsDir, 0o755)
 		b.attach(secrets, warden.SecretsDir)
 	}
@@ -113,7 +119,7 @@ func (j initJob) enterHost() error {
 	return b.err
 }
 
-// files returns where the task has secrets and configs.
+// files returns the paths of the task's configs and, if secrets is true, of its secrets directory.
 func (j initJob) files(secrets bool) []string {
 	if secrets {
 		return append([]string{warden.SecretsDir}, j.Configs...)
@@ -121,20 +127,24 @@ func (j initJob) files(secrets bool) []string {
 	return j.Configs
 }
 
-// leaveHost takes the host's root away, which is on top of the task's until then: a link that leads up to the root with ".." would lead to the host's.
+// leaveHost unmounts the host's root, which pivot_root left stacked on the task's root. Until then,
+// a symlink that climbs to the root with ".." would reach the host's root.
 func (b *builder) leaveHost() {
 	if b.err == nil {
 		b.do("leaving the host's root", unix.Unmount(".", unix.MNT_DETACH))
 	}
 }
 
-// builder does one step after the other until one fails.
+// builder assembles a task's root step by step. After the first error, which it keeps in err, it
+// skips the remaining steps.
 type builder struct {
-	base     string   // where the new root is; its paths are below it
-	hostRoot string   // where the host's root is
-	opened   []string // folders that could not be written, and can until close
-	masked   string   // an empty file of mode 0 in the new root; with ".d" behind it, an empty folder
-	err      error
+	base     string   // path of the new root; prefixed to every target
+	hostRoot string   // path of the host's root
+	opened   []string // read-only directories that stay writable until close
+	// masked is the path of an empty file with mode 0 in the new root. The same path with the
+	// suffix ".d" is an empty directory.
+	masked string
+	err    error
 }
 
 func (b *builder) do(op string, err error) {
@@ -143,12 +153,14 @@ func (b *builder) do(op string, err error) {
 	}
 }
 
-// keep returns a path that leads to the directory also when the new root hides it; "" of "".
+// keep returns a path to dir that stays valid after the new root hides dir. It returns "" if dir is
+// "".
 func (b *builder) keep(dir string) string {
 	if dir == "" {
 		return ""
 	}
-	fd, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0) // it closes with the start of the program
+	// The descriptor stays open on purpose. The program does not inherit it.
+	fd, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	b.do("finding "+dir, err)
 	return fmt.Sprintf("/proc/self/fd/%d", fd)
 }
@@ -178,7 +190,7 @@ func (b *builder) mount(source, target, kind string, flags uintptr, data string)
 	}
 }
 
-// attach moves a detached mount, if there is one, to a folder that is there.
+// attach moves a detached mount to the existing directory path. It does nothing if mount is nil.
 func (b *builder) attach(mount *os.File, path string) {
 	if b.err == nil && mount != nil {
 		b.err = tmpfsmount.Attach(mount, b.base+path)
@@ -197,7 +209,7 @@ func (b *builder) readOnly(path string, flags uintptr) {
 	b.mount("", path, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|hardened|flags, "")
 }
 
-// seal makes a mount and those under it read-only and takes suid and devices from them.
+// seal makes a mount and all mounts below it read-only, nosuid and nodev.
 func (b *builder) seal(path string) {
 	if b.err == nil {
 		b.do("making "+path+" read-only", unix.MountSetattr(unix.AT_FDCWD, b.base+path, unix.AT_RECURSIVE,
@@ -205,7 +217,8 @@ func (b *builder) seal(path string) {
 	}
 }
 
-// host shows one part of the host.
+// host makes one directory of the host visible in the new root, read-only. If dir is a symlink, it
+// copies the symlink.
 func (b *builder) host(dir string) {
 	info, err := os.Lstat(dir)
 	switch {
@@ -223,7 +236,7 @@ func (b *builder) host(dir string) {
 	}
 }
 
-// proc mounts /proc, with an option that older kernels do not know.
+// proc mounts /proc with the given option, or without it if the kernel is too old to support it.
 func (b *builder) proc(option string) {
 	const flags = hardened | unix.MS_NOEXEC
 	b.mkdir("/proc", 0o555)
@@ -243,7 +256,7 @@ func (b *builder) proc(option string) {
 	}
 }
 
-// dev makes /dev, with pseudo-terminals where the task is to have one.
+// dev creates /dev. If terminals is true, it includes pseudo-terminals.
 func (b *builder) dev(owner int, terminals bool) {
 	b.tmpfs("/dev", "0755", hardened|unix.MS_NOEXEC, rootBytesMax, 0)
 	names := devices
@@ -263,13 +276,13 @@ func (b *builder) dev(owner int, terminals bool) {
 	b.tmpfs("/dev/shm", "1777", hardened|unix.MS_NOEXEC, ShmBytesMax, owner)
 }
 
-// masks makes what mask puts over files and folders.
+// masks creates the empty file and the empty directory that mask mounts over hidden paths.
 func (b *builder) masks() {
 	b.mkdir(b.masked+".d", 0o555)
 	b.file(b.masked, 0)
 }
 
-// closed returns what not everybody may read in these folders.
+// closed returns the entries of dirs that are not world-readable.
 func (b *builder) closed(dirs ...string) (paths []string) {
 	for _, dir := range dirs {
 		entries, _ := os.ReadDir(b.base + dir)
@@ -282,7 +295,8 @@ func (b *builder) closed(dirs ...string) (paths []string) {
 	return paths
 }
 
-// mask hides what must not be read: a file becomes an empty one of mode 0, a directory an empty one.
+// mask hides each path. It covers a file with an empty file of mode 0, and a directory with an
+// empty directory.
 func (b *builder) mask(paths []string) {
 	done := map[string]bool{}
 	for _, path := range paths {
@@ -300,12 +314,13 @@ func (b *builder) mask(paths []string) {
 	}
 }
 
-// show mounts a read-only file of our own on a file of the host, also where that is a link.
+// show mounts a read-only file with the given content over the host's file at path, even if that
+// file is a symlink.
 func (b *builder) show(path string, content []byte) {
 	source := "/." + filepath.Base(path)
 	if _, err := os.Lstat(b.base + path); errors.Is(err, fs.ErrNotExist) && b.err == nil {
 		b.err = warden.Hint(warden.Errorf(warden.CodeUnsupported, "making the task's "+path, "the node has no such file, and its /etc is read-only for tasks"),
-			"make an empty one on the node: touch "+path)
+			"create an empty file on the node: touch "+path)
 	}
 	if b.err != nil {
 		return
@@ -315,21 +330,23 @@ func (b *builder) show(path string, content []byte) {
 	if err == nil {
 		const attr = unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC
 		err = errors.Join(unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: attr}),
-			unix.MoveMount(fd, "", unix.AT_FDCWD, b.base+path, unix.MOVE_MOUNT_F_EMPTY_PATH), unix.Close(fd)) // a link is not followed
+			// Unlike mount(2), MoveMount does not follow a symlink at the target.
+			unix.MoveMount(fd, "", unix.AT_FDCWD, b.base+path, unix.MOVE_MOUNT_F_EMPTY_PATH), unix.Close(fd))
 	}
 	b.do("mounting "+path, err)
 }
 
 type resolver struct {
-	target  string // path in the task's /run, "" where /etc has the file itself
+	target  string // the symlink's target in /run; "" if the file is not such a symlink
 	content []byte
 }
 
-// resolvConf returns what /etc/resolv.conf leads to where it is a link into the host's /run, which tasks do not see.
+// resolvConf returns the target and the contents of /etc/resolv.conf if it is a symlink into the
+// host's /run, which tasks cannot see. Otherwise it returns the zero value.
 func resolvConf() (resolver, error) {
 	target, err := os.Readlink("/etc/resolv.conf")
 	if err != nil {
-		return resolver{}, nil // a file, or none
+		return resolver{}, nil // the file is missing or is not a symlink
 	}
 	if !filepath.IsAbs(target) {
 		target = filepath.Join("/etc", target)

@@ -14,26 +14,30 @@ import (
 	"warden/internal/systemd"
 )
 
-// Where systemd manages the cgroups, each task has a scope. The supervisor is in it, and the task's cgroup is made in it. (DelegateSubgroup= would
-// put the daemon itself into a child of its unit, but needs systemd 254.) One scope for all tasks would end with the last of them, while the next one
-// starts.
+// If systemd manages the cgroups, each task gets its own scope, which contains the supervisor and
+// the task's cgroup. A single scope for all tasks would not work, because it could end with its
+// last task just as the next one starts. DelegateSubgroup= would move the daemon itself into a
+// child of its unit, but needs systemd 254.
 const (
 	scopeSuffix = ".scope"
-	// systemd ends a scope, as it does before the machine stops, by a signal to all that is in it. Only the supervisor takes this one for an
-	// order, and gives the program its time after one SIGTERM; else the program would get one of everybody.
+	// scopeSignal is the signal that systemd sends to every process in the scope to stop it, for
+	// example at shutdown. Only the supervisor treats this signal as a stop request: it sends the
+	// program one SIGTERM and waits for the grace period. With systemd's default, the program would
+	// get a SIGTERM from systemd, from the supervisor and from init.
 	scopeSignal = unix.SIGWINCH
 )
 
-// scoped reports whether the task's cgroup is in a scope of its own, which is the cgroup's parent then.
+// scoped reports whether the parent of the task's cgroup is a systemd scope.
 func (c cgroup) scoped() bool { return strings.HasSuffix(c.Parent, scopeSuffix) }
 
-// enterScope has systemd make the task's scope and move the process pid there.
+// enterScope asks systemd to create the task's scope and to move the process pid into it.
 func (c cgroup) enterScope(ctx context.Context, pid int, description string) error {
 	return systemd.Enter(ctx, c.Parent, description, pid, map[string]any{"Slice": systemd.Slice, "Delegate": true, "KillSignal": int32(scopeSignal)})
 }
 
-// awaitScope waits until systemd has taken away the scope of a task that is gone. Its directory is systemd's: it would not notice that the
-// scope is over if somebody else removed it.
+// awaitScope waits until systemd has removed the scope of a task that has ended. Warden must not
+// remove the scope's directory itself, because systemd would then not notice that the scope has
+// ended.
 func (c cgroup) awaitScope() {
 	if !c.scoped() {
 		return

@@ -14,17 +14,22 @@ import (
 	"warden"
 )
 
-// payload holds the helper where the build has put it there.
+// payload holds the helper binary, if the build has embedded one.
 //
 //go:embed payload
 var payload embed.FS
 
-// checkVerb makes the helper answer that it runs.
+// checkVerb is the argument that makes the helper exit successfully at once, to prove that it can
+// run.
 const checkVerb = "internal-check"
 
-// Self returns the path of what supervisors and inits of tasks are to run, for New. That is the helper that the build has put into this
-// binary, in memory, sealed, under a path that is good for as long as this process lives; without one, or where this machine runs
-// nothing from memory, it is this binary, in which the libraries of the daemon take some 5 ms to begin, twice for each task. Errors: CodeInternal.
+// Self returns the path of the binary that supervisors and inits run, to be passed to New. Normally
+// that binary is the embedded helper, which Self copies to a sealed in-memory file. The path is
+// valid as long as this process lives.
+//
+// If no helper is embedded or this machine cannot run programs from memory, Self returns the path
+// of this binary. That is slower, because the daemon's libraries take about 5 ms to initialize,
+// twice for each task. Errors: CodeInternal.
 func Self(logger *slog.Logger) (string, error) {
 	helper, err := payload.ReadFile("payload/helper")
 	if err == nil {
@@ -43,26 +48,28 @@ func Self(logger *slog.Logger) (string, error) {
 	return self, nil
 }
 
-// keptFrom is the lowest descriptor that the helper may have. Each process that is started from its path gets files of its own as 3, 4 and so on, and
-// they take the place of what the daemon has there.
+// keptFrom is the lowest file descriptor that the helper's file may have. A child process gets its
+// extra files as descriptors 3, 4 and so on, which would overwrite a low descriptor before the
+// exec.
 const keptFrom = 64
 
-// inMemory makes an executable file that nobody can change and that has no name, and tries it.
+// inMemory writes content to a sealed, executable in-memory file, checks that the file runs, and
+// returns its path.
 func inMemory(name string, content []byte) (string, error) {
 	const flags = unix.MFD_CLOEXEC | unix.MFD_ALLOW_SEALING
 	fd, err := unix.MemfdCreate(name, flags|unix.MFD_EXEC)
-	if errors.Is(err, unix.EINVAL) { // before Linux 6.3
+	if errors.Is(err, unix.EINVAL) { // kernels before 6.3 do not know MFD_EXEC
 		fd, err = unix.MemfdCreate(name, flags)
 	}
 	if err != nil {
 		return "", os.NewSyscallError("memfd_create", err)
 	}
 	f := os.NewFile(uintptr(fd), name)
-	defer f.Close() // a file that is open for writing can't be run
+	defer f.Close() // a file that is open for writing cannot be executed
 	if _, err := f.Write(content); err != nil {
 		return "", err
 	}
-	if err := f.Chmod(0o555); err != nil { // tasks run it too, as the uid that they have
+	if err := f.Chmod(0o555); err != nil { // tasks execute the file with their own uids
 		return "", err
 	}
 	if _, err := unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_SEAL|unix.F_SEAL_SHRINK|unix.F_SEAL_GROW|unix.F_SEAL_WRITE); err != nil {
@@ -73,7 +80,8 @@ func inMemory(name string, content []byte) (string, error) {
 		return "", err
 	}
 	defer readable.Close()
-	kept, err := unix.FcntlInt(readable.Fd(), unix.F_DUPFD_CLOEXEC, keptFrom) // until the process ends
+	// This descriptor stays open until the process exits.
+	kept, err := unix.FcntlInt(readable.Fd(), unix.F_DUPFD_CLOEXEC, keptFrom)
 	if err != nil {
 		return "", os.NewSyscallError("fcntl", err)
 	}

@@ -1,33 +1,30 @@
 package process
 
 import (
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
 
-	"log/slog"
-
 	"golang.org/x/sys/unix"
+
+	"warden/test/testcluster"
 )
 
-// BuildHelper compiles the helper as the build does. On a host without a compiler WARDEN_TEST_HELPER names one.
+// BuildHelper compiles the helper in the same way as the build, and returns its path. On a host
+// without a compiler, set WARDEN_TEST_HELPER to the path of a prebuilt helper.
 func BuildHelper(t testing.TB) string {
 	t.Helper()
 	if path := os.Getenv("WARDEN_TEST_HELPER"); path != "" {
 		return path
 	}
-	path := filepath.Join(t.TempDir(), "helper")
-	cmd := exec.Command("go", "build", "-o", path, "./helper")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("building the helper: %v\n%s", err, out)
-	}
-	return path
+	return testcluster.Program(t, "executor/process/helper")
 }
 
-// InMemory is what Self makes of a helper that the build has put there, until the test ends.
+// InMemory loads the helper at path into memory, as Self does with an embedded helper. It returns a
+// path that can be executed until the test ends.
 func InMemory(t testing.TB, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -46,7 +43,8 @@ func InMemory(t testing.TB, path string) string {
 	return self
 }
 
-// What is run from memory can't be changed, and what does not run is told of.
+// TestInMemory checks that a helper in memory cannot be modified, and that a helper that fails to
+// run is reported.
 func TestInMemory(t *testing.T) {
 	path := InMemory(t, BuildHelper(t))
 	if f, err := os.OpenFile(path, os.O_WRONLY, 0); err == nil {
@@ -64,7 +62,8 @@ func TestInMemory(t *testing.T) {
 	}
 }
 
-// The helper runs whatever number of files it is given, and however few the daemon had open before.
+// TestInMemoryWithFiles checks that the helper runs no matter how many files it inherits, or how
+// few files the daemon had open before.
 func TestInMemoryWithFiles(t *testing.T) {
 	cmd := exec.Command(InMemory(t, BuildHelper(t)), checkVerb)
 	for range keptFrom - 3 {
@@ -75,7 +74,7 @@ func TestInMemoryWithFiles(t *testing.T) {
 	}
 }
 
-// Without a helper in it a daemon runs itself.
+// TestSelf checks that a daemon without an embedded helper uses its own executable.
 func TestSelf(t *testing.T) {
 	got, err := Self(slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -23,21 +23,21 @@ import (
 	"warden/tmpfsmount"
 )
 
-// Descriptors of a supervisor, after the standard ones.
+// File descriptors that a supervisor inherits, in addition to 0, 1 and 2.
 const (
-	jobFD    = 3 // job, from the daemon
-	reportFD = 4 // report, to the daemon
-	lockFD   = 5 // the lock file, locked
+	jobFD    = 3 // carries the job from the daemon
+	reportFD = 4 // carries reports to the daemon
+	lockFD   = 5 // the lock file, already locked
 	holdFD   = 6 // Unpacked.Hold
-	checksFD = 7 // the socket for health checks, where the task has some
+	checksFD = 7 // the socket for health checks, if any
 )
 
-// drainTime is how long a supervisor reads on when all of the task is gone: only a program that handed its output to a
-// process of another task can make it wait.
+// drainTime is how long a supervisor keeps reading output after the task's processes have ended. It
+// has to wait only if the program passed its output pipe to a process of another task.
 const drainTime = 5 * time.Second
 
-// supervise is the life of a supervisor: it starts the task's init, is with it until its end, and writes down how it ended.
-// It holds no secret once the task's mount is made.
+// supervise is the main function of a supervisor. It starts the task's init, waits for the task to
+// end, and records the exit status. It wipes its copy of the secrets once they are mounted.
 func supervise() int {
 	signal.Ignore(unix.SIGHUP, unix.SIGINT, unix.SIGPIPE)
 	orders := make(chan os.Signal, 8)
@@ -48,7 +48,7 @@ func supervise() int {
 		unix.CloseOnExec(fd)
 	}
 	if err := hide(); err != nil {
-		_ = writeFrame(daemon, reportOf(warden.Recode(warden.CodeInternal, "hiding the supervisor", err)))
+		_ = writeFrame(daemon, reportOf(warden.Recode(warden.CodeInternal, "protecting the supervisor's memory", err)))
 		return 1
 	}
 	jobs := os.NewFile(jobFD, "job")
@@ -72,7 +72,9 @@ func supervise() int {
 		exit.Error = err.Error()
 		_ = writeFrame(daemon, reportOf(err))
 	default:
-		_ = writeFrame(daemon, reportOf(nil)) // a daemon that died will ask for the record
+		// The write fails if the daemon has died. The next daemon then finds the task through its
+		// record.
+		_ = writeFrame(daemon, reportOf(nil))
 		daemon.Close()
 		jobs.Close()
 		exit = s.attend(orders)
@@ -87,19 +89,20 @@ func supervise() int {
 	return 0
 }
 
-// supervisor is what one has in hand while its task lives.
+// supervisor holds the state of a supervisor process while its task runs.
 type supervisor struct {
 	job      job
-	daemon   *os.File // reports to the daemon
-	answers  *os.File // of the daemon
+	daemon   *os.File // carries reports to the daemon
+	answers  *os.File // carries the daemon's answers
 	init     *exec.Cmd
-	lifeline *os.File // init dies when this closes
+	lifeline *os.File // init exits when this pipe is closed
 	reports  *bufio.Reader
 	logs     sync.WaitGroup
 	outputs  []*os.File
 }
 
-// start brings the task to the point where its program runs. Errors carry what Start returns.
+// start sets up the task and returns when its program is running. An error is sent to the daemon,
+// where Executor.Start returns it.
 func (s *supervisor) start(files []tmpfsmount.File) error {
 	ij := initJob{Hostname: cmp.Or(s.job.Container.Hostname, hostname(s.job.TaskID)), Program: s.job.Program, ID: int(s.job.IDBase), ProbeOnly: s.job.ProbeOnly,
 		FromImage: s.job.FromImage, Writable: s.job.Writable, Check: s.job.Check}
@@ -121,7 +124,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 		if secrets, ij.SecretsDir, err = s.mount(secretsPlan, mountDir); err != nil {
 			return err
 		}
-		defer secrets.Close() // nil is fine
+		defer secrets.Close() // closing a nil file is harmless
 		if configs, ij.ConfigsDir, err = s.mount(configsPlan, configDir); err != nil {
 			return err
 		}
@@ -135,7 +138,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	if err := s.job.Cgroup.create(cgroups.Limits{NanoCPUs: s.job.LimitNanoCPUs, MemoryBytes: s.job.LimitMemoryBytes, Pids: s.job.PidsLimit()}); err != nil {
 		return err
 	}
-	var channel *os.File // to init, for the mounts of an image
+	var channel *os.File // sends the imageMounts to init
 	passed := secrets
 	if s.job.FromImage {
 		if channel, passed, err = socketPair(); err != nil {
@@ -156,11 +159,12 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	}
 	toInit, err := s.spawn(log, append([]*os.File{passed, configs, checks}, trees...)...)
 	closeAll(trees)
-	checks.Close() // nil is fine
+	checks.Close() // closing a nil file is harmless
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "starting the task's init", err)
 	}
-	// The program starts with a higher oom_score_adj than its init, so that not the whole task goes with one process.
+	// Raise init's oom_score_adj until the program has inherited it. The OOM killer then prefers
+	// the program's processes to init, whose death would end the whole task.
 	adjust := fmt.Sprintf("/proc/%d/oom_score_adj", s.init.Process.Pid)
 	_ = cgroups.Set(adjust, "500")
 	defer cgroups.Set(adjust, "0")
@@ -180,17 +184,17 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 		return err
 	}
 	if err := writeFrame(toInit, ij); err != nil {
-		return warden.Recode(warden.CodeInternal, "telling the task's init", err)
+		return warden.Recode(warden.CodeInternal, "sending the job to the task's init", err)
 	}
 	if channel != nil {
 		if err := m.send(channel); err != nil {
-			return warden.Recode(warden.CodeInternal, "telling the task's init", err)
+			return warden.Recode(warden.CodeInternal, "sending the job to the task's init", err)
 		}
 	}
 	for {
 		var r report
 		if err := readFrame(s.reports, &r); err != nil {
-			return warden.Errorf(warden.CodeInternal, "starting the task", "its init ended early%s", s.lastWords())
+			return warden.Errorf(warden.CodeInternal, "starting the task", "the task's init ended early%s", s.lastWords())
 		}
 		if !r.Filled {
 			return r.err()
@@ -201,7 +205,8 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	}
 }
 
-// spawn starts init in its namespaces and the copying of the task's output. init waits for its job before it does anything.
+// spawn starts init in new namespaces and starts copying the task's output to the log. Init does
+// nothing until it receives its job through toInit.
 func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File, err error) {
 	var theirs []*os.File
 	defer func() {
@@ -223,17 +228,20 @@ func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File,
 		return nil, err
 	}
 	theirs = []*os.File{jobR, reportW, outW, errW}
-	for _, f := range []*os.File{outW, errW} { // else the task could write to them, and not open them as /dev/stdout and /dev/stderr
+	// The task must own the pipes. Otherwise it could write to them but could not open /dev/stdout
+	// and /dev/stderr.
+	for _, f := range []*os.File{outW, errW} {
 		if err := f.Chown(int(s.job.IDBase), int(s.job.IDBase)); err != nil {
 			return nil, err
 		}
-		if s.job.FromImage { // whose program may change to another user
+		if s.job.FromImage { // the program of an image may switch to another user
 			if err := f.Chmod(0o666); err != nil {
 				return nil, err
 			}
 		}
 	}
-	extra := append([]*os.File{jobR, reportW}, passed...) // nil is a descriptor that is closed
+	// For a nil file, init gets a closed descriptor.
+	extra := append([]*os.File{jobR, reportW}, passed...)
 	cmd, err := s.job.Cgroup.start(func() *exec.Cmd {
 		attr := &syscall.SysProcAttr{
 			Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS,
@@ -243,7 +251,7 @@ func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File,
 			ids := []syscall.SysProcIDMap{{ContainerID: 0, HostID: int(s.job.IDBase), Size: confine.IDsPerTask}}
 			attr.Cloneflags |= unix.CLONE_NEWUSER
 			attr.UidMappings, attr.GidMappings = ids, ids
-			attr.GidMappingsEnableSetgroups = true // so that the daemon's groups can be given up
+			attr.GidMappingsEnableSetgroups = true // lets init drop the daemon's groups
 		}
 		return &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", initVerb}, Stdout: outW, Stderr: errW, Dir: "/", Env: []string{"GOMAXPROCS=1"},
 			ExtraFiles: extra, SysProcAttr: attr}
@@ -257,12 +265,13 @@ func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File,
 		return nil, err
 	}
 	s.init, s.lifeline, s.reports, s.outputs = cmd, jobW, bufio.NewReader(reportR), []*os.File{outR, errR}
-	s.logs.Go(func() { log.copy(outR, 'o') }) // each ends with the last holder of the pipe's other end, or by s.drain
+	// Each goroutine ends when the last writer closes its pipe, or when s.drain times out.
+	s.logs.Go(func() { log.copy(outR, 'o') })
 	s.logs.Go(func() { log.copy(errR, 'e') })
 	return jobW, nil
 }
 
-// attend waits for the end of the task and obeys orders to stop meanwhile.
+// attend waits for the task to end, and handles stop requests in the meantime.
 func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 	end := make(chan report, 1)
 	go func() { // ends when init has reported or died
@@ -276,7 +285,9 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 	for {
 		select {
 		case <-orders:
-			o := stopOrder{Grace: warden.StopGraceDefault} // of whoever signals without a word: the system, shutting down
+			// The default applies if a signal arrives without a stopFile, as during a system
+			// shutdown.
+			o := stopOrder{Grace: warden.StopGraceDefault}
 			_ = readJSON(s.job.Dir, stopFile, &o)
 			if o.Grace > 0 && !asked {
 				_ = s.init.Process.Signal(unix.SIGTERM)
@@ -286,7 +297,7 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 				kill, killAt = time.After(o.Grace), at
 			}
 		case <-kill:
-			_ = s.init.Process.Kill() // the pid namespace goes with it
+			_ = s.init.Process.Kill() // kills every process in the PID namespace
 		case r := <-end:
 			s.drain()
 			return s.exit(r)
@@ -294,7 +305,8 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 	}
 }
 
-// exit says how the task ended. Without init's word it was killed from outside.
+// exit converts init's report into an Exit. If init reported no exit status, it was killed from
+// outside.
 func (s *supervisor) exit(r report) executor.Exit {
 	e := executor.Exit{At: time.Now().UTC(), OutOfMemory: s.job.Cgroup.outOfMemory()}
 	switch {
@@ -308,7 +320,8 @@ func (s *supervisor) exit(r report) executor.Exit {
 	return e
 }
 
-// drain waits for init, with which all of the task is gone, and for the rest of its output.
+// drain waits for init to exit, which ends all processes of the task, and then for the remaining
+// output.
 func (s *supervisor) drain() {
 	_ = s.init.Wait()
 	s.lifeline.Close()
@@ -321,7 +334,7 @@ func (s *supervisor) drain() {
 	timer.Stop()
 }
 
-// kill ends what a failed start left.
+// kill kills init, if a failed start has left it running.
 func (s *supervisor) kill() {
 	if s.init != nil {
 		_ = s.init.Process.Kill()
@@ -329,7 +342,8 @@ func (s *supervisor) kill() {
 	}
 }
 
-// lastWords returns what an init that died left in the log, which is then its own.
+// lastWords returns the first line that a failed init wrote to the log, formatted as a suffix for
+// an error message. The program has not run, so all output in the log is init's.
 func (s *supervisor) lastWords() string {
 	s.kill()
 	s.init = nil
@@ -342,7 +356,9 @@ func (s *supervisor) lastWords() string {
 	return ""
 }
 
-// mount makes a mount for the task's init: a detached one, or where the kernel has none of these, one at a path. An empty plan gives none.
+// mount creates a mount with the plan's files for the task's init. It returns a detached mount, or
+// the path of a regular mount if the kernel does not support detached ones. For an empty plan it
+// returns neither.
 func (s *supervisor) mount(plan tmpfsmount.Plan, name string) (detached *os.File, dir string, err error) {
 	switch {
 	case plan.Empty():
@@ -354,7 +370,8 @@ func (s *supervisor) mount(plan tmpfsmount.Plan, name string) (detached *os.File
 	return detached, dir, err
 }
 
-// fillPrivately mounts the plan's files on dir in a mount namespace that only this process and the task's init are in.
+// fillPrivately mounts the plan's files on dir in a mount namespace that only this process and the
+// task's init are in.
 func fillPrivately(plan tmpfsmount.Plan, dir string) (string, error) {
 	const op = "leaving the host's mount namespace"
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
@@ -369,5 +386,6 @@ func fillPrivately(plan tmpfsmount.Plan, dir string) (string, error) {
 	return dir, tmpfsmount.Fill(plan, dir)
 }
 
-// hostname is what a task sees as its host's: the start of its ID, as with Docker.
+// hostname returns a task's default hostname. As in Docker, that is the first 12 characters of the
+// ID.
 func hostname(taskID string) string { return taskID[:min(len(taskID), 12)] }

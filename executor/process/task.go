@@ -19,47 +19,50 @@ import (
 	"warden/internal/netns"
 )
 
-// killSlack is how long after its grace a supervisor has to end a task before it is killed itself.
+// killSlack is the time that a supervisor gets after the grace period to end its task. After that,
+// the daemon kills the supervisor.
 const killSlack = 15 * time.Second
 
-// task is a handle. Everything but exit is set before others see it.
+// task implements executor.Task. All fields except exit are set before the task is shared.
 type task struct {
 	e       *Executor
 	id, dir string
 	idBase  uint32
-	netns   bool // it has a network namespace of its own
+	netns   bool // whether the task has its own network namespace
 	cgroup  cgroup
-	grace   time.Duration // for executor.OwnGrace; 0: the default
-	pid     int           // of the supervisor
-	process *os.Process   // the supervisor, by pidfd; nil if it had ended before it was found
+	grace   time.Duration // for executor.OwnGrace; 0 means the default
+	pid     int           // the supervisor's PID
+	process *os.Process   // the supervisor; nil if it had exited before the task was adopted
 	done    chan struct{}
-	exit    executor.Exit // once done is closed
+	exit    executor.Exit // valid once done is closed
 }
 
 // ID returns the task's ID.
 func (t *task) ID() string { return t.id }
 
-// Netns returns the path of the namespace of the supervisor, which is the task's.
+// Netns returns the path of the supervisor's network namespace, which the task shares.
 func (t *task) Netns() string {
 	select {
 	case <-t.done:
 		return ""
 	default:
 	}
-	if !t.netns || t.process.Signal(unix.Signal(0)) != nil { // the process ID is the supervisor's until it has been waited for
+	// Once the supervisor has been reaped, its PID may belong to another process.
+	if !t.netns || t.process.Signal(unix.Signal(0)) != nil {
 		return ""
 	}
 	return netns.Of(t.pid)
 }
 
-// find looks for the supervisor of a task that another daemon started, and watches it.
+// find locates the supervisor of a task that an earlier daemon started, and watches for its exit.
 func (t *task) find() error {
-	process, err := os.FindProcess(t.pid) // a pidfd
+	process, err := os.FindProcess(t.pid) // opens a pidfd
 	if err != nil {
 		return err
 	}
 	fd, err := unix.PidfdOpen(t.pid, unix.PIDFD_NONBLOCK)
-	switch { // with the lock held now, both were the supervisor
+	// If the lock is still held, the supervisor is alive and both pidfds refer to it.
+	switch {
 	case !locked(t.dir):
 		if err == nil {
 			unix.Close(fd)
@@ -70,7 +73,8 @@ func (t *task) find() error {
 		return os.NewSyscallError("pidfd_open", err)
 	}
 	t.process = process
-	file := os.NewFile(uintptr(fd), "pidfd") // waited for by the runtime's poller, without a thread
+	// Waiting on this file blocks in the runtime's poller, not in a thread.
+	file := os.NewFile(uintptr(fd), "pidfd")
 	conn, err := file.SyscallConn()
 	if err != nil {
 		file.Close()
@@ -88,17 +92,19 @@ func (t *task) find() error {
 	return nil
 }
 
-// end notes how the task ended. The supervisor is gone.
+// end loads the task's exit status and wakes the callers of Wait. The supervisor must have exited.
 func (t *task) end() {
 	if err := readJSON(t.dir, exitFile, &t.exit); err != nil {
-		_ = t.cgroup.remove() // kills what the supervisor's death has not yet
+		_ = t.cgroup.remove() // kills any process that outlived the supervisor
 		t.exit = executor.Exit{Code: 128 + int(unix.SIGKILL), Signal: unix.SignalName(unix.SIGKILL), Error: "supervisor died", At: time.Now().UTC()}
-		_ = writeJSON(t.dir, exitFile, t.exit) // so that the time stays; fails where the directory is gone
+		// Save the status so that a restarted daemon reports the same time. The write fails if the
+		// directory has been removed.
+		_ = writeJSON(t.dir, exitFile, t.exit)
 	}
 	close(t.done)
 }
 
-// Wait returns how the task ended, when it has.
+// Wait blocks until the task has ended and returns its exit status.
 func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	if err := executor.Await(ctx, t.done); err != nil {
 		return executor.Exit{}, err
@@ -106,8 +112,8 @@ func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	return t.exit, nil
 }
 
-// Stop ends the task: SIGTERM to the program, SIGKILL to all after grace. The supervisor keeps the time, so that the order
-// stands even if this daemon dies.
+// Stop sends SIGTERM to the program and kills the whole task after grace. The supervisor runs the
+// timer, so the task is stopped even if this daemon dies.
 func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	select {
 	case <-t.done:
@@ -120,7 +126,8 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	grace = min(max(grace, 0), warden.StopGraceMax)
 	op, slack := "stopping task "+t.id, killSlack
 	if err := writeJSON(t.dir, stopFile, stopOrder{Grace: grace}); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		// A full disk must not keep a task and its secrets alive: the supervisor takes its default grace, this daemon the order's.
+		// A full disk must not keep a task and its secrets alive. Without the file, the supervisor
+		// uses the default grace period, so this daemon enforces the requested one itself.
 		t.e.logger.Warn("could not record the order to stop a task", "task_id", t.id, "error", err)
 		slack = 0
 	}
@@ -142,7 +149,8 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	}
 }
 
-// Refresh gives the task other values of its secrets and configs, in the mount namespace of its init, which is the supervisor's only child.
+// Refresh replaces the values of the task's secrets and configs. It works in the mount namespace of
+// init, which is the supervisor's only child.
 func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFile) error {
 	op := "refreshing task " + t.id
 	children, err := refresh.Children(t.pid)
@@ -152,28 +160,28 @@ func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFi
 	for _, pid := range children {
 		fd, err := unix.PidfdOpen(pid, 0)
 		if err != nil {
-			continue // it has ended
+			continue // the process has exited
 		}
 		defer unix.Close(fd)
 		if now, err := refresh.Children(t.pid); err != nil || !slices.Contains(now, pid) || t.process.Signal(unix.Signal(0)) != nil {
-			continue // the pidfd may be somebody else's
+			continue // the PID may have been reused before the pidfd was opened
 		}
 		return warden.Wrap(op, refresh.Files(ctx, t.dir, refresh.Init{PID: pid, FD: fd}, secrets, configs))
 	}
 	return nil
 }
 
-// Health has the task checked by its init.
+// Health runs the task's health checks through its init.
 func (t *task) Health(ctx context.Context, f func(executor.Health)) error {
 	return warden.Wrap("task "+t.id, health.Follow(ctx, t.dir, f))
 }
 
-// Logs calls f with lines of output. After Remove there are none.
+// Logs calls f with each line of the task's output. After Remove, the log is empty.
 func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.Line) error) error {
 	return readLogs(ctx, t.dir, o, t.done, f)
 }
 
-// Remove ends the task at once and wipes it. Removing a removed task is no error.
+// Remove kills the task and deletes its cgroup and directory. It is idempotent.
 func (t *task) Remove(ctx context.Context) error {
 	if err := t.Stop(ctx, 0); err != nil {
 		return err
@@ -189,7 +197,8 @@ func (t *task) Remove(ctx context.Context) error {
 	return nil
 }
 
-// wipe removes the cgroup and the directory, in one step for whoever adopts later.
+// wipe removes the task's cgroup and directory. It renames the directory first, so that a later
+// Adopt never finds a partly deleted task.
 func (t *task) wipe() error {
 	if err := t.cgroup.remove(); err != nil {
 		return err

@@ -16,14 +16,14 @@ import (
 	"warden/executor/mounts"
 )
 
-// user is whom a program of an image starts as, with ids as the task sees them.
+// user is the user that an image's program starts as. The ids are those inside the task.
 type user struct {
 	UID, GID int
 	Groups   []uint32
 	Home     string
 }
 
-// become takes the user's ids, for all of this process.
+// become switches all threads of this process to the user's uid, gid and groups.
 func (u user) become() error {
 	groups := make([]int, len(u.Groups))
 	for i, g := range u.Groups {
@@ -32,15 +32,16 @@ func (u user) become() error {
 	return errors.Join(syscall.Setgroups(groups), syscall.Setresgid(u.GID, u.GID, u.GID), syscall.Setresuid(u.UID, u.UID, u.UID))
 }
 
-// stranger is the user of strict confinement where neither service nor image names one: nobody whom an image knows, so that entrypoints do not
-// take it for root.
+// stranger is the user of a strictly confined task if neither the service nor the image names one.
+// No image is expected to know this uid, so entrypoint scripts do not mistake it for root.
 var stranger = user{UID: mounts.Stranger, GID: mounts.Stranger, Home: "/tmp"}
 
-// usersMax bounds what is read of an image's passwd and group.
+// usersMax is the limit for reading an image's /etc/passwd or /etc/group, in bytes.
 const usersMax = 4 << 20
 
-// findUser returns the user that text names, as NAME or UID with :GROUP or :GID behind it, in an image whose root is the directory root. groups are
-// further ones. Errors: CodeInvalid for one that the image or the task does not have.
+// findUser looks up a user in the image whose root directory is root. text is a NAME or UID,
+// optionally followed by :GROUP or :GID. groups lists additional groups. Errors: CodeInvalid if the
+// image has no such user or group, or if an id is outside the task's range.
 func findUser(root *os.File, text string, groups []string) (user, error) {
 	passwd, err := readInside(root, "etc/passwd")
 	if err != nil {
@@ -53,7 +54,8 @@ func findUser(root *os.File, text string, groups []string) (user, error) {
 	return userOf(passwd, group, text, groups)
 }
 
-// userOf is findUser on the contents of passwd(5) and group(5). A user without :GROUP is in all groups that list it. Pure.
+// userOf implements findUser, given the contents of passwd(5) and group(5). If text has no :GROUP,
+// the user joins every group that lists the user as a member.
 func userOf(passwd, group, text string, groups []string) (user, error) {
 	name, groupName, hasGroup := strings.Cut(text, ":")
 	if name == "" {
@@ -131,7 +133,8 @@ func userOf(passwd, group, text string, groups []string) (user, error) {
 	return u, nil
 }
 
-// readInside reads a file of an image. A link of the image leads to places of the image. What is not there is empty.
+// readInside reads a file of an image and resolves symlinks inside the image. It returns "" if the
+// file is missing or is not a regular file.
 func readInside(root *os.File, path string) (string, error) {
 	fd, err := unix.Openat2(int(root.Fd()), path, &unix.OpenHow{Flags: unix.O_RDONLY | unix.O_NONBLOCK | unix.O_NOCTTY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS})
 	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) {

@@ -22,36 +22,41 @@ import (
 	"warden/tmpfsmount"
 )
 
-// What the three processes tell each other, over inherited pipes: a frame is the length of a JSON document in four bytes
-// and the document. The values of secrets follow the job as they are: they are never in a document.
+// The daemon, the supervisor and init exchange frames over inherited pipes. A frame is a four-byte
+// length followed by a JSON document. The values of secrets are never part of a document. They
+// follow the job's frame as raw bytes.
 
-// frameMax bounds a document: a command and an environment at their limits, escaped at worst.
+// frameMax is the maximum size of a document. It fits the largest allowed command and environment,
+// even with worst-case escaping.
 const frameMax = 64 << 20
 
 // job is what the daemon hands to a supervisor.
 type job struct {
-	Dir     string // of this task
+	Dir     string // the task's directory
 	TaskID  string
-	Service string `json:"-"` // its name, for people
+	Service string `json:"-"` // the service's name, for display only
 	taskspec.Program
 	Cgroup       cgroup
-	IDBase       uint32 // first uid and gid of the host that are this task's
+	IDBase       uint32 // the task's first uid and gid on the host
 	UserNS       bool
 	SecretMounts string // tmpfsmount.Detached or Bind
 	Node         mounts.Node
 	Secrets      []secretHeader
 	Configs      []secretHeader // their values follow those of the secrets
-	ProbeOnly    bool           // build the root, run nothing
-	Check        []string       // command of the health check; empty: the task has none
+	ProbeOnly    bool           // if true, build the root but run no program
+	Check        []string       // the health check command; empty if there is none
 
-	hold      *os.File // of its image, which stays on the node for as long as the supervisor has this open
-	FromImage bool     // its root is an image, else that of the image host
-	Layers    []string // of the image: folders, lowest first
-	Writable  []string // folders that it writes to although its root is read-only
-	Blank     string   // a file system for what it writes to the image, to copy; "": it writes to the state directory
+	hold      *os.File // keeps the image on the node while the supervisor has it open
+	FromImage bool     // whether the root is an image rather than the host's files
+	Layers    []string // the image's layer directories, lowest first
+	Writable  []string // directories that stay writable under a read-only root
+	// Blank is the template of the file system that stores the task's writes to the image. If it is
+	// empty, the writes go directly to the state directory.
+	Blank string
 }
 
-// hostID translates a uid or gid as the task sees it. Without a user namespace the task has one, which stands for all.
+// hostID translates a uid or gid inside the task to the id on the host. Without a user namespace,
+// the task has a single id, to which all ids translate.
 func (j job) hostID(id uint32) (uint32, error) {
 	switch {
 	case id >= confine.IDsPerTask:
@@ -72,38 +77,45 @@ type secretHeader struct {
 type initJob struct {
 	Hostname string
 	taskspec.Program
-	ID         int // uid and gid of the task as its init sees them: 0 in a user namespace
+	ID         int // the task's uid and gid as init sees them; 0 in a user namespace
 	SecretsFD  bool
 	SecretsDir string
 	ConfigsFD  bool
-	Configs    []string // paths of the files of the mount with configs, which are named by their numbers
-	ConfigsDir string   // where that mount is, if it is not detached
+	// Configs lists the targets of the configs. In the mount with the configs, each file is named
+	// after its index in this list.
+	Configs    []string
+	ConfigsDir string // path of the mount with the configs, if it is not detached
 	ProbeOnly  bool
 	FromImage  bool
 	Writable   []string
-	User       user // of an image's program
+	User       user // the user of an image's program
 	Mounted    []mounted
 	Check      []string
 }
 
-// report is what init tells the supervisor, and the supervisor the daemon: first that the program runs, or why not; then
-// (init only) how it ended.
+// report is a message from init to the supervisor, or from the supervisor to the daemon. It says
+// that the program is running or why it could not start. Later, init sends another report with the
+// program's exit status.
 type report struct {
-	Netns   bool        `json:",omitempty"` // the task's network namespace is there; the supervisor waits for a connected
-	Filled  bool        `json:",omitempty"` // new volumes have what the image has; init waits for an answer
+	// Netns means that the task's network namespace exists. The supervisor then waits for a
+	// connected message.
+	Netns bool `json:",omitempty"`
+	// Filled means that the new volumes have been filled from the image. Init then waits for an
+	// acknowledgement.
+	Filled  bool        `json:",omitempty"`
 	Running bool        `json:",omitempty"`
 	Code    warden.Code `json:",omitempty"`
 	Op      string      `json:",omitempty"`
 	Cause   string      `json:",omitempty"`
 	Hint    string      `json:",omitempty"`
-	Denied  bool        `json:",omitempty"` // the kernel did not allow it
+	Denied  bool        `json:",omitempty"` // whether the error is a permission error
 	Exit    *ended      `json:",omitempty"`
 }
 
-// connected is the daemon's answer to report.Netns: the program may run.
+// connected is the daemon's answer to report.Netns. It allows the program to start.
 type connected struct{}
 
-// ended is how the program ended, as wait(2) tells.
+// ended is the program's exit code or fatal signal, as reported by wait(2).
 type ended struct{ Code, Signal int }
 
 func reportOf(err error) report {
@@ -143,7 +155,7 @@ func readFrame(r io.Reader, v any) error {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > frameMax {
-		return fmt.Errorf("frame of %d bytes is over %d", n, frameMax)
+		return fmt.Errorf("a frame of %d bytes exceeds the limit of %d", n, frameMax)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
@@ -165,7 +177,7 @@ func (j job) send(w io.Writer, secrets []executor.SecretFile) error {
 	return nil
 }
 
-// receive is the inverse of send. The caller wipes the files' data with wipe.
+// receive is the inverse of send. The caller must call wipe to erase the files' data.
 func receive(r io.Reader) (j job, files []tmpfsmount.File, wipe func(), err error) {
 	wipe = func() {
 		for _, f := range files {
@@ -181,7 +193,7 @@ func receive(r io.Reader) (j job, files []tmpfsmount.File, wipe func(), err erro
 			name, bytesMax = strconv.Itoa(i-len(j.Secrets)), warden.ConfigBytesMax
 		}
 		if s.Size < 0 || s.Size > bytesMax {
-			return j, files, wipe, warden.Errorf(warden.CodeTooLarge, "receiving a secret", "%d bytes", s.Size)
+			return j, files, wipe, warden.Errorf(warden.CodeTooLarge, "receiving a secret", "the size of %d bytes is out of range", s.Size)
 		}
 		value := make([]byte, s.Size)
 		_, err := io.ReadFull(r, value)
@@ -201,7 +213,8 @@ func receive(r io.Reader) (j job, files []tmpfsmount.File, wipe func(), err erro
 	return j, files, wipe, nil
 }
 
-// plan returns the mounts of the task's secrets and of its configs, which its program can read. The owner 0 means the user u that it starts as.
+// plan returns the tmpfs contents for the task's secrets and for its configs, with every file
+// readable by the program. An owner of 0 stands for u, the user that the program starts as.
 func (j job) plan(files []tmpfsmount.File, u user) (secrets, configs tmpfsmount.Plan, err error) {
 	uid, gid := j.IDBase+uint32(u.UID), j.IDBase+uint32(u.GID)
 	for i, f := range files {
@@ -219,35 +232,41 @@ func (j job) plan(files []tmpfsmount.File, u user) (secrets, configs tmpfsmount.
 	return secrets, configs, err
 }
 
-// Files of a task's directory. None holds a secret, a command or an environment. They need not survive a loss of power,
-// since no task does: they are renamed into place, not synced.
+// Files in a task's directory. None contains a secret, a command or an environment variable. They
+// are renamed into place but not synced, because no task survives a power loss.
 const (
 	lockFile   = "lock"       // locked by the supervisor for as long as it lives
-	recordFile = "task.json"  // record
-	exitFile   = "exit.json"  // executor.Exit
-	stopFile   = "stop.json"  // stopOrder
+	recordFile = "task.json"  // holds a record
+	exitFile   = "exit.json"  // holds an executor.Exit
+	stopFile   = "stop.json"  // holds a stopOrder
 	panicFile  = "supervisor" // standard error of the supervisor
 	logFile    = "log"
 	oldLogFile = "log.1"
-	mountDir   = "secrets" // mount point in the supervisor's own namespace, for tmpfsmount.Bind
-	configDir  = "configs" // the same
+	// With tmpfsmount.Bind, mountDir and configDir are the mount points of the secrets and configs
+	// in the supervisor's own mount namespace.
+	mountDir  = "secrets"
+	configDir = "configs"
 )
 
-// record is what a daemon that starts again needs to find a task's supervisor. The supervisor writes it, while it holds the
-// lock; so whoever opens a pidfd for PID and then finds the lock held knows that it is the supervisor's.
+// record holds the data that a restarted daemon needs to find a task's supervisor. The supervisor
+// writes it while holding the lock. If the lock is still held after a pidfd for PID was opened,
+// that pidfd therefore refers to the supervisor.
 type record struct {
 	TaskID string
 	PID    int
 	IDBase uint32
 	Start  time.Time
-	Probe  bool    `json:",omitempty"` // nobody's task: New was trying the machine
-	Netns  bool    `json:",omitempty"` // the task, and the supervisor with it, has a network namespace of its own
-	Cgroup *cgroup `json:",omitempty"` // nil: the one that the executor would give it; older daemons wrote none
+	Probe  bool `json:",omitempty"` // whether this is a trial task; see probe
+	// Netns is true if the task and its supervisor have their own network namespace.
+	Netns bool `json:",omitempty"`
+	// Cgroup is nil in records of older daemons. The task then has the cgroup that cgroupOf
+	// returns.
+	Cgroup *cgroup `json:",omitempty"`
 
-	StopGrace time.Duration `json:",omitempty"` // 0: the default
+	StopGrace time.Duration `json:",omitempty"` // 0 means the default
 }
 
-// stopOrder says how long the program has after SIGTERM.
+// stopOrder tells the supervisor how long the program may take to exit after SIGTERM.
 type stopOrder struct{ Grace time.Duration }
 
 func writeJSON(dir, name string, v any) error {

@@ -13,11 +13,11 @@ import (
 // moveMountBeneath is MOVE_MOUNT_BENEATH of linux/mount.h (Linux 6.5), which x/sys lacks.
 const moveMountBeneath = 0x200
 
-// linksMax is how many links a path may lead over, as for the kernel.
+// linksMax is the maximum number of symlinks that find follows. The kernel has the same limit.
 const linksMax = 40
 
-// place is where something is mounted: a name in a directory, and what is there. As long as it is mounted there, the task can neither rename nor
-// remove it.
+// place is a mount point: the open parent directory, the name in that directory, and the open entry
+// itself. The task can neither rename nor remove the entry while it is a mount point.
 type place struct {
 	parent, entry int
 	name          string
@@ -28,7 +28,8 @@ func (p place) close() {
 	unix.Close(p.entry)
 }
 
-// find returns where the path leads, over links of the task's own. Errors: CodeConflict where nothing is mounted there.
+// find resolves path to a mount point, following the task's symlinks. Errors: CodeConflict if
+// nothing is mounted there.
 func find(path string) (place, error) {
 	p := place{parent: unix.AT_FDCWD, entry: -1}
 	rest := path
@@ -75,14 +76,15 @@ func find(path string) (place, error) {
 	return p, misplaced(path, unix.ELOOP)
 }
 
-// misplaced says that the task has not left a file where it was.
+// misplaced returns the error for a secret or config that the task has moved away from path.
 func misplaced(path string, err error) error {
 	return warden.Hint(warden.Errorf(warden.CodeConflict, "finding "+path+" in the task", "%w", err),
-		"the task has moved it; `wardenctl service update --force SERVICE` replaces the task")
+		"the task has moved the file; `wardenctl service update --force SERVICE` replaces the task")
 }
 
-// put mounts a detached mount here and takes the old one away. Where the kernel cannot mount beneath another (before Linux 6.5), the old one stays under
-// the new one until the task ends.
+// put attaches a detached mount at p and unmounts the old one. Before Linux 6.5, the kernel cannot
+// insert a mount beneath another, so the old mount stays hidden under the new one until the task
+// ends.
 func (p place) put(mount int) error {
 	const here = unix.MOVE_MOUNT_F_EMPTY_PATH | unix.MOVE_MOUNT_T_EMPTY_PATH
 	if unix.MoveMount(mount, "", p.entry, "", here|moveMountBeneath) != nil {

@@ -1,14 +1,22 @@
-// Package refresh gives a running task new versions of its secrets and configs, and tells its program.
+// Package refresh gives a running task new versions of its secrets and configs, and signals its
+// program.
 //
-// It does so from outside: it enters the task's mount namespace and puts a new mount in the place of the old one. Neither the program nor what
-// supervises it takes part, so that tasks which an older daemon started are refreshed, too. All secrets of a task are one mount, so that a key and its
-// certificate change together. Each config is a mount of its own; they change one after the other.
+// The package works from outside the task: it enters the task's mount namespace and replaces the
+// old mount with a new one. Neither the program nor its supervisor takes part, so tasks that an
+// older daemon started can be refreshed too. All secrets of a task share one mount, so that a key
+// and its certificate change together. Each config is a separate mount, so configs change one after
+// another.
 //
-// What must always hold: a reader finds the whole old file or the whole new one, with the same owner and mode; one that has the old file open keeps it.
-// The program gets each signal after all files are in place, and gets it though the daemon dies in between. What the task can change, such as the links
-// in a path, leads to no other mount than its own secret or config.
+// Invariants:
+//   - A reader sees either the whole old file or the whole new one, with the same owner and mode.
+//     A reader that has the old file open keeps it.
+//   - The program gets each signal after all files are in place, even if the daemon dies in
+//     between.
+//   - Nothing that the task can change, such as a symlink in a path, can redirect the refresh to a
+//     mount other than the task's own secret or config.
 //
-// It trusts the executor to say which process is the task's. References: move_mount(2), openat2(2), mount_namespaces(7).
+// The package trusts the executor to identify the task's process. References: move_mount(2),
+// openat2(2), mount_namespaces(7).
 package refresh
 
 import (
@@ -32,16 +40,23 @@ import (
 	"warden/tmpfsmount"
 )
 
-// pendingFile, in the directory of a task, names the signals that its program has yet to get.
+// pendingFile is the file in a task's directory that lists the signals that have not been sent to
+// the program yet.
 const pendingFile = "refresh.json"
 
 type pending struct{ Signals []string }
 
-// Init is process 1 of a task: its process ID on the host, and a pidfd that was certainly the task's when that was opened.
+// Init identifies process 1 of a task. PID is its process ID on the host, and FD is a pidfd that
+// the caller has verified to refer to that process.
 type Init struct{ PID, FD int }
 
-// Files makes the task of init have these secrets and configs, all of those that it was started with. Those that have the value already stay. dir is a directory of the task's own. Errors: CodeUnsupported where the kernel cannot; CodeConflict where the task has something else in the
-// place of a file; the error of ctx where it ended before the program was told. The call can be made again after each.
+// Files updates the secrets and configs of the task whose process 1 is init. The caller passes all
+// files that the task was started with. Files that already have the given value are left alone. dir
+// is the task's directory.
+//
+// Errors: CodeUnsupported if the kernel cannot replace the files; CodeConflict if the task has put
+// something else in a file's place; the error of ctx if ctx is done before the program is
+// signalled. The call can be retried after any error.
 func Files(ctx context.Context, dir string, init Init, secrets, configs []executor.SecretFile) error {
 	const op = "giving the task new versions of its files"
 	c, err := compare(init.FD, secrets, configs)
@@ -73,7 +88,7 @@ func Files(ctx context.Context, dir string, init Init, secrets, configs []execut
 		return nil
 	}
 	if err := tell(ctx, init, p.Signals); err != nil {
-		return warden.Wrap("telling the program of new versions of its files", err)
+		return warden.Wrap("signalling the program after its files were replaced", err)
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return warden.Recode(warden.CodeInternal, op, err)
@@ -81,15 +96,16 @@ func Files(ctx context.Context, dir string, init Init, secrets, configs []execut
 	return nil
 }
 
-// change is what is to be replaced in a task.
+// change lists the files to replace in a task.
 type change struct {
-	secrets []tmpfsmount.File // all of the task, or none
-	configs []tmpfsmount.File // named by their numbers, as tmpfsmount wants names
-	targets []string          // of the configs
-	signals []string          // that the program gets for it
+	secrets []tmpfsmount.File // all secrets of the task, or none if no secret has changed
+	configs []tmpfsmount.File // named by index, because tmpfsmount needs plain file names
+	targets []string          // the target path of each config
+	signals []string          // signals to send to the program afterwards
 }
 
-// compare finds out which files have another value. The new ones get the owner and mode that the old ones have.
+// compare finds the files whose values differ from those in the task. Each new file keeps the owner
+// and mode of the old one.
 func compare(pidfd int, secrets, configs []executor.SecretFile) (c change, err error) {
 	err = thread.Inside(pidfd, func() error {
 		var all []tmpfsmount.File
@@ -136,7 +152,8 @@ func compare(pidfd int, secrets, configs []executor.SecretFile) (c change, err e
 	return c, err
 }
 
-// old returns the file with the new value and the owner and mode that it has now, and whether its value is the same.
+// old inspects the existing file name in dir. It returns a File with the value of s and the
+// existing owner and mode, and reports whether the existing file already has that value.
 func old(dir int, name string, s executor.SecretFile) (f tmpfsmount.File, same bool, err error) {
 	fd, err := unix.Openat(dir, name, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -161,7 +178,7 @@ func old(dir int, name string, s executor.SecretFile) (f tmpfsmount.File, same b
 	return f, same, err
 }
 
-// replace puts the new files in the place of the old ones.
+// replace mounts the new files in place of the old ones.
 func (c change) replace(pidfd int) error {
 	secrets, err := tmpfsmount.NewPlan(c.secrets)
 	if err != nil {
@@ -212,8 +229,9 @@ func (c change) replace(pidfd int) error {
 	})
 }
 
-// apart returns the n files of a mount as mounts of their own. A kernel makes them only of a mount that is somewhere: for a moment, this one is at
-// the root of a namespace that nobody else is in.
+// apart returns a separate detached mount for each of the n files in mount. The kernel can clone
+// only from an attached mount, so apart briefly attaches mount at the root of a private mount
+// namespace.
 func apart(mount *os.File, n int) (files []*os.File, err error) {
 	err = thread.Run(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {

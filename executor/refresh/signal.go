@@ -18,14 +18,16 @@ import (
 	"warden/taskspec"
 )
 
-// A program that has just started may not handle a signal yet, and would end by it. It gets it once it does, or once it is startMax old.
+// A program that has just started may not have installed its signal handlers yet, and a signal
+// would kill it. The signal is therefore delayed until the program handles it or has been running
+// for startMax.
 const (
 	startMax  = time.Minute
 	startWait = 20 * time.Millisecond
-	tick      = time.Second / 100 // in which /proc counts, on each architecture that Warden runs on
+	tick      = time.Second / 100 // the unit of times in /proc on all supported architectures
 )
 
-// tell sends the signals to the program of the task. A program that has ended gets none.
+// tell sends the signals to the task's program. It does nothing if the program has exited.
 func tell(ctx context.Context, init Init, signals []string) error {
 	for _, name := range signals {
 		n := unix.Signal(taskspec.SignalNumber(name))
@@ -51,7 +53,9 @@ func send(ctx context.Context, init Init, n unix.Signal) error {
 		} else if err != nil {
 			return warden.Recode(warden.CodeInternal, "", os.NewSyscallError("pidfd_open", err))
 		}
-		if again, err := readProcess(p.pid); err != nil || again != p || init.ended() { // else the pidfd is that of the program
+		// Read the process again to verify that the pidfd refers to the program and not to a
+		// process that reused its PID.
+		if again, err := readProcess(p.pid); err != nil || again != p || init.ended() {
 			unix.Close(pidfd)
 			if init.ended() {
 				return nil
@@ -74,13 +78,13 @@ func send(ctx context.Context, init Init, n unix.Signal) error {
 	}
 }
 
-// ended reports whether the task has.
+// ended reports whether the task's process 1 has exited.
 func (i Init) ended() bool { return unix.PidfdSendSignal(i.FD, 0, nil, 0) != nil }
 
-// process is one of the host's: who it is, and whose child.
+// process identifies a process on the host and its parent.
 type process struct {
 	pid, parent int
-	start       uint64 // ticks since the boot
+	start       uint64 // start time in ticks since boot
 }
 
 func (p process) age() time.Duration {
@@ -91,7 +95,8 @@ func (p process) age() time.Duration {
 	return time.Duration(now.Nano()) - time.Duration(p.start)*tick
 }
 
-// program returns what process 1 of a task has started: its oldest child, since those that it inherits are younger. The zero value if there is none.
+// program returns the program that the task's process 1 started, or the zero value if there is
+// none. The program is the oldest child, because all orphans that process 1 adopts are younger.
 func program(init int) (p process, err error) {
 	children, err := Children(init)
 	if err != nil {
@@ -123,7 +128,7 @@ func Children(pid int) (pids []int, err error) {
 	if len(lists) > 0 {
 		return pids, nil
 	}
-	entries, err := os.ReadDir("/proc") // a kernel without these lists
+	entries, err := os.ReadDir("/proc") // fallback for kernels without the children files
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, "looking for processes", err)
 	}
@@ -137,7 +142,9 @@ func Children(pid int) (pids []int, err error) {
 	return pids, nil
 }
 
-// readProcess reads fields 4 and 22 of proc_pid_stat(5): the 2nd and the 20th behind the name, which may have spaces and parentheses in it.
+// readProcess reads the parent and the start time of a process, which are fields 4 and 22 of
+// proc_pid_stat(5). The process name may contain spaces and parentheses, so the fields are found as
+// the 2nd and the 20th after the name.
 func readProcess(pid int) (p process, err error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

@@ -1,7 +1,7 @@
-// Package allowance bounds what each node can have a manager write to the log.
+// Package allowance limits the rate at which each node can make a manager write to the log.
 //
-// It leaves to its callers what an entry is, and whom to tell that one was denied. It holds at most warden.NodesMax accounts of nodes that
-// have used some of their allowance, however many ask.
+// Callers decide what counts as an entry, and how to report a denial. Once there are
+// warden.NodesMax accounts, the package drops those whose allowance has refilled.
 package allowance
 
 import (
@@ -12,7 +12,8 @@ import (
 	"warden"
 )
 
-// Allowance lets each node have something Burst times at once, then once each Period. Safe for concurrent use.
+// Allowance is a rate limiter per node. Each node may spend Burst units at once, and regains one
+// unit every Period. Safe for concurrent use.
 type Allowance struct {
 	Burst  int
 	Period time.Duration
@@ -21,13 +22,14 @@ type Allowance struct {
 	nodes map[string]account
 }
 
-// account is one node's.
+// account is the state of one node's allowance.
 type account struct {
-	paid   time.Time // until when what it had is paid for, each by a period
-	denied string    // the session that was denied something last; empty: none since it was given something
+	paid   time.Time // when the allowance will be full again; each unit spent adds one Period
+	denied string    // the session that was last denied; cleared by a successful Spend
 }
 
-// Spend takes the node's next one, if it has one left. Where it has not, news says that it is the first of the session that is denied.
+// Spend takes one unit from the node's allowance, and reports whether there was one. If not, news
+// reports whether this is the session's first denial since the last successful Spend.
 func (a *Allowance) Spend(nodeID, sessionID string, now time.Time) (ok, news bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -51,7 +53,7 @@ func (a *Allowance) Spend(nodeID, sessionID string, now time.Time) (ok, news boo
 	return true, false
 }
 
-// Refund gives one back.
+// Refund returns one unit to the node's allowance.
 func (a *Allowance) Refund(nodeID string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

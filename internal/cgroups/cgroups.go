@@ -1,4 +1,5 @@
-// Package cgroups makes cgroups that limit processes, of v1 and v2. Where systemd manages those of v2, package systemd makes them.
+// Package cgroups creates v1 and v2 cgroups that limit processes. If systemd manages the v2
+// hierarchy, package systemd creates the scopes in it.
 package cgroups
 
 import (
@@ -17,20 +18,25 @@ import (
 	"warden/internal/systemd"
 )
 
-// Controllers are those that limit tasks, in the order in which they are enabled.
+// Controllers lists the controllers that limit tasks, in the order in which they are enabled.
 var Controllers = []string{"memory", "cpu", "pids"}
 
 const cpuPeriod = 100_000 // microseconds
 
-// RemoveTime is how long the kernel is given to end what a cgroup holds: a process that was killed may be slow to go.
+// RemoveTime is how long to wait for the processes of a cgroup to exit. A killed process can be
+// slow to exit.
 const RemoveTime = 10 * time.Second
 
-// Limits are what a task's cgroup holds it to; 0: no limit.
+// Limits are the resource limits of a task's cgroup. 0 means no limit.
 type Limits struct{ NanoCPUs, MemoryBytes, Pids int64 }
 
-// Hierarchies returns the directories under which cgroups are to be made, by controller: the three mounts of cgroup v1, or
-// one of v2 three times. A controller without a writable hierarchy is not in it; err says why v2 has less than it could. v1 directories
-// lie at the top, as Docker's do; v2 ones under the daemon's own cgroup or, if scoped, where systemd makes scopes for tasks.
+// Hierarchies returns, for each controller, the directory under which to create cgroups. With
+// cgroup v1 each controller has its own mount; with v2 they share one directory. A controller
+// without a writable hierarchy is omitted, and err explains why an available v2 controller could
+// not be enabled.
+//
+// The v1 directories are at the top of their hierarchies, like Docker's. The v2 directory is the
+// daemon's own cgroup or, if scoped is true, the slice in which systemd creates scopes for tasks.
 func Hierarchies() (found map[string]string, scoped bool, err error) {
 	found = map[string]string{}
 	mounts, err := os.ReadFile("/proc/self/mounts")
@@ -83,7 +89,7 @@ func Make(path, controller string, l Limits) error {
 	return err
 }
 
-// makeDir makes the directory of a cgroup and the one above it.
+// makeDir creates the directory of a cgroup, and its parent.
 func makeDir(path string) (v2 bool, err error) {
 	parent := filepath.Dir(path)
 	for deadline := time.Now().Add(RemoveTime); ; {
@@ -97,15 +103,18 @@ func makeDir(path string) (v2 bool, err error) {
 		if err == nil || errors.Is(err, fs.ErrExist) {
 			return v2, nil
 		}
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENODEV) || time.Now().After(deadline) { // ENODEV: removed while its file was open
+		// Retry if the parent was removed concurrently. ENODEV means that this happened while one
+		// of its files was open.
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENODEV) || time.Now().After(deadline) {
 			return v2, err
 		}
 	}
 }
 
-// settings returns what is written where.
+// settings returns the control files and values that set a controller's limit.
 func settings(controller string, v2 bool, l Limits) (s [][2]string) {
-	quota := strconv.FormatInt(max(l.NanoCPUs*cpuPeriod/1e9, 1000), 10) // the kernel refuses less than a millisecond
+	// the kernel refuses less than a millisecond
+	quota := strconv.FormatInt(max(l.NanoCPUs*cpuPeriod/1e9, 1000), 10)
 	memory := strconv.FormatInt(l.MemoryBytes, 10)
 	switch {
 	case controller == "pids":
@@ -122,7 +131,8 @@ func settings(controller string, v2 bool, l Limits) (s [][2]string) {
 	return nil
 }
 
-// Set writes a control file. A name that ends in '?' is of a file that not every kernel has.
+// Set writes a control file. A trailing '?' in path marks a file that some kernels lack; it is then
+// no error if the file is missing.
 func Set(path, value string) error {
 	path, optional := strings.CutSuffix(path, "?")
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -144,7 +154,9 @@ func IsUnified(path string) bool {
 
 func members(dir string) []string { return words(dir, "cgroup.procs") }
 
-// Remove removes a cgroup, with the processes in it. One that is not there is no error. The kernel lets go of a cgroup a little after its last process is gone.
+// Remove kills the processes of a cgroup and removes it. A missing cgroup is not an error. Remove
+// retries for up to RemoveTime, because the kernel releases a cgroup only shortly after its last
+// process has exited.
 func Remove(path string) error {
 	deadline := time.Now().Add(RemoveTime)
 	for {

@@ -14,27 +14,31 @@ import (
 	"warden/internal/systemd"
 )
 
-// A v2 cgroup that has processes cannot hand controllers on, so these leave it for a child:
+// A v2 cgroup that contains processes cannot enable controllers for its children. So its processes
+// are first moved to a child with one of these names.
 const (
-	daemonLeaf     = "warden-daemon" // for the daemon, and whoever is in its cgroup with it
-	supervisorLeaf = "supervisor"    // for a supervisor whose scope its task's cgroup is made in
+	daemonLeaf     = "warden-daemon" // for the daemon and any other process in its cgroup
+	supervisorLeaf = "supervisor"    // for a supervisor, whose scope also holds its task's cgroup
 )
 
-// leaveTime is how long processes may go on to appear in a cgroup that is being emptied.
+// leaveTime is how long handDown retries while new processes keep appearing in the cgroup that it
+// empties.
 const leaveTime = 5 * time.Second
 
-// ownUnified returns the daemon's own directory in the v2 hierarchy at mount. A daemon that starts where another one was may be in the
-// leaf that handDown made.
+// ownUnified returns the daemon's own directory in the v2 hierarchy at mount. It strips daemonLeaf,
+// because a restarted daemon may begin in the leaf that its predecessor created.
 func ownUnified(mount string) string {
 	return strings.TrimSuffix(unifiedOf("self", mount), "/"+daemonLeaf)
 }
 
-// scopesUnder returns the directory that has the scopes of tasks, in the v2 hierarchy at mount. systemd's own scope is beside it.
+// scopesUnder returns the directory that contains the scopes of tasks, in the v2 hierarchy at
+// mount. It is a sibling of systemd's own scope.
 func scopesUnder(mount string) string {
 	return filepath.Join(strings.TrimSuffix(unifiedOf("1", mount), "/init.scope"), systemd.Slice)
 }
 
-// unifiedOf returns the directory of a process in the v2 hierarchy at mount; mount itself where that shows another part of it.
+// unifiedOf returns the directory of a process in the v2 hierarchy at mount. It returns mount
+// itself if that directory is not visible there.
 func unifiedOf(pid, mount string) string {
 	own, _ := os.ReadFile("/proc/" + pid + "/cgroup")
 	for line := range strings.Lines(string(own)) {
@@ -52,22 +56,28 @@ func IsDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// handDown enables what limits tasks for the children of the v2 cgroup dir, and returns what is enabled then. err says why that is less
-// than dir has. The processes of dir go to its child leaf first. If cpu or pids were enabled before, the kernel would take dir for a domain of
-// threads, which can hand down no memory controller and has no place for processes in new children (cgroups(7), "thread mode").
+// handDown enables the Controllers for the children of the v2 cgroup dir, and returns those that
+// end up enabled. err explains why an available controller is missing.
+//
+// It first moves the processes of dir to the child named leaf. If it enabled cpu or pids before
+// that, the kernel would make dir a threaded domain. Such a domain cannot delegate the memory
+// controller, and its new children cannot hold processes (cgroups(7), "thread mode").
 func handDown(dir, leaf string) (enabled []string, err error) {
 	available := available(dir)
 	if enabled = handedDown(dir); len(enabled) == len(available) {
 		return enabled, nil
 	}
-	wanted := append(slices.Clone(available), words(dir, "cgroup.subtree_control")...) // of which empty may have to disable some
+	// Include the controllers that are already enabled, because the function empty may have to
+	// disable them.
+	wanted := append(slices.Clone(available), words(dir, "cgroup.subtree_control")...)
 	for deadline := time.Now().Add(leaveTime); ; {
 		if err = empty(dir, leaf); err == nil {
 			for _, c := range wanted {
 				err = errors.Join(err, Set(filepath.Join(dir, "cgroup.subtree_control"), "+"+c))
 			}
 		}
-		// Either says that a process has come meanwhile: EOPNOTSUPP once a controller of threads is enabled.
+		// Both errors mean that a process has entered dir in the meantime. The kernel returns
+		// EOPNOTSUPP instead of EBUSY once a threaded controller is enabled.
 		if busy := errors.Is(err, unix.EBUSY) || errors.Is(err, unix.EOPNOTSUPP); !busy || time.Now().After(deadline) {
 			break
 		}
@@ -79,7 +89,7 @@ func handDown(dir, leaf string) (enabled []string, err error) {
 	return enabled, fmt.Errorf("the cgroup %s delegates only %v of its controllers %v: %w", dir, enabled, available, err)
 }
 
-// available returns what the v2 cgroup dir has to limit tasks with.
+// available returns those Controllers that the v2 cgroup dir offers.
 func available(dir string) (found []string) {
 	for _, c := range Controllers {
 		if slices.Contains(words(dir, "cgroup.controllers"), c) {
@@ -89,9 +99,11 @@ func available(dir string) (found []string) {
 	return found
 }
 
-// handedDown returns what limits tasks in the children of dir: nothing in a domain of threads.
+// handedDown returns those Controllers that are enabled for the children of dir. It returns none
+// for a threaded domain.
 func handedDown(dir string) (enabled []string) {
-	if kind := words(dir, "cgroup.type"); len(kind) > 0 && !slices.Equal(kind, []string{"domain"}) { // the root has no such file
+	// The root cgroup has no file cgroup.type.
+	if kind := words(dir, "cgroup.type"); len(kind) > 0 && !slices.Equal(kind, []string{"domain"}) {
 		return nil
 	}
 	for _, c := range Controllers {
@@ -102,13 +114,16 @@ func handedDown(dir string) (enabled []string) {
 	return enabled
 }
 
-// empty moves all processes of dir to its child leaf. The root keeps its own: it may have some beside children. EBUSY: one is still there.
+// empty moves all processes of dir to its child leaf. It skips the root cgroup, which may have both
+// processes and children. It returns EBUSY if a process remains.
 func empty(dir, leaf string) error {
 	kind := words(dir, "cgroup.type")
 	if len(kind) == 0 || len(members(dir)) == 0 {
 		return nil
 	}
-	if slices.Equal(kind, []string{"domain", "threaded"}) { // new children have no place for processes until it is none
+	// New children of a threaded domain cannot hold processes. Disabling its controllers makes it a
+	// normal domain again.
+	if slices.Equal(kind, []string{"domain", "threaded"}) {
 		for _, c := range words(dir, "cgroup.subtree_control") {
 			if err := Set(filepath.Join(dir, "cgroup.subtree_control"), "-"+c); err != nil {
 				return err
@@ -121,7 +136,8 @@ func empty(dir, leaf string) error {
 	}
 	var failed error
 	for _, pid := range members(dir) {
-		if err := Set(filepath.Join(leaf, "cgroup.procs"), pid); err != nil && !errors.Is(err, unix.ESRCH) { // it may have ended
+		// ESRCH means that the process has exited.
+		if err := Set(filepath.Join(leaf, "cgroup.procs"), pid); err != nil && !errors.Is(err, unix.ESRCH) {
 			failed = err
 		}
 	}
@@ -131,7 +147,7 @@ func empty(dir, leaf string) error {
 	return failed
 }
 
-// words returns the words of a control file; none where it is not there.
+// words returns the words of a control file, or none if the file cannot be read.
 func words(dir, file string) []string {
 	b, _ := os.ReadFile(filepath.Join(dir, file))
 	return strings.Fields(string(b))

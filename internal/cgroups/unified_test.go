@@ -11,7 +11,8 @@ import (
 	"warden"
 )
 
-// groupWithProcess makes a cgroup with a process in it, in a v2 hierarchy that has what limits tasks.
+// groupWithProcess makes a cgroup with a process in it, in a v2 hierarchy that has what limits
+// tasks.
 func groupWithProcess(t *testing.T) (dir string, process *exec.Cmd) {
 	t.Helper()
 	const mount = "/sys/fs/cgroup"
@@ -45,7 +46,8 @@ func groupWithProcess(t *testing.T) (dir string, process *exec.Cmd) {
 	return dir, process
 }
 
-// TestHandDown: whatever is in a cgroup and was enabled in it before, its children get every controller and can have processes.
+// TestHandDown: whatever is in a cgroup and was enabled in it before, its children get every
+// controller and can have processes.
 func TestHandDown(t *testing.T) {
 	for name, before := range map[string][]string{"fresh": nil, "domain of threads": {"+pids", "+cpu"}, "one of threads": {"+pids"}} {
 		t.Run(name, func(t *testing.T) {

@@ -1,9 +1,12 @@
-// Package collector sets Go's garbage collector for a daemon that holds a replicated state: seldom while the heap is small,
-// where a manager that admits a fleet would spend a tenth of its CPU on collecting, and as usual when it is large, so that it does
-// not take several times what lives.
+// Package collector tunes Go's garbage collector for a daemon that holds a replicated state. While
+// the heap is small, it collects rarely; otherwise a manager that admits many nodes would spend a
+// tenth of its CPU time on collecting. When the heap is large, it collects at about the usual rate,
+// so that the process does not use several times its live memory.
 //
-// It changes a setting of the whole process, and so is for main programs. What an operator sets by GOGC holds. It deliberately sets
-// no memory limit: near one, a burst of work does little else than collect.
+// The setting affects the whole process, so only main programs should use this package. An
+// operator's GOGC takes precedence. The package deliberately sets no memory limit, because near
+// such a limit a burst of work does little but collect.
+//
 // Reference: "A Guide to the Go Garbage Collector", https://go.dev/doc/gc-guide.
 package collector
 
@@ -17,11 +20,12 @@ import (
 
 const (
 	growth     = 64 << 20 // bytes that a small heap may grow by between two collections
-	percentMin = 90       // of a large one
+	percentMin = 90       // the GOGC of a large heap
 	percentMax = 400
 )
 
-// Tune sets the collector, and sets it anew after each collection until ctx ends. It does nothing where GOGC is set.
+// Tune adjusts the collector at once, and again after each collection until ctx ends. It does
+// nothing if GOGC is set.
 func Tune(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
@@ -30,7 +34,8 @@ func Tune(ctx context.Context) {
 	arm(ctx, new(sentinel))
 }
 
-// sentinel is garbage: its finalizer runs after each collection. It has a pointer, so that it shares its memory with nothing.
+// sentinel is an unreachable object whose finalizer runs after each collection. It contains a
+// pointer so that the allocator does not batch it with other tiny objects.
 type sentinel struct{ _ *byte }
 
 func arm(ctx context.Context, s *sentinel) {
@@ -49,7 +54,7 @@ func set() {
 	debug.SetGCPercent(Percent(live[0].Value.Uint64()))
 }
 
-// Percent returns what GOGC is to be for a heap of which live bytes survived the last collection. Pure.
+// Percent returns the GOGC value for a heap in which live bytes survived the last collection. Pure.
 func Percent(live uint64) int {
 	return int(min(percentMax, max(percentMin, growth*100/max(live, 1))))
 }

@@ -1,8 +1,10 @@
-// Package courier carries one secret over a call so that it is in no buffer of the transport: the receiver offers a one-time
-// public key, the sender seals to it, and only the opened value, which can be wiped, is ever in clear on the receiving side.
+// Package courier sends a secret in a call without leaving its plaintext in the transport's
+// buffers. The receiver offers a one-time public key, and the sender seals the secret to that key.
+// The receiver's only plaintext copy is the opened value, which can be wiped.
 //
-// It authenticates nobody: both sides must know by other means (the local socket, SO_PEERCRED) whom they talk to. An Inbox is
-// not written anywhere. References: nacl/box, anonymous sealed boxes (X25519, XSalsa20-Poly1305).
+// The package authenticates nobody. Both sides must identify each other by other means, such as
+// SO_PEERCRED on the local socket. An Inbox is never stored. References: nacl/box, anonymous sealed
+// boxes (X25519, XSalsa20-Poly1305).
 package courier
 
 import (
@@ -17,7 +19,7 @@ import (
 // Inbox receives one secret. Safe for concurrent use.
 type Inbox struct{ public, private *[32]byte }
 
-// NewInbox returns an inbox with a key of its own.
+// NewInbox returns an inbox with a fresh key pair.
 func NewInbox() (*Inbox, error) {
 	public, private, err := box.GenerateKey(rand.Reader)
 	if err != nil {
@@ -26,7 +28,7 @@ func NewInbox() (*Inbox, error) {
 	return &Inbox{public, private}, nil
 }
 
-// Public returns what the sender seals to. nil for no inbox.
+// Public returns the public key that the sender seals to, or nil if i is nil.
 func (i *Inbox) Public() []byte {
 	if i == nil {
 		return nil
@@ -34,7 +36,8 @@ func (i *Inbox) Public() []byte {
 	return i.public[:]
 }
 
-// Open is the inverse of Seal. The caller wipes what it returns. Errors: CodeInvalid where the message is for another inbox.
+// Open is the inverse of Seal. The caller wipes the result. Errors: CodeInvalid if the message is
+// for another inbox.
 func (i *Inbox) Open(sealed []byte) (sensitive.Bytes, error) {
 	if i != nil {
 		if b, ok := box.OpenAnonymous(nil, sealed, i.public, i.private); ok {
@@ -48,7 +51,7 @@ func (i *Inbox) Open(sealed []byte) (sensitive.Bytes, error) {
 // Overhead is how many bytes Seal adds.
 const Overhead = box.AnonymousOverhead
 
-// Seal returns the secret for the inbox with the public key. Errors: CodeInvalid.
+// Seal encrypts secret for the inbox whose public key is to. Errors: CodeInvalid.
 func Seal(to, secret []byte) ([]byte, error) {
 	if len(to) != 32 {
 		return nil, warden.Errorf(warden.CodeInvalid, "sealing a message", "the one-time key has %d bytes, want 32", len(to))

@@ -1,15 +1,19 @@
-// Package durable writes files so that a crash or a loss of power leaves the old content or the new, never a part of
-// either, and reads files that hold keys only where nobody else can.
+// Package durable writes files so that a crash or power loss leaves either the old content or the
+// new, never a mixture. It also reads files that hold keys, and refuses them if other users have
+// access.
 //
-// It does not lock: one daemon owns a state directory. It does not erase: what a file held before stays in the file
-// system's free blocks. It knows nothing of what it writes.
+// It does not lock files, because one daemon owns a state directory. It does not erase old content,
+// which stays in the file system's free blocks. It does not interpret the data that it writes.
 //
-// Invariants: a file appears under its name only when complete and synced; its mode is the mode asked for whatever the
-// umask; no secret is ever in a file that others may open, the temporary one included; what a crash leaves behind (a
-// temporary file) is removed by the next write of that name.
+// Invariants:
+//   - A file appears under its name only when it is complete and synced.
+//   - A file gets the requested mode, whatever the umask.
+//   - No secret is ever in a file that other users can open, not even in a temporary file.
+//   - The next write of the same name removes a temporary file that a crash has left.
 //
-// It trusts the kernel and the file system to keep what fsync acknowledged (rename(2), fsync(2)). An error of a write does
-// not tell whether it was done: a failed sync of the directory may come after the rename.
+// It trusts the kernel and the file system to keep the data that fsync has acknowledged (rename(2),
+// fsync(2)). A write that returns an error may still have taken effect, because syncing the
+// directory can fail after the rename.
 package durable
 
 import (
@@ -28,14 +32,17 @@ import (
 	"warden"
 )
 
-// writing is held across each WriteFile, so that one does not sweep away another's temporary file; it guards fault too.
+// writing is held during each WriteFile, so that one call does not remove the temporary file of
+// another. It also guards fault.
 var writing sync.Mutex
 
-// WriteFile puts data at path in one step: a temporary file in the same directory, created anew and private, given the
-// exact mode, written, synced, renamed over path, and the directory synced. mode has permission bits only. The directory
-// must exist. A symlink at path is replaced, not followed. Safe for concurrent use in one process; the last one wins.
+// WriteFile atomically replaces the file at path with data. It creates a private temporary file in
+// the same directory, sets the exact mode, writes and syncs the file, renames it to path, and syncs
+// the directory. mode may have only permission bits. The directory must exist. A symlink at path is
+// replaced, not followed. WriteFile is safe for concurrent use within one process; the last call
+// wins.
 //
-// On an error path holds its old content, or already the new.
+// After an error, path holds either the old content or the new.
 func WriteFile(path string, data []byte, mode os.FileMode) error {
 	writing.Lock()
 	defer writing.Unlock()
@@ -77,7 +84,7 @@ func writeFile(path string, data []byte, mode os.FileMode) (err error) {
 			f, err = os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL|syscall.O_NOFOLLOW, 0o600)
 			return err
 		}},
-		{"chmod", func() error { return f.Chmod(mode) }}, // the umask may have taken bits away
+		{"chmod", func() error { return f.Chmod(mode) }}, // the umask may have cleared bits
 		{"write", func() error { _, err := f.Write(data); return err }},
 		{"sync", func() error { return f.Sync() }},
 		{"rename", func() error { return os.Rename(temp, path) }},
@@ -98,10 +105,11 @@ func writeFile(path string, data []byte, mode os.FileMode) (err error) {
 	return nil
 }
 
-// tempPrefix is what the names of path's temporary files begin with.
+// tempPrefix returns the name prefix of the temporary files for path.
 func tempPrefix(path string) string { return "." + filepath.Base(path) + ".tmp-" }
 
-// sweep removes the temporary files that a crash left in dir: they may hold keys in clear that are sealed by now.
+// sweep removes the temporary files that a crash left in dir. They may hold the plaintext of keys
+// that have since been sealed.
 func sweep(dir, prefix string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -117,12 +125,15 @@ func sweep(dir, prefix string) error {
 	return nil
 }
 
-// ReadPrivate returns the content of a file that only its owner may open. Errors: CodePermissions if the mode is wider than
-// 0600, the owner is neither root nor this process's user, or it is a symlink or no regular file; CodeTooLarge above max
-// bytes; CodeNotFound, for which errors.Is(err, fs.ErrNotExist) holds; CodeConflict if it grows meanwhile.
+// ReadPrivate returns the content of a file that only its owner can open.
 //
-// The file's name is durable when it returns: a process that was killed in WriteFile between the rename and the
-// sync left a name that power loss could take back, under whoever builds on it.
+// It also syncs the file's directory. A process that was killed in WriteFile between the rename and
+// the sync leaves a file that a power loss could still undo, and the caller must not come to depend
+// on such a file.
+//
+// Errors: CodePermissions if the mode is wider than 0600, the owner is neither root nor this
+// process's user, or path is a symlink or not a regular file; CodeTooLarge above max bytes;
+// CodeNotFound, which matches fs.ErrNotExist; CodeConflict if the file grows while it is read.
 func ReadPrivate(path string, max int64) ([]byte, error) {
 	op := "reading " + path
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
@@ -153,7 +164,8 @@ func ReadPrivate(path string, max int64) ([]byte, error) {
 	if info.Size() > max {
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "%d bytes; the limit is %d", info.Size(), max)
 	}
-	data := make([]byte, info.Size()+1) // in one buffer: no copies of keys left by growing
+	// Allocate once, because growing a buffer would leave copies of keys in memory.
+	data := make([]byte, info.Size()+1)
 	switch n, err := io.ReadFull(f, data); {
 	case err == nil:
 		return nil, warden.Errorf(warden.CodeConflict, op, "the file grew while it was read")
@@ -164,10 +176,12 @@ func ReadPrivate(path string, max int64) ([]byte, error) {
 	}
 }
 
-// MkdirPrivate makes the directory path with mode 0700 whatever the umask, missing parents likewise, and syncs the
-// directory that it is in. One that exists is accepted if it is as private, and its name synced likewise: who made it may
-// have been killed before that. Errors: CodePermissions if it is wider than
-// 0700, belongs to another user than root and this process's, or is a symlink or no directory.
+// MkdirPrivate creates the directory path and any missing parents with mode 0700, whatever the
+// umask, and syncs its parent. It accepts an existing directory that is equally private. It syncs
+// the parent in that case too, because the creator may have been killed before doing so.
+//
+// Errors: CodePermissions if the mode is wider than 0700, the owner is neither root nor this
+// process's user, or path is a symlink or not a directory.
 func MkdirPrivate(path string) error {
 	op := "creating directory " + path
 	parent := filepath.Dir(path)
@@ -178,7 +192,7 @@ func MkdirPrivate(path string) error {
 	}
 	switch err := os.Mkdir(path, 0o700); {
 	case err == nil:
-		if err := os.Chmod(path, 0o700); err != nil { // the umask may have taken bits away
+		if err := os.Chmod(path, 0o700); err != nil { // the umask may have cleared bits
 			return fail(op, err)
 		}
 	case !errors.Is(err, fs.ErrExist):
@@ -203,7 +217,8 @@ func MkdirPrivate(path string) error {
 	return nil
 }
 
-// RemoveAll removes path and all below it, and syncs the directory that it was in. Nothing there is no error.
+// RemoveAll removes path and everything below it, and syncs its parent directory. A missing path is
+// not an error.
 func RemoveAll(path string) error {
 	op := "removing " + path
 	if err := os.RemoveAll(path); err != nil {
@@ -215,7 +230,7 @@ func RemoveAll(path string) error {
 	return nil
 }
 
-// SyncDir makes the names in the directory durable.
+// SyncDir syncs the entries of a directory to disk.
 func SyncDir(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
@@ -237,7 +252,7 @@ func checkOwner(op, path string, info fs.FileInfo) error {
 	return nil
 }
 
-// fail gives an error of the file system its code. An error that has one keeps it.
+// fail adds a code to a file system error. An error that already has a code keeps it.
 func fail(op string, err error) error {
 	if _, ok := errors.AsType[*warden.Error](err); ok {
 		return warden.Wrap(op, err)

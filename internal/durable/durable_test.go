@@ -37,7 +37,8 @@ func TestWriteFileSyncsBeforeItRenames(t *testing.T) {
 	}
 }
 
-// A crash at any point leaves the old content or the new, and the next write removes what it left behind.
+// A crash at any point leaves the old content or the new, and the next write removes what it left
+// behind.
 func TestCrashLeavesOldOrNew(t *testing.T) {
 	for _, point := range steps(t) {
 		t.Run(point, func(t *testing.T) {
@@ -118,7 +119,8 @@ func TestModeIsExactWhateverTheUmask(t *testing.T) {
 	}
 }
 
-// The temporary file holds what the file will: it is never wider than 0600 before the mode that was asked for is set.
+// The temporary file holds what the file will: it is never wider than 0600 before the mode that was
+// asked for is set.
 func TestTemporaryFileIsPrivate(t *testing.T) {
 	dir := t.TempDir()
 	defer syscall.Umask(syscall.Umask(0))

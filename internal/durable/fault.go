@@ -1,11 +1,12 @@
 package durable
 
-// fault is what SetFault was given; guarded by writing.
+// fault is the hook that SetFault has installed. It is guarded by the mutex writing.
 var fault func(point string) error
 
-// SetFault is for tests: until undo, f is called before and after each step of every WriteFile ("before create", "after
-// create", … chmod, write, sync, rename, sync directory). An error of f acts as a crash at that point: WriteFile returns
-// it at once and cleans nothing up. f must not call WriteFile.
+// SetFault installs a hook for tests. Until undo is called, every WriteFile calls f before and
+// after each step, with points such as "before create" and "after create". The steps are create,
+// chmod, write, sync, rename and sync directory. An error from f simulates a crash at that point:
+// WriteFile returns it at once and does not clean up. f must not call WriteFile.
 func SetFault(f func(point string) error) (undo func()) {
 	writing.Lock()
 	defer writing.Unlock()
@@ -17,7 +18,7 @@ func SetFault(f func(point string) error) (undo func()) {
 	}
 }
 
-// crash is called with writing held.
+// crash calls the test hook, if there is one. The caller must hold the mutex writing.
 func crash(point string) error {
 	if fault == nil {
 		return nil

@@ -1,12 +1,14 @@
-// Package keyset is a set of AEAD keys, one of which is primary: it seals, all of them open. It is what the DEK of a manager
-// (package autolock) and the cluster keyset (package secrets) have in common.
+// Package keyset implements a set of AEAD keys. The primary key seals, and every key can open. Both
+// a manager's DEK (package autolock) and the cluster keyset (package secrets) are such sets.
 //
-// The cryptography is Tink's: XChaCha20-Poly1305 with random 192-bit nonces, so that no count of messages needs to be kept.
-// This package decides which keys are acceptable, what an error says, and that no key prints; it does not decide what the
-// associated data binds, and it does not store keysets.
+// Tink provides the cryptography: XChaCha20-Poly1305 with random 192-bit nonces, so that messages
+// need not be counted. This package decides which keys are acceptable, words the errors, and keeps
+// keys from being printed. It does not choose the associated data, and does not store keysets.
 //
-// Invariants: every key in a Set is XChaCha20-Poly1305, enabled, and marks what it seals with its own key ID; a Set never
-// changes, so that it is safe for concurrent use.
+// Invariants:
+//   - Every key in a Set is an enabled XChaCha20-Poly1305 key.
+//   - Every ciphertext begins with the ID of its key.
+//   - A Set is immutable, and so is safe for concurrent use.
 //
 // It trusts crypto/rand and Tink (https://developers.google.com/tink, draft-irtf-cfrg-xchacha-03).
 package keyset
@@ -31,7 +33,7 @@ const (
 
 // Set is a set of keys. The zero value has none and must not be used.
 type Set struct {
-	held func() keys // a closure: fmt walks fields by reflection, and stops here
+	held func() keys // a closure, so that fmt cannot reach the keys by reflection
 }
 
 type keys struct {
@@ -48,13 +50,13 @@ func New() (Set, error) {
 	return fromHandle(handle)
 }
 
-// Parse is the inverse of Bytes. It does not keep data. Errors: CodeCorrupt.
+// Parse is the inverse of Bytes. It does not retain data. Errors: CodeCorrupt.
 func Parse(data []byte) (Set, error) {
 	const op = "parsing a keyset"
 	if len(data) > bytesMax {
 		return Set{}, warden.Errorf(warden.CodeCorrupt, op, "%d bytes; the limit is %d", len(data), bytesMax)
 	}
-	// Tink's errors are dropped: what they quote of the input may be key material.
+	// Tink's errors are not passed on, because they may quote key material.
 	handle, err := insecurecleartextkeyset.Read(tinkkeyset.NewBinaryReader(bytes.NewReader(data)))
 	if err != nil {
 		return Set{}, warden.Errorf(warden.CodeCorrupt, op, "not a keyset")
@@ -90,7 +92,8 @@ func fromHandle(handle *tinkkeyset.Handle) (Set, error) {
 	return Set{held: func() keys { return keys{handle, primitive} }}, nil
 }
 
-// Bytes returns the set in clear, in Tink's binary form. The caller seals or wipes it. Errors: CodeInternal.
+// Bytes returns the unencrypted set in Tink's binary form. The caller must seal or wipe it. Errors:
+// CodeInternal.
 func (s Set) Bytes() ([]byte, error) {
 	var out bytes.Buffer
 	if err := insecurecleartextkeyset.Write(s.held().handle, tinkkeyset.NewBinaryWriter(&out)); err != nil {
@@ -99,10 +102,11 @@ func (s Set) Bytes() ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// Len returns how many keys there are.
+// Len returns the number of keys.
 func (s Set) Len() int { return s.held().handle.Len() }
 
-// Rotate returns a set with a fresh primary; the keys of s stay for opening. Errors: CodeTooLarge when the set is full.
+// Rotate returns a set with a fresh primary key, and with the keys of s for opening older data.
+// Errors: CodeTooLarge if the set is full.
 func (s Set) Rotate() (Set, error) {
 	const op = "rotating a keyset"
 	if n := s.Len(); n >= keysMax {
@@ -119,7 +123,8 @@ func (s Set) Rotate() (Set, error) {
 	return fromManager(op, manager)
 }
 
-// OnlyPrimary returns a set with the primary of s alone. What older keys sealed can't be opened with it. Errors: CodeInternal.
+// OnlyPrimary returns a set with only the primary key of s. That set cannot open data that older
+// keys have sealed. Errors: CodeInternal.
 func (s Set) OnlyPrimary() (Set, error) {
 	const op = "dropping old keys of a keyset"
 	handle := s.held().handle
@@ -144,13 +149,15 @@ func fromManager(op string, manager *tinkkeyset.Manager) (Set, error) {
 	return fromHandle(handle)
 }
 
-// Seal encrypts and authenticates plaintext, and authenticates aad, under the primary. Open is its inverse.
+// Seal encrypts plaintext under the primary key, and authenticates both plaintext and aad. Open is
+// its inverse.
 func (s Set) Seal(plaintext, aad []byte) ([]byte, error) {
 	sealed, err := s.held().aead.Encrypt(plaintext, aad)
 	return sealed, warden.Recode(warden.CodeInternal, "sealing", err)
 }
 
-// Open returns the plaintext of sealed. Errors: CodeCorrupt if it was not sealed under a key of s with this aad.
+// Open returns the plaintext of sealed. Errors: CodeCorrupt if it was not sealed under a key of s
+// with this aad.
 func (s Set) Open(sealed, aad []byte) ([]byte, error) {
 	plaintext, err := s.held().aead.Decrypt(sealed, aad)
 	if err != nil {
@@ -159,8 +166,8 @@ func (s Set) Open(sealed, aad []byte) ([]byte, error) {
 	return plaintext, nil
 }
 
-// UnderPrimary reports whether sealed claims, by its clear prefix (1, key ID; Tink's wire format), to be sealed under the
-// primary. It authenticates nothing.
+// UnderPrimary reports whether the unencrypted prefix of sealed names the primary key. In Tink's
+// wire format, the prefix is the byte 1 and the key ID. UnderPrimary does not authenticate sealed.
 func (s Set) UnderPrimary(sealed []byte) bool {
 	primary, err := s.held().handle.Primary()
 	return err == nil && len(sealed) >= 5 && sealed[0] == 1 && binary.BigEndian.Uint32(sealed[1:]) == primary.KeyID()

@@ -114,7 +114,8 @@ func TestOpenRefusesEveryBitFlipAndOtherAssociatedData(t *testing.T) {
 	}
 }
 
-// Only enabled, self-marking XChaCha20-Poly1305 keys are accepted: nobody can hand us a weaker keyset.
+// Only enabled, self-marking XChaCha20-Poly1305 keys are accepted: nobody can hand us a weaker
+// keyset.
 func TestParseRefusesOtherKeys(t *testing.T) {
 	write := func(h *tinkkeyset.Handle) []byte {
 		var out bytes.Buffer

@@ -1,7 +1,8 @@
-// Package manpage makes manual pages from the commands of a program, so that each help text is written once.
+// Package manpage generates manual pages from the commands of a program, so that each help text is
+// written once.
 //
-// A page has what "--help" prints, in the sections of man-pages(7). The pages name no date: the same program always gives the same bytes.
-// Hidden commands and flags have no place in them.
+// A page contains the text of "--help", arranged in the sections of man-pages(7). Pages have no
+// date, so the same program always produces the same bytes. Hidden commands and flags are omitted.
 package manpage
 
 import (
@@ -16,7 +17,8 @@ import (
 	"warden"
 )
 
-// Command returns the hidden command "man" for the root command of a program. version is that of the program.
+// Command returns the hidden subcommand "man", to be added to a program's root command. version is
+// the program's version.
 func Command(program, version string) *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
@@ -99,14 +101,15 @@ func Page(cmd *cobra.Command, version string) string {
 	return p.String()
 }
 
-// page is a manual page in the making.
+// page is a manual page that is being built.
 type page struct{ strings.Builder }
 
 func (p *page) line(format string, args ...any) { fmt.Fprintf(p, format+"\n", args...) }
 
 func (p *page) section(title string) { p.line(".SH %s", title) }
 
-// prose writes paragraphs, which empty lines separate. Lines that are indented stay lines.
+// prose writes paragraphs that are separated by empty lines. An indented paragraph keeps its line
+// breaks.
 func (p *page) prose(s string) {
 	for paragraph := range strings.SplitSeq(s, "\n\n") {
 		lines := strings.Split(strings.Trim(paragraph, "\n"), "\n")
@@ -123,7 +126,7 @@ func (p *page) prose(s string) {
 	}
 }
 
-// block writes lines as they are, indented.
+// block writes an indented block and keeps its line breaks.
 func (p *page) block(lines []string) {
 	p.line(".PP\n.RS 4\n.nf")
 	for _, l := range lines {
@@ -170,7 +173,7 @@ func (p *page) options(title string, flags *pflag.FlagSet) {
 	})
 }
 
-// text returns a line that roff prints as it is. Pure.
+// text escapes a line so that roff prints it literally. Pure.
 func text(line string) string {
 	line = strings.NewReplacer(`\`, `\e`, "-", `\-`, "\t", "    ").Replace(line)
 	if strings.HasPrefix(line, ".") || strings.HasPrefix(line, "'") {

@@ -16,7 +16,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// program has what makes a page hard to write: lines that look like requests of roff, backslashes, hidden parts.
+// program has what makes a page hard to write: lines that look like requests of roff, backslashes,
+// hidden parts.
 func program() *cobra.Command {
 	none := func(*cobra.Command, []string) {}
 	root := &cobra.Command{Use: "prog", Short: "Do things", Run: none}

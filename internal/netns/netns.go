@@ -1,6 +1,7 @@
-// Package netns finds network namespaces, and runs functions in them. Sockets and files that the function opens belong to that namespace for good.
+// Package netns finds network namespaces and runs functions in them. Sockets and files that such a
+// function opens stay in that namespace after it returns.
 //
-// What must always hold: no other goroutine ever runs in that namespace, and no thread stays there.
+// No other goroutine ever runs in the namespace, and no thread remains in it.
 package netns
 
 import (
@@ -12,7 +13,8 @@ import (
 	"warden/internal/thread"
 )
 
-// Do calls f in the namespace that path opens, and returns its error. f must not start goroutines that need the namespace.
+// Do calls f in the network namespace at path, and returns f's error. f must not start goroutines
+// that need the namespace.
 func Do(path string, f func() error) error {
 	ns, err := os.Open(path)
 	if err != nil {
@@ -27,7 +29,8 @@ func Do(path string, f func() error) error {
 	})
 }
 
-// Of returns the path that opens the network namespace of a process, or of its first thread.
+// Of returns the path of a process's network namespace. Strictly, this is the namespace of the
+// process's main thread.
 func Of(pid int) string { return fmt.Sprintf("/proc/%d/ns/net", pid) }
 
 // LoopbackUp brings up the loopback device of the calling thread's namespace.

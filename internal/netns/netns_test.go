@@ -14,7 +14,8 @@ func TestMain(m *testing.M) {
 	leaktest.Main(m)
 }
 
-// TestProcessStays: /proc/self shows the namespace of the main thread, which never ends. It stays where it is, however often others are entered.
+// TestProcessStays: /proc/self shows the namespace of the main thread, which never ends. It stays
+// where it is, however often others are entered.
 func TestProcessStays(t *testing.T) {
 	const own = "/proc/self/ns/net"
 	before, err := os.Readlink(own)

@@ -1,6 +1,7 @@
-// Package plainhttp serves what a daemon shows to programs outside the cluster, such as metrics: over HTTP without encryption or authentication, so nothing secret.
+// Package plainhttp serves a daemon's data, such as metrics, to programs outside the cluster. It
+// uses HTTP without encryption or authentication, so the data must not be secret.
 //
-// Connections, headers and times are bounded, whoever calls.
+// The number of connections, the size of headers and all timeouts are limited for every client.
 package plainhttp
 
 import (
@@ -16,24 +17,25 @@ import (
 	"warden"
 )
 
-// Bounds of a server.
+// Limits of a server.
 const (
-	connsMax     = 32 // open at once; the next waits
+	connsMax     = 32 // open connections; further clients wait
 	headerMax    = 8 << 10
 	readTimeout  = 5 * time.Second
 	writeTimeout = 15 * time.Second
 	idleTimeout  = 2 * time.Minute // longer than most scrape intervals
 )
 
-// Purpose says what is served.
+// Purpose describes what a server is for, in the words that messages use.
 type Purpose struct {
-	Name  string // "metrics"
-	Flag  string // "--metrics"
-	Shows string // what anyone who can connect reads
+	Name  string // for example "metrics"
+	Flag  string // for example "--metrics"
+	Shows string // the data that anyone who can connect may read
 }
 
-// Address returns where to listen for what a flag says: "9377" and ":9377" are on loopback; another host must be named.
-// exposed says that others than this host may reach it. Errors: CodeUsage.
+// Address returns the listen address for a flag's value. "9377" and ":9377" mean loopback; any
+// other address must be given explicitly. exposed reports whether other hosts may be able to reach
+// the address. Errors: CodeUsage.
 func (p Purpose) Address(flag string) (addr string, exposed bool, err error) {
 	host, port := "", flag
 	if _, perr := strconv.ParseUint(flag, 10, 16); perr != nil {
@@ -58,7 +60,8 @@ func (p Purpose) bad(flag string) error {
 		"give a port to listen on loopback, as in 9377, or an address and a port, as in 10.0.0.5:9377")
 }
 
-// Listen opens the address that flag gives, and warns where others may reach it. Errors: CodeUsage, CodeUnavailable.
+// Listen listens on the address in flag, and logs a warning if other hosts may be able to reach it.
+// Errors: CodeUsage, CodeUnavailable.
 func (p Purpose) Listen(flag string, logger *slog.Logger) (net.Listener, error) {
 	addr, exposed, err := p.Address(flag)
 	if err != nil {
@@ -78,7 +81,8 @@ func (p Purpose) Listen(flag string, logger *slog.Logger) (net.Listener, error) 
 	return l, nil
 }
 
-// Serve answers requests on l until ctx ends, then closes it and every connection. Errors: CodeUnavailable where l fails.
+// Serve answers requests on l until ctx ends, then closes l and every connection. Errors:
+// CodeUnavailable if l fails.
 func (p Purpose) Serve(ctx context.Context, l net.Listener, handler http.Handler, logger *slog.Logger) error {
 	server := &http.Server{
 		Handler: handler, MaxHeaderBytes: headerMax, ReadHeaderTimeout: readTimeout, ReadTimeout: readTimeout,

@@ -1,11 +1,18 @@
-// Package prompt asks for secrets on a terminal: without echo, typed or pasted, at any length up to a limit.
+// Package prompt reads secrets from a terminal without echo. A secret may be typed or pasted, and
+// may have any length up to the caller's limit.
 //
-// What is typed ends with Enter. A paste is taken whole, lines and all, where the terminal marks it (bracketed paste, which nearly
-// all do); Enter ends the answer then, too. Where a paste is not marked, input still waits after its first line end: the answer is
-// refused, and the rest is read and dropped, so that neither the next question nor the shell gets it.
+// Enter ends an answer. Nearly all terminals mark the start and end of a paste (bracketed paste). A
+// marked paste is accepted whole, including its line breaks, and must also be followed by Enter. An
+// unmarked paste of several lines is recognised by the input that follows its first line. That
+// answer is refused, and the rest is discarded so that it reaches neither the next question nor the
+// shell.
 //
-// Invariants: an answer is whole or none; the terminal is given back as it was, also after an interrupt, a signal or a panic; no
-// byte of an answer is part of an error. References: termios(3), "Bracketed Paste Mode" in xterm's control sequences.
+// Invariants:
+//   - A partial answer is never returned.
+//   - The terminal's mode is restored, even after an interrupt, a signal or a panic.
+//   - No error contains any part of an answer.
+//
+// References: termios(3), "Bracketed Paste Mode" in xterm's control sequences.
 package prompt
 
 import (
@@ -26,22 +33,24 @@ import (
 )
 
 const (
-	look       = 100 * time.Millisecond // between two looks at whether the question still stands
-	pasteGap   = 100 * time.Millisecond // how long the next line of a paste may take
-	silence    = 300 * time.Millisecond // without input: the rest of a paste is through
-	discardMax = 30 * time.Second       // for a rest that never ends
-	lineMax    = 4095                   // bytes that a terminal keeps of a line that nobody reads yet
+	look       = 100 * time.Millisecond // interval between checks for cancellation
+	pasteGap   = 100 * time.Millisecond // how long to wait for the next line of a paste
+	silence    = 300 * time.Millisecond // a pause this long means that a paste is over
+	discardMax = 30 * time.Second       // limit for discarding input that never ends
+	lineMax    = 4095                   // bytes of an unread line that a terminal buffers
 )
 
-// Terminal asks on one terminal. Use one for all questions of a process; not safe for concurrent use.
+// Terminal asks on one terminal. Use one for all questions of a process; not safe for concurrent
+// use.
 type Terminal struct {
 	in          *os.File
 	out         io.Writer
 	asked       bool
-	interrupted bool // and asks nothing more
+	interrupted bool // once set, every later Ask fails
 }
 
-// On returns a Terminal that reads from in and writes its questions to out, or nil where in is no terminal.
+// On returns a Terminal that reads from in and writes its questions to out. It returns nil if in is
+// not a terminal.
 func On(in io.Reader, out io.Writer) *Terminal {
 	if file, ok := in.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
 		return &Terminal{in: file, out: out}
@@ -49,10 +58,13 @@ func On(in io.Reader, out io.Writer) *Terminal {
 	return nil
 }
 
-// Ask asks for what, which begins with an ASCII letter, and returns the answer of at most limit bytes, without its last line end if it is one line. The caller wipes it.
+// Ask prompts for a secret and returns the answer, which has at most limit bytes. what names the
+// secret and must begin with an ASCII letter. A single-line answer is returned without its line
+// ending. The caller wipes the answer.
 //
-// Errors: CodeTooLarge, and CodeInvalid for an answer that could be a part of one or has stray control characters: asking again may
-// help. CodeUnavailable where there is none: after Ctrl-D, or when ctx, a signal or the end of the terminal ends it.
+// Errors: CodeTooLarge; CodeInvalid if the answer may be incomplete or has stray control
+// characters. After these two, asking again may help. CodeUnavailable if there is no answer because
+// of Ctrl-D, a signal, a closed terminal or the end of ctx.
 func (t *Terminal) Ask(ctx context.Context, what string, limit int) (answer []byte, err error) {
 	op := "reading the " + what
 	if t.interrupted {
@@ -96,8 +108,9 @@ func (t *Terminal) Ask(ctx context.Context, what string, limit int) (answer []by
 
 func (t *Terminal) fd() int { return int(t.in.Fd()) }
 
-// quiet returns the mode for an answer: no echo, no lines (the kernel cuts them at lineMax), every byte as it comes. Ctrl-C still
-// interrupts; Ctrl-Z does not, since a shell would continue us with the echo on.
+// quiet returns the terminal mode for reading an answer. Echo and input translation are off. Line
+// buffering is off too, because the kernel truncates lines at lineMax. Ctrl-C still interrupts.
+// Ctrl-Z is disabled, because a shell would resume the process with echo on.
 func quiet(before *unix.Termios) *unix.Termios {
 	t := *before
 	t.Lflag &^= unix.ECHO | unix.ECHONL | unix.ICANON | unix.IEXTEN
@@ -108,9 +121,10 @@ func quiet(before *unix.Termios) *unix.Termios {
 	return &t
 }
 
-// mark asks the terminal to mark pastes, or no longer to. It is told directly: the questions may go to a file.
+// mark turns bracketed paste on or off. It writes to the terminal itself, because t.out may be a
+// file.
 func (t *Terminal) mark(on bool) {
-	if os.Getenv("TERM") == "dumb" { // would show the sequence
+	if os.Getenv("TERM") == "dumb" { // a dumb terminal would print the escape sequence
 		return
 	}
 	sequence := "\x1b[?2004l"
@@ -120,7 +134,8 @@ func (t *Terminal) mark(on bool) {
 	if _, err := t.in.WriteString(sequence); err == nil {
 		return
 	}
-	if tty, err := os.OpenFile("/dev/tty", os.O_WRONLY|unix.O_NOCTTY, 0); err == nil { // standard input is open for reading only
+	// The write fails if standard input is open only for reading, so try the controlling terminal.
+	if tty, err := os.OpenFile("/dev/tty", os.O_WRONLY|unix.O_NOCTTY, 0); err == nil {
 		tty.WriteString(sequence)
 		tty.Close()
 	}
@@ -154,12 +169,14 @@ func (t *Terminal) read(ctx context.Context, l *line) error {
 	}
 }
 
-// end judges an answer that the byte enter ended; rest has come after it.
+// end checks a finished answer. enter is the byte that ended it, and rest is the input after that
+// byte.
 func (t *Terminal) end(l *line, enter byte, rest []byte) error {
 	rest = append(rest[:len(rest):len(rest)], t.discard(pasteGap)...)
 	defer clear(rest)
 	switch {
-	case len(rest) > 0 && (enter != '\r' || string(rest) != "\n"): // serial lines send both
+	// A serial line sends CR LF for Enter, so that LF is not extra input.
+	case len(rest) > 0 && (enter != '\r' || string(rest) != "\n"):
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "more input followed the first line, probably from a paste that this terminal does not mark; all of it was discarded"),
 			"use a file or a pipe, or paste in a terminal that supports bracketed paste")
 	case l.stray:
@@ -171,7 +188,8 @@ func (t *Terminal) end(l *line, enter byte, rest []byte) error {
 	return nil
 }
 
-// waits reports whether there is input before the time is over (below 0: never) and ctx ends.
+// waits waits for input, and reports whether any arrived before d passed or ctx ended. A negative d
+// means no timeout.
 func (t *Terminal) waits(ctx context.Context, d time.Duration) bool {
 	for start := time.Now(); ctx.Err() == nil; {
 		next := look
@@ -183,7 +201,7 @@ func (t *Terminal) waits(ctx context.Context, d time.Duration) bool {
 		}
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(t.fd()), Events: unix.POLLIN}}, int(next.Milliseconds())+1)
 		if n > 0 || err != nil && !errors.Is(err, unix.EINTR) {
-			return true // what is wrong, reading says
+			return true // the next read will report any error
 		}
 	}
 	return false
@@ -202,7 +220,8 @@ func (t *Terminal) receive(b []byte) (int, error) {
 	}
 }
 
-// discard reads until nothing has come for a while, the first time for gap, and returns the first bytes of what came.
+// discard drops input until it pauses, and returns the first few bytes that it dropped. It waits up
+// to gap for the first input, and for the duration silence after that.
 func (t *Terminal) discard(gap time.Duration) (first []byte) {
 	ctx, cancel := context.WithTimeout(context.Background(), discardMax)
 	defer cancel()
@@ -221,22 +240,22 @@ func (t *Terminal) discard(gap time.Duration) (first []byte) {
 	return first
 }
 
-// The marks around a paste.
+// The escape sequences that mark the start and end of a paste.
 const (
 	pasteStart = "\x1b[200~"
 	pasteEnd   = "\x1b[201~"
 )
 
-// line is an answer in the making.
+// line is an answer that is being read.
 type line struct {
-	text    []byte // never grows, so that one wipe is enough
+	text    []byte // never reallocated, so that one wipe is enough
 	limit   int
-	seen    int    // bytes of the next mark that have come
-	pasting bool   // between the marks
-	start   int    // of the paste, in text
-	pasted  string // what to tell of a paste that has ended
+	seen    int    // how many bytes of the next paste mark have arrived
+	pasting bool   // a paste has started and not ended
+	start   int    // offset of the paste in text
+	pasted  string // notice to print about a finished paste
 	stray   bool   // a control character was typed
-	void    bool   // the end of input was typed, and nothing else
+	void    bool   // Ctrl-D was typed on an empty answer
 	keys    [4]byte
 }
 
@@ -245,7 +264,8 @@ func newLine(before *unix.Termios, limit int) *line {
 		keys: [4]byte{before.Cc[unix.VERASE], before.Cc[unix.VKILL], before.Cc[unix.VWERASE], before.Cc[unix.VEOF]}}
 }
 
-// take takes the next byte, and reports whether it ends the answer. text has more than limit bytes at most once.
+// take processes the next byte, and reports whether it ends the answer. The caller must stop as
+// soon as l.text is longer than l.limit.
 func (l *line) take(c byte) (ended bool) {
 	mark := pasteStart
 	if l.pasting {
@@ -273,7 +293,8 @@ func (l *line) take(c byte) (ended bool) {
 	return l.key(c)
 }
 
-// turn begins or ends a paste. Terminals send the line ends of a paste as Enter does: they become newlines again.
+// turn begins or ends a paste. Terminals send the line endings of a paste as carriage returns, so
+// turn converts them back to newlines.
 func (l *line) turn() {
 	if l.pasting = !l.pasting; l.pasting {
 		l.start = len(l.text)
@@ -285,12 +306,13 @@ func (l *line) turn() {
 			paste[i] = '\n'
 		}
 	}
-	if bytes.IndexByte(paste, '\n') >= 0 { // who pastes a line end may expect it to do what Enter does
+	// A user who pastes a line ending may expect it to submit the answer.
+	if bytes.IndexByte(paste, '\n') >= 0 {
 		l.pasted = "(pasted; press Enter) "
 	}
 }
 
-// key takes a typed byte.
+// key processes a typed byte, and reports whether it ends the answer.
 func (l *line) key(c byte) (ended bool) {
 	switch erase, kill, word, eof := l.keys[0], l.keys[1], l.keys[2], l.keys[3]; {
 	case c == '\r' || c == '\n':
@@ -316,14 +338,15 @@ func (l *line) key(c byte) (ended bool) {
 // withoutLast returns b without its last character.
 func withoutLast(b []byte) []byte {
 	for i := len(b) - 1; i >= 0; i-- {
-		if b[i]&0xc0 != 0x80 { // not in the middle of UTF-8
+		if b[i]&0xc0 != 0x80 { // not a UTF-8 continuation byte
 			return b[:i]
 		}
 	}
 	return b[:0]
 }
 
-// answer returns the text; of a single line without its end, as if it had been typed.
+// answer returns the text. If the text is a single line, answer drops its line ending, as if the
+// line had been typed.
 func (l *line) answer() []byte {
 	if i := bytes.IndexByte(l.text, '\n'); i >= 0 && i == len(l.text)-1 {
 		return bytes.TrimSuffix(l.text[:i], []byte("\r"))

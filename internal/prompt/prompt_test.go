@@ -5,8 +5,11 @@ import (
 	"context"
 	"io"
 	"os"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -18,7 +21,13 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-const limit = 500 << 10
+const (
+	limit = 500 << 10
+	piece = 2048 // how many bytes the kernel passes to a terminal at once
+	// pause is the delay of one piece that counts as a stall. Ask stops discarding input after
+	// twice this time, and the delays of two pieces can add up.
+	pause = 50 * time.Millisecond
+)
 
 // keyboard is where questions appear; it answers each with the next keys.
 type keyboard struct {
@@ -26,6 +35,10 @@ type keyboard struct {
 	user  *os.File
 	keys  []string
 	typed chan error
+
+	mu       sync.Mutex // guards the fields below
+	since    time.Time  // when the last piece was written; zero unless more pieces follow
+	didPause bool
 }
 
 func (k *keyboard) Write(p []byte) (int, error) {
@@ -33,11 +46,57 @@ func (k *keyboard) Write(p []byte) (int, error) {
 		keys := k.keys[0]
 		k.keys = k.keys[1:]
 		go func() { // ends when all is read: a terminal takes only so much
-			_, err := io.WriteString(k.user, keys)
-			k.typed <- err
+			k.typed <- k.press(keys)
 		}()
 	}
 	return k.Buffer.Write(p)
+}
+
+// press writes keys to the terminal, and notes whether it paused between two pieces.
+func (k *keyboard) press(keys string) error {
+	if len(keys) > piece {
+		k.note(time.Now())
+		defer k.note(time.Time{})
+	}
+	for some := range slices.Chunk([]byte(keys), piece) {
+		if _, err := k.user.Write(some); err != nil {
+			return err
+		}
+		if len(keys) > piece {
+			k.note(time.Now())
+		}
+	}
+	return nil
+}
+
+// note records whether the current piece was late, and starts timing the next piece at since. A
+// zero time means that no piece follows.
+func (k *keyboard) note(since time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.didPause = k.didPause || k.isLate()
+	k.since = since
+}
+
+// isLate reports whether the next piece is overdue. The caller holds k.mu.
+func (k *keyboard) isLate() bool { return !k.since.IsZero() && time.Since(k.since) >= pause }
+
+// hasPaused reports whether a busy machine has held up the keys, so that they seemed to have ended.
+func (k *keyboard) hasPaused() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.didPause || k.isLate()
+}
+
+// dropRest discards the terminal's input until all keys are written.
+func (k *keyboard) dropRest(t *testing.T, program *os.File) {
+	t.Helper()
+	for isTyped := false; !isTyped; <-time.After(time.Millisecond) {
+		isTyped = len(k.typed) > 0
+		if err := unix.IoctlSetInt(int(program.Fd()), unix.TCFLSH, unix.TCIFLUSH); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 func ask(t *testing.T, keys string) (string, error) {
@@ -45,6 +104,10 @@ func ask(t *testing.T, keys string) (string, error) {
 	user, program := ptytest.Open(t)
 	k := &keyboard{user: user, keys: []string{keys}, typed: make(chan error, 1)}
 	got, err := prompt.On(program, k).Ask(t.Context(), "value", limit)
+	// Ask discards a refused paste only until the input pauses, and is right to leave the rest.
+	if err != nil && k.hasPaused() {
+		k.dropRest(t, program)
+	}
 	if werr := <-k.typed; werr != nil {
 		t.Fatal(werr)
 	}

@@ -5,18 +5,20 @@ import (
 	"slices"
 )
 
-// Login is a user of a registry of images, with the password. The zero value does not log in.
+// Login is a user name and password for an image registry. The zero value means anonymous access.
 type Login struct {
 	User     string
 	Password Bytes
 }
 
-// FormatLogin returns the value of the secret that holds a login. A user has no colon. Inverse of ParseLogin.
+// FormatLogin encodes a login as the value of a secret. user must not contain a colon. It is the
+// inverse of ParseLogin.
 func FormatLogin(user string, password []byte) []byte {
 	return slices.Concat([]byte(user), []byte(":"), password)
 }
 
-// ParseLogin returns the login that is the value of a secret, with a copy of the password. Errors: that of Use.
+// ParseLogin decodes a login from the value of a secret, and copies the password. It fails only if
+// value.Use fails.
 func ParseLogin(value Bytes) (l Login, err error) {
 	err = value.Use(func(b []byte) error {
 		user, password, _ := bytes.Cut(b, []byte(":"))

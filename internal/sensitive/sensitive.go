@@ -1,13 +1,17 @@
-// Package sensitive holds bytes that must not be printed: keys, tokens, values of secrets.
+// Package sensitive holds bytes that must not be printed: keys, tokens and the values of secrets.
 //
-// It keeps them behind a closure, because fmt walks unexported fields by reflection and would print a slice or what a
-// pointer leads to. It does not encrypt memory, lock pages or find copies: Wipe overwrites the one buffer that New was
-// given, and the heap may hold others (of the caller, of a decoder, of the garbage collector's past).
+// It keeps the bytes behind a closure, because fmt walks unexported fields by reflection and would
+// print a slice or the target of a pointer. It does not encrypt memory, lock pages or track copies.
+// Wipe overwrites only the buffer that was passed to New. The caller, a decoder or the runtime may
+// have left other copies on the heap.
 //
-// Invariants: no verb of fmt, no slog handler and no text or JSON encoder shows a byte or the length of a Bytes; nobody
-// reads the bytes but through Use, so that a search for ".Use(" lists every reader; a wiped Bytes is refused, not empty.
+// Invariants:
+//   - No fmt verb, slog handler, or text or JSON encoder shows the content or length of a Bytes.
+//   - Use is the only way to read the bytes, so a search for ".Use(" finds every reader.
+//   - Using a wiped Bytes fails; it does not yield an empty slice.
 //
-// It trusts its callers not to keep the slice that Use lends them. Standard library only.
+// The package trusts callers not to retain the slice that Use passes to them. It imports only the
+// standard library.
 package sensitive
 
 import (
@@ -18,20 +22,21 @@ import (
 	"sync"
 )
 
-// Redacted is what a Bytes prints as, whatever the verb or the encoder.
+// Redacted is the text that every fmt verb and encoder prints for a Bytes.
 const Redacted = "REDACTED"
 
-// Bytes are bytes that do not print. Copies of a Bytes share the buffer: wiping one wipes all. The zero value holds
-// nothing and is refused by Use as a wiped one is. Safe for concurrent use.
+// Bytes holds bytes that are never printed. Copies of a Bytes share one buffer, so wiping one copy
+// wipes all. The zero value is empty, and Use fails on it as on a wiped value. Safe for concurrent
+// use.
 type Bytes struct {
-	held func() *buffer // a closure: reflection stops here
+	held func() *buffer // a closure, so that reflection cannot reach the buffer
 }
 
 type buffer struct {
 	mu    sync.Mutex // guards the fields below; not held while a caller's function runs
 	b     []byte
 	users int  // calls of Use that are running
-	wiped bool // the last user, or Wipe itself where there is none, zeroes b
+	wiped bool // Wipe was called; b is zeroed as soon as users is 0
 }
 
 var errWiped = errors.New("using sensitive bytes: they were wiped, or never set")
@@ -42,8 +47,9 @@ func New(b []byte) Bytes {
 	return Bytes{held: func() *buffer { return held }}
 }
 
-// Use lends the bytes to f and returns f's error. f must neither keep nor change the slice. A Wipe meanwhile takes effect
-// when f returns. After Wipe, and on the zero value, f is not called and the error is without a code (CodeInternal).
+// Use calls f with the bytes and returns f's error. f must neither retain nor change the slice. A
+// concurrent Wipe takes effect when f returns. After Wipe, and on the zero value, Use does not call
+// f and returns an error without a code, which counts as CodeInternal.
 func (b Bytes) Use(f func([]byte) error) error {
 	if b.held == nil {
 		return errWiped
@@ -67,7 +73,7 @@ func (h *buffer) release() {
 	h.zeroIfUnused()
 }
 
-// zeroIfUnused is called with mu held.
+// zeroIfUnused zeroes a wiped buffer once no Use is running. The caller must hold mu.
 func (h *buffer) zeroIfUnused() {
 	if h.wiped && h.users == 0 {
 		clear(h.b)
@@ -89,7 +95,8 @@ func (b Bytes) Len() int {
 	return len(held.b)
 }
 
-// Wipe zeroes the buffer, at once or when the last running Use returns, and makes later uses fail. It may be called again.
+// Wipe zeroes the buffer, at once or when the last running Use returns, and makes later uses fail.
+// It may be called again.
 func (b Bytes) Wipe() {
 	if b.held == nil {
 		return

@@ -1,8 +1,9 @@
-// Package systemd moves processes that outlive the daemon into scopes of their own. A scope is a unit that systemd makes for processes which another
-// one has started.
+// Package systemd moves processes that outlive the daemon into their own scopes. A scope is a
+// systemd unit for processes that systemd did not start itself.
 //
-// systemd can start no process in a v2 cgroup that has handed controllers to children, and it warns of each process that is left in the cgroup of a
-// unit that stops or starts. So what goes on while the daemon is restarted must not be in the daemon's unit.
+// systemd cannot start a process in a v2 cgroup that has enabled controllers for its children. It
+// also warns about each process that remains in a unit's cgroup when the unit stops or starts. So a
+// process that must survive a restart of the daemon cannot stay in the daemon's unit.
 package systemd
 
 import (
@@ -20,17 +21,17 @@ import (
 )
 
 const (
-	socket   = "/run/systemd/private" // systemd itself, without a bus; for root
-	patience = 30 * time.Second       // for systemd to answer, on a machine that has much to do
+	socket   = "/run/systemd/private" // direct connection to systemd, without a bus; root only
+	patience = 30 * time.Second       // timeout for systemd's answer; allows for a busy machine
 )
 
-// Slice has the scopes of tasks.
+// Slice is the systemd slice that contains the scopes of tasks.
 const Slice = "warden.slice"
 
-// Runs reports whether systemd manages this machine, or the container that the caller is in, and can be asked.
+// Runs reports whether systemd manages this machine or container, and accepts connections.
 func Runs() bool {
 	if name, _ := os.ReadFile("/proc/1/comm"); strings.TrimSpace(string(name)) != "systemd" {
-		return false // its socket may be another machine's
+		return false // a systemd socket, if there is one, may belong to another machine
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -52,8 +53,9 @@ func dial(ctx context.Context) (*dbus.Conn, error) {
 	return conn, nil
 }
 
-// Enter has systemd make a scope and move the process pid there. It returns when that is done, after some milliseconds. properties are those of the
-// scope, with values as D-Bus has them; its memory never goes to a disk. Errors: CodeInternal.
+// Enter asks systemd to create a scope and to move the process pid into it. It waits for the
+// result, which takes a few milliseconds. properties are additional properties of the scope, with
+// values of their D-Bus types. The scope's memory is never swapped out. Errors: CodeInternal.
 func Enter(ctx context.Context, name, description string, pid int, properties map[string]any) error {
 	op := "asking systemd for " + name
 	ctx, cancel := context.WithTimeout(ctx, patience)

@@ -1,7 +1,8 @@
-// Package tally counts what happens, for the facts that a daemon gives of itself.
+// Package tally counts events for the statistics that a daemon reports.
 //
-// It knows nothing of Prometheus and of where facts go. What counts must cost next to nothing where it counts: a Histogram
-// takes no lock, Pairs takes one for a map access. Both are bounded in memory whatever is counted. The zero values are ready.
+// It knows nothing about Prometheus or other consumers. Counting must be nearly free, so a
+// Histogram takes no lock, and Pairs locks only for one map access. Both use bounded memory,
+// whatever they count. Their zero values are ready to use.
 package tally
 
 import (
@@ -15,23 +16,25 @@ import (
 	"warden/api"
 )
 
-// bounds of all histograms, in seconds: from what one append costs to what makes an operator look.
+// bounds are the upper bounds of the buckets of all histograms, in seconds. They range from the
+// time of one append to the log up to a delay that needs an operator's attention.
 var bounds = [...]float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}
 
 // Histogram counts durations. Safe for concurrent use.
 type Histogram struct {
-	counts [len(bounds) + 1]atomic.Uint64 // the last: above all bounds
+	counts [len(bounds) + 1]atomic.Uint64 // the last bucket counts durations above all bounds
 	sum    atomic.Int64                   // nanoseconds
 }
 
-// Observe counts d; a negative one, of two clocks that differ, counts as none at all. It takes some nanoseconds.
+// Observe counts d. A negative duration, which clock skew can cause, counts as zero. A call takes a
+// few nanoseconds.
 func (h *Histogram) Observe(d time.Duration) {
 	d = max(d, 0)
 	h.counts[sort.SearchFloat64s(bounds[:], d.Seconds())].Add(1)
 	h.sum.Add(int64(d))
 }
 
-// Read returns what was counted. What is counted meanwhile is in it or not.
+// Read returns the current counts. Concurrent observations may or may not be included.
 func (h *Histogram) Read() *api.Histogram {
 	r := &api.Histogram{Bounds: slices.Clone(bounds[:]), Counts: make([]uint64, len(bounds)), SumSeconds: time.Duration(h.sum.Load()).Seconds()}
 	for i := range h.counts {
@@ -44,13 +47,13 @@ func (h *Histogram) Read() *api.Histogram {
 	return r
 }
 
-// pairsMax bounds a Pairs: past it everything new counts under Other.
+// pairsMax limits the distinct pairs in a Pairs. Further pairs are counted under Other.
 const pairsMax = 256
 
-// Other is what is counted where there is no room.
+// Other replaces both words of a new pair once a Pairs is full.
 const Other = "other"
 
-// Pair is two words and how often they came together.
+// Pair is a pair of words with its count.
 type Pair struct {
 	A, B  string
 	Count uint64
@@ -62,7 +65,8 @@ type Pairs struct {
 	n  map[[2]string]uint64
 }
 
-// Add counts one. The words must come from a closed set: they become labels.
+// Add increments the count of the pair (a, b). The words must come from a closed set, because they
+// become metric labels.
 func (p *Pairs) Add(a, b string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -88,7 +92,8 @@ func (p *Pairs) Read() []Pair {
 	return out
 }
 
-// Tasks makes counts by state of a map, in the order in which tasks go through them.
+// Tasks converts a map of task counts into a list, in the order in which tasks pass through the
+// states.
 func Tasks(n map[api.TaskState]uint64) []*api.TaskCount {
 	states := make([]api.TaskState, 0, len(n))
 	for s := range n {
@@ -102,5 +107,5 @@ func Tasks(n map[api.TaskState]uint64) []*api.TaskCount {
 	return out
 }
 
-// Result is the word for how something went: "ok", or the code of its error.
+// Result returns the label for an outcome: the error code, or "ok" if code is empty.
 func Result(code string) string { return cmp.Or(code, "ok") }

@@ -1,4 +1,5 @@
-// Package thread runs functions that change the thread that they run on, for example its namespaces.
+// Package thread runs functions that change the thread that they run on, for example its
+// namespaces.
 package thread
 
 import (
@@ -7,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Inside calls f on such a thread, in the mount namespace of the process that a pidfd names, with its root.
+// Inside is like Run, but calls f in the mount namespace of the process that pidfd refers to, with
+// that namespace's root directory.
 func Inside(pidfd int, f func() error) error {
 	return Run(func() error {
 		if err := unix.Unshare(unix.CLONE_FS); err != nil {
@@ -20,17 +22,20 @@ func Inside(pidfd int, f func() error) error {
 	})
 }
 
-// Run calls f on a thread that ends with it, and returns its error. No other goroutine ever runs on that thread.
+// Run calls f on a dedicated thread, and returns f's error. The thread exits when f returns, so no
+// other goroutine ever sees f's changes to it.
 //
-// It is never the main thread, which does not end: it would keep this process in the namespace that f entered, and /proc/self would show that namespace as the
-// one of the whole process. While the main thread is held here, f gets another.
+// Run never uses the main thread, which cannot exit. That thread would keep the process in any
+// namespace that f entered, and /proc/self would show that namespace for the whole process. If
+// Run's goroutine lands on the main thread, it keeps that thread locked and calls Run again, so
+// that f gets another thread.
 func Run(f func() error) error {
 	done := make(chan error)
-	go func() { // ends with f
+	go func() { // ends when f returns
 		runtime.LockOSThread()
 		if unix.Gettid() != unix.Getpid() {
 			done <- f()
-			return // still locked: the thread ends
+			return // returning while locked makes the thread exit
 		}
 		err := Run(f)
 		runtime.UnlockOSThread()

@@ -18,7 +18,7 @@ import (
 	"warden/store"
 )
 
-// large is a state that changes in place, with an index of tasks by service.
+// large is a state for benchmarks. It is changed in place, and indexes its tasks by service.
 type large struct {
 	*state
 	byService map[string][]*api.Task
@@ -33,10 +33,11 @@ func (l *large) BlocksByNode(id string) []*api.AddressBlock { return l.byNode[id
 const (
 	largeNodes = 1000
 	largeTasks = 100_000
-	slotsOf    = 100 // tasks of a service
+	slotsOf    = 100 // tasks per service
 )
 
-// newLarge returns 1,000 services of 100 tasks each. Each network has so many of the services, whose tasks are on so many of the nodes.
+// newLarge returns a state with 1,000 services of 100 tasks each. servicesOf is the number of
+// services per network. on is the number of nodes over which each network's tasks are spread.
 func newLarge(servicesOf, on int) *large {
 	l := &large{state: newState(), byService: map[string][]*api.Task{}, byNode: map[string][]*api.AddressBlock{}}
 	l.zones["a"] = &api.Zone{Id: "a", Name: "a"}
@@ -80,14 +81,15 @@ func (l *large) put(t *api.Task) {
 	l.keys = append(l.keys, store.Key{Kind: api.Kind_KIND_TASK, ID: t.Id})
 }
 
-// publish has the feed take what was put.
+// publish passes the changes from put to the feed.
 func (l *large) publish() {
 	l.index++
 	l.feed.take(store.Changes{Keys: l.keys, Index: l.index})
 	l.keys = nil
 }
 
-// drain returns the bytes that the node gets, and has state take them where it is not nil.
+// drain reads all pending sets of f and returns their total size. If state is not nil, drain
+// applies the sets to it.
 func drain(b *testing.B, f *Follower, state *network.State) (bytes int) {
 	for set := f.Next(); set != nil; set = f.Next() {
 		bytes += set.Size()
@@ -118,8 +120,9 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-// BenchmarkElsewhere is what a manager and a node pay for 100,000 tasks on 1,000 nodes, 100 on each: where the node is in 10 networks of 1,000
-// tasks each, and where all tasks are in one. What happens in other networks it is not told.
+// BenchmarkElsewhere measures the cost to a manager and to a node of 100,000 tasks on 1,000 nodes.
+// In one case the node is in 10 networks of 1,000 tasks each, and in the other all tasks share one
+// network. It also measures what the node receives for a change in another network.
 func BenchmarkElsewhere(b *testing.B) {
 	for _, c := range []struct {
 		name           string
@@ -137,7 +140,7 @@ func BenchmarkElsewhere(b *testing.B) {
 			state := new(network.State)
 			for b.Loop() {
 				state = new(network.State)
-				l.feed.world.tidy(time.Now()) // forgets what was encoded
+				l.feed.world.tidy(time.Now()) // clears the cached encodings
 				f := l.feed.Follow(id, "a", nil, func() {})
 				start := cpu()
 				bytes = drain(b, f, nil)
@@ -178,8 +181,9 @@ func BenchmarkElsewhere(b *testing.B) {
 	}
 }
 
-// BenchmarkRollingUpdate replaces 10,000 tasks in one network that all 1,000 nodes are in, 100 in each batch: the old ones stop taking
-// connections, the new ones come, are ready, and the old ones go.
+// BenchmarkRollingUpdate replaces 10,000 tasks, in batches of 100, in one network that spans all
+// 1,000 nodes. In each batch the old tasks stop being ready and new tasks are assigned. Then the
+// new tasks become ready and the old tasks end.
 func BenchmarkRollingUpdate(b *testing.B) {
 	l := newLarge(1000, largeNodes)
 	l.keys = nil

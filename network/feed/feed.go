@@ -1,12 +1,16 @@
-// Package feed runs on managers. It computes from the replicated state what each node must know about the network, as api.NetworkSets.
+// Package feed runs on managers. From the replicated state, it computes the network updates
+// (api.NetworkSet, "sets") for each node.
 //
-// Package dispatcher sends the sets, and asks for the next one when the node has acknowledged the last.
+// Package dispatcher sends the sets. It requests the next set when the node has acknowledged the
+// previous one.
 //
-// What must always hold:
-//   - A node that has taken all its sets knows what the newest state of its manager says, whatever the order of changes, and whichever managers
-//     it was connected to before.
-//   - A node learns only about the networks of its own tasks, and about the nodes that nodes of its zone may exchange packets with.
-//   - The cost of a change depends on the scopes and nodes that it concerns, not on the size of the cluster. What many nodes get is encoded once.
+// Invariants:
+//   - A node that has applied all its sets agrees with the newest state of its manager. The order
+//     of the changes does not matter, and neither do the node's earlier managers.
+//   - A node learns only about the networks of its own tasks, and about the nodes with which its
+//     zone may exchange packets.
+//   - The cost of a change depends on the scopes and nodes that it affects, not on the size of the
+//     cluster. An update that goes to many nodes is encoded once.
 package feed
 
 import (
@@ -22,37 +26,44 @@ import (
 	"warden/store"
 )
 
-// Source is what the feed needs of the store.
+// Source is the part of the store that the feed uses.
 type Source interface {
 	View() *store.View
 	Watch(kinds ...api.Kind) *store.Watcher
 }
 
-// Batches: the first changes after a quiet time go out at once. The second is for the task that was placed and is ready a moment later.
+// The feed sends at most one batch of changes per batchTime on average. After an idle period, it
+// sends the first atOnce batches without delay. Two are needed because a new task causes one change
+// when it is placed, and another a moment later when it is ready.
 const (
-	batchTime = 200 * time.Millisecond // what follows within it goes in one
+	batchTime = 200 * time.Millisecond
 	atOnce    = 2
 )
 
-// tidyPeriod is how often the feed looks for what nobody needs any more.
+// tidyPeriod is the interval at which the feed discards unused scopes and cached encodings.
 const tidyPeriod = 10 * time.Second
 
-// aheadMax is how long a node that has a higher index than this manager waits for it. A manager that may send is at most warden.LeasePush behind.
-// If it still lacks the index after that, no change for nodes led there, or a recovery or a restored backup has lost it.
+// aheadMax is how long the feed waits for this manager to catch up with a node that has a higher
+// raft index. A manager that is allowed to send lags by at most warden.LeasePush. If the feed still
+// lacks the index after that time, either the missing log entries did not affect the network, or a
+// recovery or a restored backup has lost them.
 const aheadMax = warden.LeasePush + 2*time.Second
 
-// setBytes is how much one set carries, but for its last piece, which may go over.
+// setBytes is the target size of a set. The last piece of a set may exceed it.
 const setBytes = pieceBytes
 
-// Feed computes what to send to each node that follows it. Safe for concurrent use.
+// Feed computes the sets to send to each subscribed node. It is safe for concurrent use.
 type Feed struct {
 	view  func() view
 	watch func(kinds ...api.Kind) *store.Watcher
 
-	mu        sync.Mutex // guards what follows, and the fields of followers; held for computation only
+	// mu guards the fields below and the fields of all Followers. It is never held during I/O.
+	mu        sync.Mutex
 	world     *world
 	followers map[string]map[*Follower]bool // by node ID
-	ahead     map[*Follower]*time.Timer     // whose node has more than this manager: they wait for it, until the timer fires
+	// ahead holds the followers whose node has a higher index than this manager. Each follower
+	// waits until the manager catches up or the timer fires.
+	ahead map[*Follower]*time.Timer
 }
 
 // New returns an empty Feed. Run fills it.
@@ -60,7 +71,8 @@ func New(source Source) *Feed {
 	return &Feed{view: func() view { return source.View() }, watch: func(kinds ...api.Kind) *store.Watcher { return source.Watch(kinds...) }, world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]*time.Timer{}}
 }
 
-// Run keeps the feed up to date until ctx ends (its cause) or the watch fails.
+// Run keeps the feed up to date until ctx ends or the watch on the store fails. It returns the
+// cause of ctx or the error of the watch.
 func (f *Feed) Run(ctx context.Context) error {
 	w := f.watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_ZONE, api.Kind_KIND_NODE, api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_NETWORK, api.Kind_KIND_SERVICE, api.Kind_KIND_TASK)
 	defer w.Close()
@@ -87,7 +99,7 @@ func (f *Feed) Run(ctx context.Context) error {
 			return err
 		}
 		if !f.take(changes) {
-			continue // nobody was told
+			continue // no node is affected, so there is no need to pause
 		}
 		timer := time.NewTimer(p.next(time.Now()))
 		select {
@@ -98,10 +110,11 @@ func (f *Feed) Run(ctx context.Context) error {
 	}
 }
 
-// pace allows one batch each batchTime on average, and atOnce after a quiet time.
+// pace is a rate limiter. It allows one batch per batchTime on average, with a burst of atOnce
+// batches after an idle period.
 type pace struct{ due time.Time }
 
-// next notes a batch and returns how long to gather for the next one.
+// next records that a batch was sent, and returns how long to collect changes for the next batch.
 func (p *pace) next(now time.Time) time.Duration {
 	if p.due.Before(now) {
 		p.due = now
@@ -110,7 +123,8 @@ func (p *pace) next(now time.Time) time.Duration {
 	return max(0, p.due.Sub(now)-(atOnce-1)*batchTime)
 }
 
-// take brings the world up to date, and reports whether a node has to be told.
+// take applies changes to the world and wakes the affected followers. It reports whether it woke
+// any.
 func (f *Feed) take(changes store.Changes) bool {
 	now := time.Now()
 	v := f.view()
@@ -134,7 +148,8 @@ func (f *Feed) tidy(now time.Time) {
 	}
 }
 
-// concerned marks what changed with those who follow it, and returns them. Called with mu held.
+// concerned marks the followers that the last change of the world affects, and returns them. The
+// caller holds f.mu.
 func (f *Feed) concerned(now time.Time) map[*Follower]bool {
 	woken := map[*Follower]bool{}
 	for s := range f.world.changed {
@@ -182,27 +197,30 @@ func (f *Feed) Peers() int {
 	return f.world.peers
 }
 
-// Follower is the feed of one session: what its node has, and what it still needs. The mutex of the Feed guards its fields.
+// Follower is the feed of one session. It tracks which updates the node has and which it still
+// needs. Feed.mu guards its fields.
 type Follower struct {
 	f      *Feed
 	nodeID string
-	zone   string // of the session
+	zone   string // the node's zone when the session began
 	wake   func()
 
-	had      map[string]claim  // by scope, as the node said at the beginning
-	ahead    uint64            // the highest index that it said
-	has      map[string]place  // of each scope, once the node has taken what was given out
-	follows  map[string]*scope // that it is told of
-	behind   map[*scope]bool   // that changed since
-	look     bool              // settings, and what it follows, may have changed
+	had      map[string]claim  // the node's copies according to its greeting, by scope ID
+	ahead    uint64            // the highest index in the greeting
+	has      map[string]place  // the node's place in each scope once it has applied the queue
+	follows  map[string]*scope // the scopes that the node subscribes to, by ID
+	behind   map[*scope]bool   // the scopes with changes that are not queued yet
+	look     bool              // the node's settings or subscriptions may have changed
 	settings *api.NetworkSettings
-	queue    [][]byte  // encoded, not given out yet
-	index    uint64    // that the node has all up to with the queue
-	since    time.Time // when it was first behind; zero: it is not
+	queue    [][]byte  // encoded pieces that Next has not returned yet
+	index    uint64    // the node's raft index once it has applied the queue
+	since    time.Time // when the node fell behind; zero if it is up to date
 }
 
-// Follow starts the feed of a node. greeting says what the node has. The feed calls wake when Next may return a set: from any
-// goroutine, without a lock, and for the first time before Follow returns. wake must not block.
+// Follow starts the feed of a node. greeting describes the scopes that the node already has.
+//
+// The feed calls wake whenever Next may have a set to return. It does so from any goroutine, with
+// no lock held, and for the first time before Follow returns. wake must not block.
 func (f *Feed) Follow(nodeID, zone string, greeting *api.NetworkAck, wake func()) *Follower {
 	fo := &Follower{f: f, nodeID: nodeID, zone: zone, wake: wake, had: map[string]claim{}, has: map[string]place{}, follows: map[string]*scope{}, behind: map[*scope]bool{},
 		look: true, since: time.Now()}
@@ -233,14 +251,15 @@ func (fo *Follower) Close() {
 	}
 }
 
-// Set is an encoded api.NetworkSet. Its parts, one after the other, are the message. Several sets share parts, so they must not be changed.
+// Set is an encoded api.NetworkSet. The concatenation of Parts is the message. Sets share their
+// parts, so callers must not modify them.
 type Set struct {
-	Index uint64    // that the node has all up to; 0: more sets follow
-	Parts [][]byte  //
-	Since time.Time // when the first change in it was seen
+	Index uint64 // the node's raft index after this set; 0 if more sets follow
+	Parts [][]byte
+	Since time.Time // when the feed saw the set's first change
 }
 
-// Size returns the number of bytes.
+// Size returns the encoded size of the set in bytes.
 func (s *Set) Size() (n int) {
 	for _, p := range s.Parts {
 		n += len(p)
@@ -248,13 +267,14 @@ func (s *Set) Size() (n int) {
 	return n
 }
 
-// Next returns the next set for the node. The node must have acknowledged all earlier ones. nil: there is none until wake is called.
+// Next returns the next set for the node. The node must have acknowledged all earlier sets. If Next
+// returns nil, there is nothing to send until the feed calls wake.
 func (fo *Follower) Next() *Set {
 	fo.f.mu.Lock()
 	defer fo.f.mu.Unlock()
 	w := fo.f.world
 	if w.index == 0 {
-		return nil // the feed does not know anything yet
+		return nil // the feed has not read the store yet
 	}
 	set := &Set{Since: fo.since}
 	if len(fo.queue) == 0 {
@@ -280,12 +300,14 @@ func (fo *Follower) Next() *Set {
 	return set
 }
 
-// fill queues what the node lacks. false: it is told nothing: it has all; or its record is gone, or names another zone than the session.
+// fill queues the updates that the node lacks. It returns false if there is nothing to send: the
+// node is up to date or ahead of this manager, its record is gone, or its zone has changed since
+// the session began.
 func (fo *Follower) fill() bool {
 	w, v := fo.f.world, fo.f.view()
 	n := v.Node(fo.nodeID)
 	if n == nil || n.GetZone() != fo.zone {
-		return false // a new session comes with a new leaf
+		return false // after a change of zone, the node gets a new certificate and a new session
 	}
 	if fo.ahead > w.index {
 		fo.wait()
@@ -318,7 +340,8 @@ func (fo *Follower) fill() bool {
 	return true
 }
 
-// wait keeps this manager from setting the node back, for aheadMax. Called with mu held.
+// wait starts a timer that lets this manager send its older state to the node after aheadMax. The
+// caller holds Feed.mu.
 func (fo *Follower) wait() {
 	if fo.f.ahead[fo] != nil {
 		return
@@ -331,7 +354,7 @@ func (fo *Follower) wait() {
 	})
 }
 
-// endWait is the inverse of wait. Called with mu held.
+// endWait stops the timer of wait and allows sending to the node. The caller holds Feed.mu.
 func (fo *Follower) endWait() {
 	if timer := fo.f.ahead[fo]; timer != nil {
 		timer.Stop()
@@ -340,7 +363,7 @@ func (fo *Follower) endWait() {
 	fo.ahead = 0
 }
 
-// choose makes the node follow these scopes, and drop all others that it has.
+// choose subscribes the node to the given scopes, and tells it to drop all its other scopes.
 func (fo *Follower) choose(ids []string) {
 	next := map[string]*scope{}
 	for _, id := range ids {

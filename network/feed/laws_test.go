@@ -16,23 +16,25 @@ import (
 	"warden/store"
 )
 
-// cluster is a history of the state, managers that have seen some of it, and nodes that are fed by them.
+// cluster simulates a cluster. It holds the history of the state, managers that have seen part of
+// the history, and nodes that follow these managers.
 type cluster struct {
 	t        *rapid.T
-	history  []*state    // by index, from 1 on
-	changes  []store.Key // what made each of them
+	history  []*state    // history[i] is the state at raft index i+1
+	changes  []store.Key // changes[i] leads from history[i] to history[i+1]
 	managers []*manager
 	nodes    map[string]*fed
 	ids      int
 }
 
-// manager has applied the history up to view, and was told of changes up to told.
+// manager is a simulated manager. Its store is at raft index view, and its feed has been notified
+// of the changes up to index told.
 type manager struct {
 	feed       *Feed
 	view, told uint64
 }
 
-// fed is a node: what it knows, and who feeds it.
+// fed is a simulated node, with its copy of the network state and its current feed.
 type fed struct {
 	state    network.State
 	follower *Follower
@@ -79,7 +81,8 @@ func (c *cluster) newManager() *manager {
 	return m
 }
 
-// learn has the manager apply more of the history, and tells it of the changes up to some of that.
+// learn advances the manager's store to index view, and notifies its feed of the changes up to
+// index told.
 func (c *cluster) learn(m *manager, view, told uint64) {
 	m.view = max(m.view, view)
 	if told = min(told, m.view); told <= m.told {
@@ -89,13 +92,14 @@ func (c *cluster) learn(m *manager, view, told uint64) {
 	m.told = told
 }
 
-// catchUp has the manager take the rest of the history in one batch, and end what lingers.
+// catchUp gives the manager the rest of the history in one batch, and expires lingering
+// subscriptions.
 func (c *cluster) catchUp(m *manager) {
 	c.learn(m, c.now().index, c.now().index)
 	m.feed.tidy(time.Now().Add(2 * lingers))
 }
 
-// feed gives the node up to n sets.
+// feed applies up to most pending sets to node n.
 func (c *cluster) feed(n *fed, most int) {
 	for ; most > 0 && n.follower != nil; most-- {
 		set := n.follower.Next()
@@ -224,8 +228,9 @@ func (c *cluster) randomChange() {
 	}
 }
 
-// TestNodesLoseNoChange has nodes fed by managers that lag behind each other, cut off in the midst of sets and fed by others. In the end each
-// knows what the state says, and so does one that comes new.
+// TestNodesLoseNoChange checks that every node ends up with the correct network state, including
+// nodes that connect only at the end. The managers lag behind each other, and nodes switch managers
+// in the middle of updates.
 func TestNodesLoseNoChange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(t)

@@ -13,7 +13,7 @@ import (
 	"warden/network"
 )
 
-// copyOf returns what a manager with this state has told the node.
+// copyOf returns the network state that node id would have received from a manager with state s.
 func copyOf(s *state, id string) *network.State {
 	state := expected(s, id)
 	for _, scope := range state.Scopes {
@@ -24,7 +24,8 @@ func copyOf(s *state, id string) *network.State {
 
 type fataler interface{ Fatalf(string, ...any) }
 
-// move has a node come to a manager with the copy of a state, and reports whether it got a scope whole.
+// move connects node id, which has a copy of the state from, to a manager. It reports whether the
+// manager sent any scope in full.
 func (c *cluster) move(t fataler, id string, from *state, to *manager) (whole bool) {
 	state := copyOf(from, id)
 	follower := to.feed.Follow(id, c.now().nodes[id].Zone, state.Greeting(), func() {})
@@ -32,7 +33,8 @@ func (c *cluster) move(t fataler, id string, from *state, to *manager) (whole bo
 	return c.converge(t, state, follower)
 }
 
-// converge gives a node all its sets. It must then know the newest state.
+// converge applies all pending sets to state, and fails the test unless the result matches the
+// newest state. It reports whether any scope was sent in full.
 func (c *cluster) converge(t fataler, state *network.State, follower *Follower) (whole bool) {
 	id, had := follower.nodeID, state.Have()
 	for set := follower.Next(); set != nil; set = follower.Next() {
@@ -51,7 +53,8 @@ func (c *cluster) converge(t fataler, state *network.State, follower *Follower) 
 	return whole
 }
 
-// A manager takes the history in batches. A node comes to it from each index of that history.
+// TestNodesComeFromAnyIndex checks that a manager that applied the history in batches can update a
+// node whose copy is from any index of that history.
 func TestNodesComeFromAnyIndex(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(t)
@@ -82,7 +85,7 @@ func (c *cluster) putNode(id, zone string, connects bool) {
 	c.change(api.Kind_KIND_NODE, id, func(s *state) { s.nodes[id] = n })
 }
 
-// putService puts the service web in zone a. Zone b answers its ports, too.
+// putService creates or replaces the service web in zone a. Its ports are also published in zone b.
 func (c *cluster) putService(ports ...uint32) {
 	web := &api.Service{Id: "web", Spec: &api.ServiceSpec{Name: "web", Task: &api.TaskSpec{Zone: "a", Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}}}}
 	for _, p := range ports {
@@ -98,7 +101,8 @@ func (c *cluster) putTask(at api.TaskState) {
 	})
 }
 
-// A manager takes two changes in one batch. Only a node that comes from between them gets a scope whole.
+// TestNodesComeFromInsideABatch lets a manager apply two changes in one batch. Only a node that has
+// the first change but not the second should receive a scope in full.
 func TestNodesComeFromInsideABatch(t *testing.T) {
 	for _, batch := range []struct {
 		name    string
@@ -129,7 +133,8 @@ func TestNodesComeFromInsideABatch(t *testing.T) {
 	}
 }
 
-// A recovery or a restored backup has lost changes that a node knows, and their indexes are used again.
+// TestNodesComeFromALostHistory simulates a recovery or a restored backup. The cluster has lost
+// changes that a node already has, and reuses their raft indexes.
 func TestNodesComeFromALostHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lost, c := newCluster(nil), newCluster(nil)
@@ -154,13 +159,15 @@ func TestNodesComeFromALostHistory(t *testing.T) {
 			}
 		}
 
-		c.putNode("new", "a", true) // a node that comes late finds its index again
+		// The cluster reaches the node's index again, but with different content.
+		c.putNode("new", "a", true)
 		c.catchUp(m)
 		c.move(t, "mover", lost.now(), m)
 	})
 }
 
-// Nodes of older versions send no checksums.
+// TestNodesWithoutSumsGetAll checks that a node of an older version, which sends no checksums,
+// receives its scopes in full.
 func TestNodesWithoutSumsGetAll(t *testing.T) {
 	c := newCluster(nil)
 	c.putNode("mover", "a", true)
@@ -170,7 +177,9 @@ func TestNodesWithoutSumsGetAll(t *testing.T) {
 	}
 }
 
-// While a node is away, a hostile worker brings the checksum of a changed scope back to that of the node's copy.
+// TestALaterContentWithTheSameSumDoesNotCount simulates a hostile worker that steers the checksum
+// of a changed scope back to that of a disconnected node's copy. The node must still receive the
+// changes.
 func TestALaterContentWithTheSameSumDoesNotCount(t *testing.T) {
 	c := newCluster(nil)
 	c.putNode("mover", "a", true)

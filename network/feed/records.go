@@ -10,7 +10,7 @@ import (
 	"warden/network"
 )
 
-// view is what the feed reads of the store; *store.View is one.
+// view is the part of *store.View that the feed reads.
 type view interface {
 	Index() uint64
 	Cluster() *api.Cluster
@@ -28,7 +28,8 @@ type view interface {
 	Object(kind api.Kind, id string) *api.Object
 }
 
-// peerOf returns the node as others see it; nil: none of its tasks has a network. Pure.
+// peerOf returns the entry that other nodes get for n. It returns nil if n has no network record,
+// which is the case until it reports a tunnel key.
 func peerOf(n *api.Node, blocks []*api.AddressBlock) *api.NetworkPeer {
 	if n.GetNetwork() == nil {
 		return nil
@@ -41,8 +42,9 @@ func peerOf(n *api.Node, blocks []*api.AddressBlock) *api.NetworkPeer {
 	return p
 }
 
-// realIPs returns where the node is on the real network: first where others are told to dial it, then where a manager saw it. A manager sees
-// its own node on the loopback device, where no other node finds it.
+// realIPs returns the node's addresses on the physical network: first its advertised address, then
+// the address from which a manager saw it connect. A manager sees its own node at a loopback
+// address. Other nodes cannot reach that address, so it is only a last resort.
 func realIPs(n *api.Node) (ips []string) {
 	if at, err := netip.ParseAddrPort(n.GetAddress()); err == nil {
 		ips = append(ips, at.Addr().Unmap().WithZone("").String())
@@ -56,7 +58,8 @@ func realIPs(n *api.Node) (ips []string) {
 	return ips
 }
 
-// settingsOf returns what concerns the node itself. pools are all that its zone has to know. Pure.
+// settingsOf returns the network settings of node n. pools are all address pools that the node's
+// zone must know.
 func settingsOf(c *api.Cluster, z *api.Zone, n *api.Node, blocks []*api.AddressBlock, pools []string) *api.NetworkSettings {
 	s := &api.NetworkSettings{Zone: n.GetZone(), Number: n.GetNetwork().GetNumber(), Address: n.GetNetwork().GetAddress(), Pools: pools, Epoch: c.GetTunnelEpoch(), HostPorts: z.GetHostPorts(),
 		DataPathPort: c.GetDataPathPort()}
@@ -66,7 +69,7 @@ func settingsOf(c *api.Cluster, z *api.Zone, n *api.Node, blocks []*api.AddressB
 	return s
 }
 
-// taskOf returns the task as others find it; nil: it has no address, or has ended. Pure.
+// taskOf returns the endpoint of a task. It returns nil if the task has no address or has ended.
 func taskOf(t *api.Task) *api.TaskEndpoint {
 	if t.GetAddress() == "" || !t.Holds() {
 		return nil
@@ -79,7 +82,8 @@ func taskOf(t *api.Task) *api.TaskEndpoint {
 	return e
 }
 
-// networkOf returns what a node needs to know of a network itself; nil for nil. Its zones, labels and subnet are for operators. Pure.
+// networkOf returns the fields of a network that nodes need, or nil if n is nil. It omits the
+// zones, labels and subnet, which are only for operators.
 func networkOf(n *api.Network) *api.Network {
 	if n == nil {
 		return nil
@@ -87,7 +91,7 @@ func networkOf(n *api.Network) *api.Network {
 	return &api.Network{Id: n.GetId(), Name: n.GetName(), Internal: n.GetInternal()}
 }
 
-// serviceIn returns the service as tasks of the network find it. Pure.
+// serviceIn returns the endpoint of a service in the network of attachment a.
 func serviceIn(s *api.Service, a *api.NetworkAttachment) *api.ServiceEndpoint {
 	e := &api.ServiceEndpoint{ServiceId: s.GetId(), Name: s.GetSpec().GetName(), Aliases: a.GetAliases()}
 	for _, ip := range s.GetVirtualIps() {
@@ -98,7 +102,8 @@ func serviceIn(s *api.Service, a *api.NetworkAttachment) *api.ServiceEndpoint {
 	return e
 }
 
-// portsFor returns the service with the ports that nodes of the zone answer for it; nil: none. Zones of ports are not for nodes to know. Pure.
+// portsFor returns the endpoint of a service with the ports that are published in the zone, or nil
+// if there are none. It omits the zones of each port, which nodes must not learn.
 func portsFor(s *api.Service, zone string) *api.ServiceEndpoint {
 	var ports []*api.PortConfig
 	for _, p := range s.GetPorts() {
@@ -112,7 +117,8 @@ func portsFor(s *api.Service, zone string) *api.ServiceEndpoint {
 	return &api.ServiceEndpoint{ServiceId: s.GetId(), Name: s.GetSpec().GetName(), Ports: ports}
 }
 
-// answering returns the distinct zones whose nodes answer a port of the service, its own first.
+// answering returns the distinct zones in which the service publishes a port. The service's own
+// zone comes first.
 func answering(s *api.Service) (zones []string) {
 	for _, p := range s.GetPorts() {
 		for _, z := range s.Answers(p) {

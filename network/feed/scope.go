@@ -13,64 +13,70 @@ import (
 	"warden/network"
 )
 
-// Kinds of entries of a scope.
+// kind is the type of an entry in a scope.
 type kind uint8
 
 const (
-	aNetwork kind = iota // the record of the network itself: one entry without an ID
+	aNetwork kind = iota // the network's own record, a single entry without an ID
 	aPeer
 	aService
 	aTask
 )
 
-// name names an entry of a scope.
+// name identifies an entry of a scope.
 type name struct {
 	kind kind
 	id   string
 }
 
-// scope is one table that many nodes have a copy of. It knows what changed since each of its recent contents. A node that comes with one of them, from
-// whichever manager, gets the changes. Any other gets the whole table.
+// scope is a table of which many nodes have a copy. It keeps a log of its recent changes. A node
+// whose copy matches a version in the log receives only the later changes, even if another manager
+// sent that copy. Any other node receives the whole table.
 type scope struct {
 	id      string
-	entries map[name]proto.Message // their messages are never changed
-	log     []change               // the oldest first
-	first   place                  // of log
-	floor   uint64                 // change.after of the last change that log has forgotten
-	sum     network.Sum            // of entries
+	entries map[name]proto.Message // the messages are immutable
+	log     []change               // oldest first
+	first   place                  // the place of log[0]
+	floor   uint64                 // change.after of the last change dropped from log
+	sum     network.Sum            // checksum of entries
 
 	followers map[*Follower]struct{}
-	made      map[place]pieces // encoded changes from a place on, until the next change
+	made      map[place]pieces // caches the results of since until the next change
 }
 
-// place counts the changes of a scope that came before.
+// place is a position in the history of a scope: the number of changes before it.
 type place int
 
-// nowhere is the place of a node whose copy is of no use: it gets all.
+// nowhere is the place of a node that has no usable copy and needs the whole scope.
 const nowhere place = -1
 
-// change says that an entry was put or removed.
+// change records that an entry was added, replaced or removed.
 type change struct {
 	name   name
-	before network.Sum // of the scope
-	after  uint64      // no copy up to this index has the change
+	before network.Sum // the scope's checksum before the change
+	// A node lacks this change if its copy of the scope has a raft index of at most after.
+	after uint64
 }
 
 const (
-	logMin     = 1 << 10 // changes that a scope remembers at least
-	pieceBytes = 1 << 20 // of entries in one piece, but for the last, which may go over. Far below warden.MessageMax
-	madeMax    = 64      // encoded changes that are kept of one scope
+	// logMin is the length up to which the log may grow even in a small scope.
+	logMin = 1 << 10
+	// pieceBytes is the target size of a piece, far below warden.MessageMax. The last entry of a
+	// piece may exceed it.
+	pieceBytes = 1 << 20
+	// madeMax is the maximum number of cached encodings per scope.
+	madeMax = 64
 )
 
-// pieces are parts of an encoded NetworkSet that follow each other: each is one NetworkScope. The last one says up to where the node's copy is
-// complete then.
+// pieces are consecutive parts of an encoded NetworkSet. Each piece is one NetworkScope. The last
+// piece carries the raft index up to which the node's copy is then complete.
 type pieces [][]byte
 
 func newScope(id string) *scope {
 	return &scope{id: id, entries: map[name]proto.Message{}, followers: map[*Follower]struct{}{}}
 }
 
-// put makes the entry m, or removes it where m is nil, and reports whether that changed something.
+// put sets entry n to m, or removes the entry if m is nil. It reports whether the scope changed.
 func (s *scope) put(after uint64, n name, m proto.Message) bool {
 	before := s.sum
 	old, had := s.entries[n]
@@ -93,7 +99,7 @@ func (s *scope) put(after uint64, n name, m proto.Message) bool {
 	return true
 }
 
-// forget drops the oldest changes.
+// forget drops the n oldest changes from the log.
 func (s *scope) forget(n int) {
 	if n > 0 {
 		s.floor = s.log[n-1].after
@@ -102,17 +108,18 @@ func (s *scope) forget(n int) {
 	s.log = append([]change(nil), s.log[n:]...)
 }
 
-// end returns the place behind all changes.
+// end returns the place after the newest change.
 func (s *scope) end() place { return s.first + place(len(s.log)) }
 
-// claim is what a node says about its copy of a scope.
+// claim is the index and checksum that a node reports for its copy of a scope.
 type claim struct {
 	index uint64
 	sum   []byte
 }
 
-// placeOf returns from where on a node lacks changes. Contents that are newer than its index do not count: a hostile worker with many tasks could
-// steer the checksum back to that of a node which is away.
+// placeOf returns the place in the log that matches a node's copy, or nowhere. It ignores versions
+// that are newer than the copy's index. Otherwise a hostile worker with many tasks could steer the
+// scope's checksum back to the checksum of a disconnected node's copy.
 func (s *scope) placeOf(c claim) place {
 	if c.sum == nil || c.index <= s.floor {
 		return nowhere
@@ -129,7 +136,8 @@ func (s *scope) placeOf(c claim) place {
 	return nowhere
 }
 
-// since returns the changes from the place on; nil: none. complete is the index up to which the scope has all changes.
+// since returns the encoded changes from place p on, or nil if there are none. complete is the raft
+// index up to which the scope has all changes.
 func (s *scope) since(p place, complete uint64) pieces {
 	if p < s.first {
 		p = nowhere
@@ -177,7 +185,7 @@ func (s *scope) make(p place, complete uint64) (out pieces) {
 	return append(out, encode(piece))
 }
 
-// add adds a changed entry to the message; nil: one that is gone.
+// add appends a changed entry to out. A nil m means that the entry was removed.
 func add(out *api.NetworkScope, n name, m proto.Message) {
 	switch m := m.(type) {
 	case *api.Network:
@@ -200,7 +208,8 @@ func add(out *api.NetworkScope, n name, m proto.Message) {
 	}
 }
 
-// Field numbers of api.NetworkSet, whose encoded fields may stand in any order and come from several places.
+// These are the field numbers of api.NetworkSet. Protobuf allows fields in any order, so a set can
+// be assembled from separately encoded fields.
 const (
 	setIndex    = 1
 	setSettings = 2
@@ -217,7 +226,8 @@ func field(number protowire.Number, m proto.Message) []byte {
 	b = protowire.AppendVarint(b, uint64(size))
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
 	if err != nil {
-		panic("encoding a part of a network set: " + err.Error()) // text that is not UTF-8, which the store does not take
+		// Encoding fails only for invalid UTF-8, which the store rejects.
+		panic("encoding a part of a network set: " + err.Error())
 	}
 	return b
 }

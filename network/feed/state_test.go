@@ -13,7 +13,7 @@ import (
 	"warden/store"
 )
 
-// state is a replicated state as of one index, without the rules of the real one.
+// state is a fake of the replicated state at one raft index. It enforces none of the store's rules.
 type state struct {
 	index    uint64
 	cluster  *api.Cluster
@@ -30,7 +30,7 @@ func newState() *state {
 		blocks: map[string]*api.AddressBlock{}, networks: map[string]*api.Network{}, services: map[string]*api.Service{}, tasks: map[string]*api.Task{}}
 }
 
-// next returns a copy that may be changed, one index later.
+// next returns a modifiable copy of s with the next index.
 func (s *state) next() *state {
 	n := *s
 	n.index++
@@ -74,7 +74,7 @@ func (s *state) Object(kind api.Kind, id string) *api.Object {
 	return nil
 }
 
-// text is a node's state as text, without indexes: to compare, and to read.
+// text formats a node's state without its indexes, for comparisons and failure messages.
 func text(s *network.State) string {
 	var lines []string
 	add := func(scope string, m proto.Message) {
@@ -102,7 +102,7 @@ func text(s *network.State) string {
 	return strings.Join(lines, "\n")
 }
 
-// expected is what a node has to know by the state, found the long way.
+// expected computes by brute force the network state that node id should have.
 func expected(s *state, id string) *network.State {
 	n := s.nodes[id]
 	out := &network.State{Scopes: map[string]*network.Scope{}, Settings: settingsOf(s.cluster, s.zones[n.Zone], n, s.BlocksByNode(id), s.cluster.AddressPools)}

@@ -14,38 +14,41 @@ import (
 	"warden/store"
 )
 
-// world is the replicated state as the scopes show it, and what is needed to change them by what changed alone. Pure but for its own fields.
+// world holds all scopes, and the indexes that are needed to update them incrementally from the
+// replicated state. It does no I/O and reads no clock.
 type world struct {
-	index  uint64 // all changes up to it are in; 0: it knows nothing yet
-	after  uint64 // change.after of the last take
+	index  uint64 // all changes up to this raft index are applied; 0 at first
+	after  uint64 // change.after for the changes of the latest take
 	scopes map[string]*scope
 
-	nodes    map[string]node             // by ID
-	peers    int                         // how many of them others can reach
-	networks map[string]*api.Network     // by ID
-	services map[string]map[string]bool  // scopes that a service is in, by its ID
-	ports    map[string][]string         // scopes of published ports that a service's tasks are in, by its ID
-	joins    map[string][][2]string      // pairs of zones that a network or service joins, by its ID
-	joined   map[[2]string]int           // how many do so
-	tasks    map[string]member           // by ID
-	uses     map[string]map[string]*uses // of networks, by node and network
-	pools    map[string][]string         // what poolsOf returned, by zone
-	now      time.Time                   // of the last take
+	nodes    map[string]node            // by ID
+	peers    int                        // the number of nodes that have a peer entry
+	networks map[string]*api.Network    // by ID
+	services map[string]map[string]bool // by service ID: the scopes that list the service
+	ports    map[string][]string        // by service ID: the port scopes that list its tasks
+	// joins holds the pairs of zones that each network or service connects, by its ID.
+	joins  map[string][][2]string
+	joined map[[2]string]int           // by zone pair: how many networks and services connect it
+	tasks  map[string]member           // by ID
+	uses   map[string]map[string]*uses // by node ID and network ID
+	pools  map[string][]string         // caches the results of poolsOf, by zone
+	now    time.Time                   // the time of the latest take
 
-	// What the last take did, for those who follow.
+	// The fields below describe the effects of the latest take, so that the feed can wake the
+	// affected followers.
 	changed map[*scope]bool
 	touched map[string]bool // nodes whose settings, networks or tasks may have changed
-	zones   map[string]bool // … and all nodes of these zones
-	every   bool            // … and all
+	zones   map[string]bool // zones in which all nodes count as touched
+	every   bool            // all nodes count as touched
 }
 
-// node is what others are told of a node, and which zone it is in.
+// node holds the zone of a node, and the entry that its peers receive.
 type node struct {
 	zone string
-	peer *api.NetworkPeer // nil: none
+	peer *api.NetworkPeer // nil if the node has no network record
 }
 
-// member is a task where it was last put.
+// member records the node, scopes and endpoint that a task had at its last update.
 type member struct {
 	node   string
 	scopes []string
@@ -55,11 +58,12 @@ type member struct {
 // uses counts the tasks of one node in one network.
 type uses struct {
 	tasks int
-	until time.Time // when tasks is 0: the node follows the network until then
+	until time.Time // if tasks is 0, the node stays subscribed to the network until this time
 }
 
-// lingers is how long a node follows a network after its last task there has gone. A task that is replaced on the same node would otherwise cost
-// the node the whole scope again, which it has known until a moment ago.
+// lingers is how long a node stays subscribed to a network after its last task in that network has
+// ended. Without this delay, replacing a task on the same node would make the node download the
+// whole scope again.
 const lingers = time.Minute
 
 func newWorld() *world {
@@ -67,8 +71,8 @@ func newWorld() *world {
 		ports: map[string][]string{}, joins: map[string][][2]string{}, joined: map[[2]string]int{}, tasks: map[string]member{}, uses: map[string]map[string]*uses{}}
 }
 
-// take makes the world as the view shows it, where changes tells what differs from before. It costs what the changes concern; a resync
-// looks at every record once.
+// take updates the world from v. changes lists the records that differ since the last call, and
+// only those are read. A resync reads every record once.
 func (w *world) take(v view, changes store.Changes, now time.Time) {
 	w.now = now
 	first := w.index == 0
@@ -95,7 +99,8 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 		w.service(v, id)
 	}
 	for id := range ids[api.Kind_KIND_ADDRESS_BLOCK] {
-		if b := v.Object(api.Kind_KIND_ADDRESS_BLOCK, id).GetAddressBlock(); b.GetNodeId() != "" { // the others go with their node
+		// A block without a node needs no work here, because the change of its node covers it.
+		if b := v.Object(api.Kind_KIND_ADDRESS_BLOCK, id).GetAddressBlock(); b.GetNodeId() != "" {
 			w.node(v, b.GetNodeId())
 		}
 	}
@@ -110,18 +115,20 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 		w.pools = map[string][]string{}
 	}
 	if first {
-		for _, s := range w.scopes { // no node has a copy from before
+		// The initial load needs no log, because no node has a copy of an intermediate version.
+		for _, s := range w.scopes {
 			s.forget(len(s.log))
 		}
 	}
 }
 
-// scopesOf returns the scopes that the task is in while it has an address.
+// scopesOf returns the IDs of the scopes that list the task while it has an address.
 func (w *world) scopesOf(t *api.Task) []string {
 	return append(t.GetSpec().NetworkIDs(), w.ports[t.GetServiceId()]...)
 }
 
-// poolsOf returns the prefixes that addresses of tasks and virtual IPs are from, as nodes of the zone know them.
+// poolsOf returns the prefixes from which task addresses and virtual IPs are allocated: the
+// cluster's pools, followed by those subnets of the zone's networks that lie outside the pools.
 func (w *world) poolsOf(c *api.Cluster, zone string) []string {
 	all, known := w.pools[zone]
 	if known {
@@ -146,7 +153,7 @@ func within(subnet string, pools []string) bool {
 	})
 }
 
-// all returns the IDs of all records that there are, or were.
+// all returns the IDs of all records that exist in v or in the world, by kind.
 func (w *world) all(v view) map[api.Kind]map[string]bool {
 	ids := map[api.Kind]map[string]bool{api.Kind_KIND_NETWORK: known(w.networks), api.Kind_KIND_SERVICE: known(w.services), api.Kind_KIND_NODE: known(w.nodes), api.Kind_KIND_TASK: known(w.tasks)}
 	for _, r := range v.Networks() {
@@ -174,7 +181,7 @@ func known[T any](m map[string]T) map[string]bool {
 	return ids
 }
 
-// scope returns the scope, which is empty where nothing was put there since the start.
+// scope returns the scope with the given ID. It creates an empty scope if none exists.
 func (w *world) scope(id string) *scope {
 	s := w.scopes[id]
 	if s == nil {
@@ -184,7 +191,7 @@ func (w *world) scope(id string) *scope {
 	return s
 }
 
-// put makes the entry of the scope m; nil: there is none.
+// put sets entry n of scope id to m, or removes the entry if m is nil.
 func (w *world) put(id string, n name, m proto.Message) {
 	if m == nil && w.scopes[id] == nil {
 		return
@@ -205,14 +212,15 @@ func (w *world) network(v view, id string) {
 		w.join(id, pairs(next.GetZones()))
 		w.put(id, name{aNetwork, ""}, networkOf(next))
 	}
-	if old.GetSubnet() != "" || next.GetSubnet() != "" { // its zones have to know it
+	// The nodes in the network's zones need the subnet in their settings.
+	if old.GetSubnet() != "" || next.GetSubnet() != "" {
 		for _, z := range slices.Concat(old.GetZones(), next.GetZones()) {
 			w.zones[z] = true
 		}
 	}
 }
 
-// pairs returns all pairs of the zones, each in order.
+// pairs returns all pairs of the zones. The two names in each pair are sorted.
 func pairs(zones []string) (out [][2]string) {
 	for i, a := range zones {
 		for _, b := range zones[i+1:] {
@@ -224,7 +232,8 @@ func pairs(zones []string) (out [][2]string) {
 
 func pair(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
 
-// join says which zones may exchange packets because of a network or service.
+// join records the pairs of zones that may exchange packets because of the network or service id,
+// and updates the peers of these zones.
 func (w *world) join(id string, next [][2]string) {
 	old := w.joins[id]
 	if slices.Equal(old, next) {
@@ -253,7 +262,7 @@ func (w *world) join(id string, next [][2]string) {
 	}
 }
 
-// meet makes the nodes of one zone peers of another's, or ends that.
+// meet adds the nodes of zone of to the peers of zone to. If are is false, it removes them.
 func (w *world) meet(of, to string, are bool) {
 	for id, n := range w.nodes {
 		if n.zone == of && n.peer != nil {
@@ -266,7 +275,7 @@ func (w *world) meet(of, to string, are bool) {
 	}
 }
 
-// reaches returns the zones whose nodes may exchange packets with those of the zone.
+// reaches returns the zones with which the given zone may exchange packets, including itself.
 func (w *world) reaches(zone string) []string {
 	out := []string{zone}
 	for p := range w.joined {
@@ -361,7 +370,9 @@ func (w *world) task(v view, id string) {
 		}
 		return
 	}
-	w.touched[next.node] = true // its node has to know that it knows all that its manager does
+	// The node must learn the new index even if no entry changes, because the task's start waits
+	// for that index.
+	w.touched[next.node] = true
 	next.scopes = w.scopesOf(t)
 	if had && old.node == next.node && slices.Equal(old.scopes, next.scopes) && proto.Equal(old.entry, next.entry) {
 		return
@@ -374,7 +385,7 @@ func (w *world) task(v view, id string) {
 	w.tasks[id] = next
 }
 
-// leave takes the task out of the scopes that it was in, but for those that stay.
+// leave removes the task from its old scopes, except for the scopes in stay.
 func (w *world) leave(id string, old member, stay []string) {
 	for _, scope := range old.scopes {
 		if !slices.Contains(stay, scope) {
@@ -383,11 +394,11 @@ func (w *world) leave(id string, old member, stay []string) {
 	}
 }
 
-// use counts a task that moved from one place to another in the networks of its node.
+// use updates the task counts per node and network for a task that changes from old to next.
 func (w *world) use(old, next member) {
 	for _, id := range next.scopes {
 		if strings.Contains(id, "/") {
-			continue // no network
+			continue // the scope is not a network
 		}
 		if w.uses[next.node] == nil {
 			w.uses[next.node] = map[string]*uses{}
@@ -407,7 +418,8 @@ func (w *world) use(old, next member) {
 	}
 }
 
-// tidy ends what lingers and has had its time, and forgets what was encoded. It costs a look at each use.
+// tidy ends expired subscriptions, removes the unused scopes of deleted networks, and clears the
+// cached encodings. It visits every entry of w.uses.
 func (w *world) tidy(now time.Time) {
 	w.changed, w.touched, w.zones, w.every = nil, map[string]bool{}, nil, false
 	for id, s := range w.scopes {
@@ -429,7 +441,7 @@ func (w *world) tidy(now time.Time) {
 	}
 }
 
-// follows returns the scopes that the node has a copy of.
+// follows returns the IDs of the scopes that the node must subscribe to.
 func (w *world) follows(id string) []string {
 	n, is := w.nodes[id]
 	if !is || n.peer == nil {

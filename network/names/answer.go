@@ -9,13 +9,14 @@ import (
 	"github.com/miekg/dns"
 )
 
-// verdict is how a query is answered.
+// verdict says how to answer a query. If both fields are nil, the query is dropped.
 type verdict struct {
-	answer  []byte   // to send; nil: none
-	outside *dns.Msg // to ask the node's resolvers; nil: answer is all
+	answer  []byte   // the response to send, or nil
+	outside *dns.Msg // the query to forward to upstream resolvers, or nil
 }
 
-// judge decides how to answer a query of the task. room is the longest answer in bytes, unless the query allows more.
+// judge decides how to answer a query of the task. room is the maximum size of the answer in bytes,
+// unless the query allows more with EDNS.
 func (t *client) judge(query []byte, room int) verdict {
 	var q dns.Msg
 	if err := q.Unpack(query); err != nil {
@@ -27,7 +28,7 @@ func (t *client) judge(query []byte, room int) verdict {
 	}
 	opt := q.IsEdns0()
 	switch {
-	case q.Response: // never answered, or two servers could keep each other busy
+	case q.Response: // Answering a response could make two servers answer each other forever.
 		return verdict{}
 	case q.Opcode != dns.OpcodeQuery:
 		return refuse(&q, dns.RcodeNotImplemented)
@@ -43,7 +44,9 @@ func (t *client) judge(query []byte, room int) verdict {
 	}
 	ask := q.Question[0]
 	name := strings.ToLower(strings.TrimSuffix(ask.Name, "."))
-	const overhead, record = 12 + 4 + 11, 16 // of a message with a question and EDNS, and of an address in it
+	// overhead is the size of a message with EDNS, without the question's name. record is the size
+	// of one address record.
+	const overhead, record = 12 + 4 + 11, 16
 	most := (room - overhead - len(ask.Name) - 1) / record
 
 	t.server.knowing.RLock()
@@ -107,13 +110,13 @@ func refuse(q *dns.Msg, code int) verdict {
 
 func pack(r *dns.Msg) verdict {
 	b, err := r.Pack()
-	if err != nil { // a name that was unpacked can be packed
+	if err != nil { // cannot happen, because a name that was unpacked can be packed
 		return verdict{}
 	}
 	return verdict{answer: b}
 }
 
-// backwards returns the IPv4 address that a name such as 1.2.0.192.in-addr.arpa is about.
+// backwards returns the IPv4 address in a reverse-lookup name such as 1.2.0.192.in-addr.arpa.
 func backwards(name string) (netip.Addr, bool) {
 	name, ok := strings.CutSuffix(name, ".in-addr.arpa")
 	parts := strings.Split(name, ".")

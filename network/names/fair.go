@@ -5,22 +5,23 @@ import (
 	"time"
 )
 
-// pool is a resource that all tasks share. There are size of it.
+// pool is a resource of size units that all tasks share.
 type pool struct {
 	size int
 
-	mu   sync.Mutex // guards used, and held of all claims
+	mu   sync.Mutex // guards used, and claim.held of all claims on the pool
 	used int
 }
 
-// claim is the part of a pool that one task has.
+// claim is one task's share of a pool.
 type claim struct {
 	pool *pool
 	held int
 }
 
-// take takes one for the task, unless the task already has more than a sixteenth of what is left. So something is left for the other tasks, even if
-// many take as much as they can, and a task that has none gets one.
+// take acquires one unit for the task and reports whether it succeeded. It fails if the task
+// already holds more than a sixteenth of the free units. This leaves units for other tasks even if
+// many tasks take all they can. A task that holds no unit always gets one.
 func (c *claim) take() bool {
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()
@@ -39,13 +40,13 @@ func (c *claim) give() {
 	c.pool.used--
 }
 
-// pace limits work to half of the time, after a burst.
+// pace is a rate limiter. After an initial burst, it allows work for half of the elapsed time.
 type pace struct {
 	mu   sync.Mutex // guards paid
-	paid time.Time  // until when the next work has to wait: each second of work costs two
+	paid time.Time  // the next work must wait until this time; a second of work adds two seconds
 }
 
-// done notes work that took d, and returns how long to rest before the next.
+// done records work that took d, and returns how long the caller must pause.
 func (p *pace) done(d time.Duration, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -53,7 +54,7 @@ func (p *pace) done(d time.Duration, now time.Time) time.Duration {
 		p.paid = full
 	}
 	p.paid = p.paid.Add(2 * d)
-	if rest := p.paid.Sub(now); rest > time.Millisecond { // less is not worth a timer
+	if rest := p.paid.Sub(now); rest > time.Millisecond { // a shorter pause is not worth a timer
 		return rest
 	}
 	return 0

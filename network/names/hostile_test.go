@@ -10,7 +10,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// FuzzQuery: whatever a task sends, the answer is one to its query, fits, and tells nothing about other networks.
+// FuzzQuery checks that the answer to any input matches the query, fits into a datagram, and
+// reveals nothing about other networks.
 func FuzzQuery(f *testing.F) {
 	c := newCluster(f, "")
 	client := newClient(c.server, taskIn("asker", "10.192.3.2", "back"))
@@ -27,10 +28,14 @@ func FuzzQuery(f *testing.F) {
 		f.Add(b)
 	}
 	loop := "\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00"
-	f.Add([]byte(loop + "\xc0\x0c\x00\x01\x00\x01"))                                      // a name that is itself
-	f.Add([]byte(loop + "\x01a\xc0\x0c\x00\x01\x00\x01"))                                 // … and longer each time
-	f.Add([]byte("\x12\x34\x01\x00\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x01\x00\x01")) // more records than there are
-	f.Add([]byte("\x12\x34\x81\x80\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00\x01")) // an answer
+	// The name is a compression pointer to itself.
+	f.Add([]byte(loop + "\xc0\x0c\x00\x01\x00\x01"))
+	// The name is a loop that grows with each round.
+	f.Add([]byte(loop + "\x01a\xc0\x0c\x00\x01\x00\x01"))
+	// The header claims more records than the message has.
+	f.Add([]byte("\x12\x34\x01\x00\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x01\x00\x01"))
+	// The message is a response.
+	f.Add([]byte("\x12\x34\x81\x80\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00\x01"))
 	f.Fuzz(func(t *testing.T, query []byte) {
 		if len(query) > queryMax {
 			return
@@ -60,7 +65,8 @@ func FuzzQuery(f *testing.F) {
 	})
 }
 
-// TestFlood: a task that asks and connects without end has a bounded part of all, and another one does not notice.
+// TestFlood checks that a task that floods the server with queries and connections gets only a
+// limited share of its resources, and that another task still gets answers.
 func TestFlood(t *testing.T) {
 	u := newUpstream(t, "127.0.0.1", 0, func(w dns.ResponseWriter, q *dns.Msg) {
 		if q.Question[0].Name == "good." {
@@ -113,18 +119,22 @@ func TestFlood(t *testing.T) {
 			}
 		}
 	}
-	c.server.Stop("") // no such task
+	c.server.Stop("") // stopping an unknown task is a no-op
+	// The server frees a place in its pool only after it has sent the answer. The quiet task may
+	// therefore hold places until the task is stopped.
+	c.server.Stop(id("quiet"))
 	c.server.Stop(id("flooding"))
-	for p, most := range map[*pool]int{&c.server.queries: 0, &c.server.conns: 2} { // those of the quiet task close a moment later
+	for _, p := range []*pool{&c.server.queries, &c.server.conns} {
 		p.mu.Lock()
-		if p.used > most {
-			t.Errorf("after the task %d of %d are in use", p.used, p.size)
+		if p.used > 0 {
+			t.Errorf("after the tasks %d of %d are in use", p.used, p.size)
 		}
 		p.mu.Unlock()
 	}
 }
 
-// TestShares: however many tasks take what they can, the next one gets something.
+// TestShares checks that a task gets a share of a pool even after many other tasks have taken all
+// they can.
 func TestShares(t *testing.T) {
 	p := pool{size: queriesMax}
 	for n := range 200 {
@@ -139,7 +149,8 @@ func TestShares(t *testing.T) {
 	}
 }
 
-// TestPace: short work never rests, and long work takes half of the time.
+// TestPace checks that occasional work never has to pause, and that continuous work is limited to
+// half of the time.
 func TestPace(t *testing.T) {
 	var p pace
 	now := time.Unix(1000, 0)

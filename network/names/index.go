@@ -11,24 +11,24 @@ import (
 	"warden/network"
 )
 
-// index has the names of each network, and their addresses.
+// index maps the names in each network to their addresses.
 type index struct {
 	networks map[string]*members // by ID
-	pools    []netip.Prefix      // the cluster's addresses
+	pools    []netip.Prefix      // the cluster's address pools
 }
 
 // members are the services and tasks of one network. Names are in lower case.
 type members struct {
 	name     string
 	internal bool
-	names    [2]map[string][]*service // by own name, and by alias
+	names    [2]map[string][]*service // names[own] is keyed by service name, names[alias] by alias
 	services map[string]*service      // by ID
 	tasks    map[string]*task         // by ID
 	hosts    map[string]*task         // by host name
 	owners   map[netip.Addr]string    // host name or service of each address
 }
 
-// The two kinds of names of a service.
+// A service has two kinds of names. These constants index members.names.
 const (
 	own = iota
 	alias
@@ -38,7 +38,7 @@ type service struct {
 	name    string
 	aliases []string
 	virtual netip.Addr
-	known   bool // its record is here; else only tasks of it are
+	known   bool // false if only tasks of the service have arrived, but not its record
 	ready   []*task
 }
 
@@ -46,7 +46,7 @@ type task struct {
 	host    string
 	address netip.Addr
 	service string
-	place   int // in service.ready; -1: not ready
+	place   int // index in service.ready, or -1 if the task is not ready
 }
 
 func (x *index) update(state *network.State, d network.Delta) {
@@ -59,7 +59,7 @@ func (x *index) update(state *network.State, d network.Delta) {
 		}
 	}
 	for _, id := range d.Networks {
-		if warden.ValidID(id) { // else the scope is not a network
+		if warden.ValidID(id) { // only the scopes of networks have a valid ID
 			x.setNetwork(id, state.Scopes[id])
 		}
 	}
@@ -75,7 +75,7 @@ func (x *index) update(state *network.State, d network.Delta) {
 	}
 }
 
-// setNetwork puts a network, or removes it if scope is nil.
+// setNetwork adds or updates a network, or removes it if scope is nil.
 func (x *index) setNetwork(id string, scope *network.Scope) {
 	if scope == nil {
 		delete(x.networks, id)
@@ -99,7 +99,7 @@ func (x *index) setNetwork(id string, scope *network.Scope) {
 	m.internal = scope.Network == nil || scope.Network.GetInternal()
 }
 
-// setService puts a service, or removes it if e is nil.
+// setService adds or updates a service, or removes it if e is nil.
 func (m *members) setService(id string, e *api.ServiceEndpoint) {
 	s := m.services[id]
 	if s != nil && s.known {
@@ -132,7 +132,7 @@ func (m *members) setService(id string, e *api.ServiceEndpoint) {
 	}
 }
 
-// setTask puts a task, or removes it if e is nil.
+// setTask adds or updates a task, or removes it if e is nil.
 func (m *members) setTask(id string, e *api.TaskEndpoint) {
 	if t := m.tasks[id]; t != nil {
 		s := m.services[t.service]
@@ -171,7 +171,8 @@ func (m *members) tidy(id string, s *service) {
 	}
 }
 
-// disown removes the name of an address, unless another task or service has the address by now.
+// disown removes the reverse entry of an address, unless the address has since been given to
+// another task or service.
 func (m *members) disown(a netip.Addr, name string) {
 	if m.owners[a] == name {
 		delete(m.owners, a)
@@ -186,8 +187,8 @@ func remove(from map[string][]*service, name string, s *service) {
 	}
 }
 
-// lookup returns the addresses of a name, which is in lower case, in these networks: in random order, and at most most. known reports whether the
-// name exists; it may have no address.
+// lookup resolves a lower-case name in the given networks. It returns up to most addresses in
+// random order. known reports whether the name exists; an existing name may have no address.
 func (x *index) lookup(networks []string, name string, most int) (found []netip.Addr, known bool) {
 	if found, known = x.within(networks, name, most); known {
 		return found, true
@@ -204,7 +205,8 @@ func (x *index) lookup(networks []string, name string, most int) (found []netip.
 	return nil, false
 }
 
-// within is lookup for a name without a network. No service can take the name tasks.NAME from another one by its own name.
+// within is like lookup for a name that has no network suffix. It tries the form tasks.NAME first,
+// so that a service called "tasks.NAME" cannot shadow the tasks of the service NAME.
 func (x *index) within(networks []string, name string, most int) ([]netip.Addr, bool) {
 	if short, ok := strings.CutPrefix(name, "tasks."); ok {
 		if s := x.services(networks, short); len(s) > 0 {
@@ -222,7 +224,8 @@ func (x *index) within(networks []string, name string, most int) ([]netip.Addr, 
 	return nil, false
 }
 
-// services returns the services with that name, or else those with that alias, from the first network that has any.
+// services returns the services with the given name from the first network that has any. If no
+// service has the name, it searches the aliases in the same way.
 func (x *index) services(networks []string, name string) []*service {
 	for kind := range 2 {
 		for _, id := range networks {
@@ -234,7 +237,8 @@ func (x *index) services(networks []string, name string) []*service {
 	return nil
 }
 
-// addresses returns at most most addresses of the services, in random order.
+// addresses returns up to most addresses of the services, in random order. It uses the virtual IP
+// of a service, or the addresses of its ready tasks if tasks is true or there is no virtual IP.
 func addresses(of []*service, tasks bool, most int) []netip.Addr {
 	var list []netip.Addr
 	first := rand.IntN(len(of))
@@ -268,7 +272,8 @@ func (x *index) ours(a netip.Addr) bool {
 	return slices.ContainsFunc(x.pools, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// closed reports whether a task in these networks has no way out of the cluster. As long as none of them is known, it has none.
+// closed reports whether a task in these networks is cut off from the outside, because all of them
+// are internal. A network that is not known yet counts as internal.
 func (x *index) closed(networks []string) bool {
 	for _, id := range networks {
 		if m := x.networks[id]; m != nil && !m.internal {

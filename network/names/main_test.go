@@ -13,7 +13,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// namespace is a network namespace that a test made. It is gone when nothing is in it and its file is closed.
+// namespace is a network namespace that a test has created. It disappears once its file is closed
+// and nothing else uses it.
 type namespace struct{ *os.File }
 
 func newNamespace(t testing.TB) namespace {
@@ -51,7 +52,7 @@ func (n namespace) do(t testing.TB, f func()) {
 	}
 }
 
-// thread calls f on a thread that ends with it.
+// thread calls f on a dedicated thread, which exits when f returns.
 func thread(f func()) {
 	done := make(chan struct{})
 	go func() {

@@ -1,29 +1,41 @@
-// Package names is the DNS server for the tasks of a node. Each task reaches it at 127.0.0.11, over UDP and TCP. The server opens its sockets inside
-// the network namespace of each task. So the socket tells which task sent a query, and a task cannot pretend to be another.
+// Package names is the DNS server for the tasks of a node. Each task reaches it at 127.0.0.11, over
+// UDP and TCP. The server opens its sockets inside the network namespace of each task. The socket
+// therefore identifies the task that sent a query, and a task cannot pretend to be another.
 //
-// It answers as Docker does:
+// The server resolves the same names as Docker:
 //
-//   - NAME: the virtual IP of the service, or the addresses of its ready tasks if it has none (endpoint mode dnsrr). An alias works like a name. If
-//     a name and an alias are equal, the name wins. If several services share an alias, the answer has all of them.
-//   - tasks.NAME: the addresses of the ready tasks.
-//   - the host name of a task, which is the first 12 characters of its ID: the address of the task. Each task can look up its own, also
-//     where its service gives it another.
-//   - any of these with the name of a network, such as NAME.NETWORK: looked up only in this network.
-//   - an address in a reverse lookup: the host name of the task, or the name of the service, with the network.
+//   - NAME resolves to the virtual IP of the service, or to the addresses of its ready tasks if it
+//     has no virtual IP (endpoint mode dnsrr). An alias works like a name. If a name and an alias
+//     are equal, the name wins. If several services share an alias, the answer includes all of
+//     them.
+//   - tasks.NAME resolves to the addresses of the ready tasks.
+//   - The host name of a task, which is the first 12 characters of its ID, resolves to the task's
+//     address. A task can also look up its own host name if its service sets a custom one.
+//   - Any of these names with a network suffix, such as NAME.NETWORK, is looked up only in that
+//     network.
+//   - A reverse lookup returns the host name of the task or the name of the service, with the
+//     network suffix.
 //
-// Names are not case-sensitive. Addresses come in random order. For a name that exists, queries for IPv6 and other types get an empty answer. The
-// TTL is 0 (in Docker 600 s): a client that caches addresses would call tasks that are gone, and a new query never leaves the node.
-// The server passes queries for other names on to the resolvers of the node, or to those that the task's service names. It asks the latter from the
-// task's namespace: so the task gets answers only of servers that it could ask itself, and of no program of the node. It does not do so for a task whose networks are all internal, because DNS
-// queries can carry data out.
+// Names are not case-sensitive. Addresses are returned in random order. For an existing name,
+// queries for IPv6 and other record types get an empty answer. The TTL is 0 (Docker uses 600 s),
+// because a client that caches addresses would call tasks that are gone, and a repeated query never
+// leaves the node.
 //
-// A task may run its own server on port 53. So the sockets of this server use another, rarely used port. Two rules in the task's namespace
-// translate between the ports, without connection tracking.
+// The server forwards queries for other names to the node's resolvers, or to the resolvers that the
+// task's service specifies. It queries the latter from the task's namespace. The task thus gets
+// answers only from servers that it could reach itself, and never from a program on the node.
+// Nothing is forwarded for a task whose networks are all internal, because DNS queries can leak
+// data.
 //
-// Package network knows which services are in which network. Package executor writes the /etc/resolv.conf of a task.
+// A task may run its own server on port 53, so this server's sockets use another, rarely used port.
+// Two rules in the task's namespace translate between the ports, without connection tracking.
 //
-// What must always hold: a task learns only the names and addresses of networks that it is in. A task that floods the server uses at most half a core,
-// and the other tasks still get answers. The cost of a lookup does not grow with the cluster.
+// Package network knows which services are in which network. Package executor writes the
+// /etc/resolv.conf of a task.
+//
+// Invariants: a task learns only the names and addresses of its own networks. A task that floods
+// the server uses at most half a core, and the other tasks still get answers. The cost of a lookup
+// does not grow with the cluster.
 package names
 
 import (
@@ -42,19 +54,20 @@ import (
 	"warden/network"
 )
 
-// Config is what a server needs.
+// Config holds the settings of a Server.
 type Config struct {
 	Log *slog.Logger
-	// Resolvers is the file that names the node's resolvers, /etc/resolv.conf. It is read again when it changes. Empty: names from outside
+	// Resolvers is the path of the file that lists the node's resolvers, usually /etc/resolv.conf.
+	// The server picks up changes to the file. If Resolvers is empty, queries for external names
 	// are refused.
 	Resolvers string
 }
 
-// Server answers the tasks of a node. Safe for concurrent use.
+// Server answers the DNS queries of a node's tasks. It is safe for concurrent use.
 type Server struct {
 	log     *slog.Logger
 	outside *resolvers
-	queries pool // names that are asked outside at present
+	queries pool // forwarded queries in flight
 	conns   pool // open TCP connections
 
 	knowing sync.RWMutex // guards index
@@ -64,7 +77,7 @@ type Server struct {
 	tasks map[string]*client
 }
 
-// New returns a server that knows no names and serves nobody.
+// New returns a server that has no names and serves no task.
 func New(c Config) *Server {
 	return &Server{
 		log:     c.Log,
@@ -75,15 +88,19 @@ func New(c Config) *Server {
 	}
 }
 
-// Update updates from state the names that d names. In the first call, d must name everything in state. The cost depends on the size of d.
+// Update copies the entries that d lists from state into the server's index. In the first call, d
+// must list everything in state. The cost depends on the size of d.
 func (s *Server) Update(state *network.State, d network.Delta) {
 	s.knowing.Lock()
 	defer s.knowing.Unlock()
 	s.index.update(state, d)
 }
 
-// Serve starts to answer the queries of a task. netns is a path that opens the task's network namespace; it is needed only during the call. Serve brings
-// up the loopback device there. It does nothing if the task is served already. The sockets keep the namespace open until Stop.
+// Serve starts to answer the queries of a task, and brings up the task's loopback device. It is a
+// no-op if the task is already served.
+//
+// netns is the path of the task's network namespace and is needed only during the call. The sockets
+// keep the namespace alive until Stop is called.
 func (s *Server) Serve(task *api.Task, netns string) error {
 	s.mu.Lock()
 	t := s.tasks[task.GetId()]
@@ -92,10 +109,11 @@ func (s *Server) Serve(task *api.Task, netns string) error {
 		s.tasks[task.GetId()] = t
 	}
 	s.mu.Unlock()
-	return warden.Wrap("serving names to task "+task.GetId(), t.open(netns))
+	return warden.Wrap("serving DNS to task "+task.GetId(), t.open(netns))
 }
 
-// Stop stops serving the task, and returns when the sockets are closed. It is no error if the task is not served.
+// Stop stops serving the task, and returns when its sockets are closed. It is a no-op if the task
+// is not served.
 func (s *Server) Stop(taskID string) {
 	s.mu.Lock()
 	t := s.tasks[taskID]
@@ -117,25 +135,25 @@ func (s *Server) Close() {
 	}
 }
 
-// client is a task that asks.
+// client holds the sockets and limits of one served task.
 type client struct {
 	server   *Server
 	id       string
-	host     string     // its host name
-	outside  *resolvers // set before the sockets are served
-	servers  []string   // that the task names
-	ns       *os.File   // its network namespace, if outside asks from there
+	host     string     // the task's host name
+	outside  *resolvers // upstream resolvers; set before the sockets are served
+	servers  []string   // the DNS servers in the task's spec
+	ns       *os.File   // the task's network namespace, if queries are forwarded from there
 	address  netip.Addr
 	networks []string // IDs
 
 	queries, conns claim
 	pace           pace
 
-	ctx  context.Context // ends with close
+	ctx  context.Context // cancelled by close
 	end  context.CancelFunc
-	work sync.WaitGroup // its goroutines
+	work sync.WaitGroup // counts the client's goroutines
 
-	mu  sync.Mutex // guards what follows
+	mu  sync.Mutex // guards the fields below
 	udp *net.UDPConn
 	tcp *net.TCPListener
 }
@@ -159,7 +177,7 @@ func (t *client) open(netns string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ctx.Err() != nil {
-		return warden.Errorf(warden.CodeUnavailable, "", "it was stopped meanwhile")
+		return warden.Errorf(warden.CodeUnavailable, "", "the task was stopped during the call")
 	}
 	if t.udp != nil {
 		return nil
@@ -179,7 +197,7 @@ func (t *client) open(netns string) error {
 	}
 	t.udp, t.tcp = udp, tcp
 	t.work.Go(func() { t.datagrams(udp) }) // ends when close closes the socket
-	t.work.Go(func() { t.accept(tcp) })    // … too
+	t.work.Go(func() { t.accept(tcp) })    // ends when close closes the listener
 	return nil
 }
 
@@ -202,15 +220,16 @@ func (t *client) closeNamespace() {
 	}
 }
 
-// hostname returns what a task sees as the name of its host, as executors set it.
+// hostname returns the default host name of a task. It matches the name that executors set.
 func hostname(taskID string) string { return taskID[:min(len(taskID), 12)] }
 
-// Bounds. A query has one question and hardly anything else.
+// These are the server's limits. queryMax can be small because a query holds little more than one
+// question.
 const (
-	queryMax    = 1 << 10         // bytes of a query
-	datagramMax = 8 << 10         // bytes of an answer over UDP: some 500 addresses
-	queriesMax  = 4096            // names asked outside at a time, for all tasks
-	connsMax    = 4096            // TCP connections, of all tasks
-	idleMax     = 5 * time.Second // a query over TCP is there as a whole within this time after the one before, and an answer is taken
+	queryMax    = 1 << 10         // size of a query, in bytes
+	datagramMax = 8 << 10         // size of a UDP answer, in bytes; about 500 addresses
+	queriesMax  = 4096            // forwarded queries in flight, for all tasks together
+	connsMax    = 4096            // TCP connections, for all tasks together
+	idleMax     = 5 * time.Second // timeout for reading a query or writing an answer over TCP
 	burst       = 100 * time.Millisecond
 )

@@ -18,7 +18,7 @@ import (
 // id returns an ID that begins with s.
 func id(s string) string { return s + strings.Repeat("0", 25-len(s)) }
 
-// cluster is what the tests' node knows: three networks with their services and tasks.
+// cluster is a server and its network state: three networks with their services and tasks.
 type cluster struct {
 	t      testing.TB
 	state  network.State
@@ -80,7 +80,7 @@ func taskIn(name, address string, networks ...string) *api.Task {
 	return &api.Task{Id: id(name), Address: address, Spec: &api.TaskSpec{Network: n}}
 }
 
-// summary returns the addresses or names of an answer, in order, or its code.
+// summary formats an answer as its sorted addresses or names, followed by its error code, if any.
 func summary(m *dns.Msg) string {
 	var all []string
 	for _, r := range m.Answer {
@@ -106,7 +106,8 @@ func summary(m *dns.Msg) string {
 	return strings.Join(all, " ")
 }
 
-// TestNames asks as a task does, from its namespace.
+// TestNames checks the answers to each kind of query, sent from a task's namespace over UDP and
+// TCP.
 func TestNames(t *testing.T) {
 	c := newCluster(t, "")
 	ns := newNamespace(t)
@@ -175,7 +176,8 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// TestOwnPort: a task's own DNS server has port 53, before and after its names are served, and both answer.
+// TestOwnPort checks that a task can listen on port 53 itself, and still gets answers from
+// 127.0.0.11.
 func TestOwnPort(t *testing.T) {
 	c := newCluster(t, "")
 	ns := newNamespace(t)
@@ -187,7 +189,8 @@ func TestOwnPort(t *testing.T) {
 	var err error
 	ns.do(t, func() {
 		if own, err = net.ListenPacket("udp", ":53"); err == nil {
-			answer, err = dns.Exchange(new(dns.Msg).SetQuestion("web.", dns.TypeA), "127.0.0.11:53")
+			client := dns.Client{Timeout: time.Minute}
+			answer, _, err = client.Exchange(new(dns.Msg).SetQuestion("web.", dns.TypeA), "127.0.0.11:53")
 		}
 	})
 	if own != nil {
@@ -201,7 +204,8 @@ func TestOwnPort(t *testing.T) {
 	}
 }
 
-// TestUpdates: what changes is answered at once, also when a task serves again or the order is odd.
+// TestUpdates checks that answers follow changes at once, even if a task arrives before its service
+// or a name moves to another service.
 func TestUpdates(t *testing.T) {
 	c := newCluster(t, "")
 	ask := func(want string) {
@@ -245,7 +249,8 @@ func TestUpdates(t *testing.T) {
 	}
 }
 
-// TestManyTasks: an answer has as many addresses as fit, another choice each time, and says when it has not all.
+// TestManyTasks checks that an answer holds as many addresses as fit, that the selection varies,
+// and that an incomplete answer is marked as truncated.
 func TestManyTasks(t *testing.T) {
 	c := newCluster(t, "")
 	var tasks []*api.TaskEndpoint
@@ -289,7 +294,7 @@ func TestManyTasks(t *testing.T) {
 	}
 }
 
-// TestHostname: a task finds its own address under the hostname that its service gives it.
+// TestHostname checks that a task can resolve the custom host name that its service gives it.
 func TestHostname(t *testing.T) {
 	c := newCluster(t, "")
 	task := taskIn("asker", "10.192.3.2", "front")

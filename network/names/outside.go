@@ -20,29 +20,32 @@ import (
 	"warden/internal/netns"
 )
 
-// resolvers are the DNS servers that the node itself uses, or those that a task names.
+// resolvers is a list of upstream DNS servers: either the node's own, or the servers in a task's
+// spec.
 type resolvers struct {
-	file  string // that names them; "": list does
+	file  string // the resolv.conf file to read; if empty, list is fixed
 	port  uint16
-	turn  time.Duration // how long to wait for one before asking the next
-	netns string        // path of the network namespace to ask from; "": this process's own
+	turn  time.Duration // how long to wait for one server before trying the next
+	netns string        // the network namespace to send from; empty for this process's own
 
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards the fields below
 	read time.Time
 	list []netip.AddrPort
 }
 
-// Times of a question outside. A task's own resolver waits for 5 s.
+// These are the timeouts of forwarded queries. patience is shorter than the 5 s after which a
+// task's own resolver gives up.
 const (
-	patience = 4500 * time.Millisecond // for an answer
-	turn     = time.Second             // … of one resolver, if there is another
-	fresh    = time.Second             // how long the list of resolvers is used without a look at its file
+	patience = 4500 * time.Millisecond // total wait for an answer
+	turn     = time.Second             // wait for one resolver before trying the next
+	fresh    = time.Second             // how long the list of resolvers is cached
 )
 
-// outsideMax is the longest answer that is taken over UDP.
+// outsideMax is the size of the largest upstream answer that is accepted over UDP.
 const outsideMax = 4 << 10
 
-// of returns resolvers like r that ask the servers which a task names; nil if it names none. This server itself is never among them.
+// of returns resolvers for the given servers, with the port and timeout of r. It returns nil if
+// servers is empty. It skips the address of this server, to avoid a loop.
 func (r *resolvers) of(servers []string) *resolvers {
 	own := &resolvers{port: r.port, turn: r.turn}
 	for _, s := range servers {
@@ -56,7 +59,8 @@ func (r *resolvers) of(servers []string) *resolvers {
 	return own
 }
 
-// current returns the node's resolvers, as resolv.conf(5) says: at most three, or the one on this host if the file names none.
+// current returns the resolvers to use. As in resolv.conf(5), these are the first three in the
+// file, or 127.0.0.1 if the file lists none.
 func (r *resolvers) current() []netip.AddrPort {
 	if r.file == "" {
 		return r.list
@@ -68,7 +72,7 @@ func (r *resolvers) current() []netip.AddrPort {
 	}
 	c, err := dns.ClientConfigFromFile(r.file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) && r.list != nil {
-		return r.list // it cannot be read at present
+		return r.list // keep the previous list while the file is unreadable
 	}
 	r.read, r.list = time.Now(), nil
 	if c != nil {
@@ -84,8 +88,8 @@ func (r *resolvers) current() []netip.AddrPort {
 	return r.list
 }
 
-// ask returns the answer of the node's resolvers to q. It uses the protocol that q came by: so a task learns that an answer was cut, and asks again
-// over TCP. If no resolver answers, it returns a failure (SERVFAIL).
+// ask forwards q to the resolvers and returns their answer, or SERVFAIL if none answers. It uses
+// the same protocol as the task did, so that the task sees a truncated answer and retries over TCP.
 func (r *resolvers) ask(ctx context.Context, protocol string, q *dns.Msg) []byte {
 	list := r.current()
 	if list == nil {
@@ -93,7 +97,7 @@ func (r *resolvers) ask(ctx context.Context, protocol string, q *dns.Msg) []byte
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	// The question is written anew: nothing else that a task may have put into its query goes out.
+	// Build a new query, so that no extra data from the task's query leaves the node.
 	out := &dns.Msg{MsgHdr: q.MsgHdr, Question: q.Question, Compress: true}
 	out.Id = uint16(rand.Uint32())
 	if opt := q.IsEdns0(); opt != nil {
@@ -115,7 +119,7 @@ func (r *resolvers) ask(ctx context.Context, protocol string, q *dns.Msg) []byte
 	return answer
 }
 
-// overUDP asks one resolver after the other, and still takes answers of the earlier ones.
+// overUDP tries the resolvers in turn. It still accepts a late answer from an earlier resolver.
 func (r *resolvers) overUDP(ctx context.Context, list []netip.AddrPort, query []byte) (answer []byte) {
 	var conn *net.UDPConn
 	err := r.inside(func() (err error) {
@@ -165,7 +169,7 @@ func (r *resolvers) overUDP(ctx context.Context, list []netip.AddrPort, query []
 	}
 }
 
-// overTCP asks one resolver after the other.
+// overTCP tries the resolvers in turn.
 func (r *resolvers) overTCP(ctx context.Context, list []netip.AddrPort, query []byte) (answer []byte) {
 	for i, to := range list {
 		one, cancel := ctx, context.CancelFunc(func() {})
@@ -183,7 +187,8 @@ func (r *resolvers) overTCP(ctx context.Context, list []netip.AddrPort, query []
 	return answer
 }
 
-// inside calls f where the resolvers are asked from. Its sockets stay there.
+// inside calls f in the network namespace from which queries are sent. Sockets that f opens stay in
+// that namespace.
 func (r *resolvers) inside(f func() error) error {
 	if r.netns == "" {
 		return f()
@@ -217,7 +222,8 @@ func (r *resolvers) exchange(ctx context.Context, to netip.AddrPort, query []byt
 	return answer
 }
 
-// dial returns a TCP connection that is being made: the first write waits for it. So no thread has to stay in another namespace until then.
+// dial starts a TCP connection and returns without waiting for the handshake; the first write waits
+// for it. This way no thread has to stay in another namespace during the handshake.
 func dial(to netip.AddrPort) (net.Conn, error) {
 	family, peer := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Port: int(to.Port()), Addr: to.Addr().As16()})
 	if to.Addr().Is4() {
@@ -228,27 +234,29 @@ func dial(to netip.AddrPort) (net.Conn, error) {
 		return nil, err
 	}
 	f := os.NewFile(uintptr(fd), to.String())
-	defer f.Close() // the connection has a copy
+	defer f.Close() // net.FileConn duplicates the descriptor
 	if err := unix.Connect(fd, peer); err != nil && !errors.Is(err, unix.EINPROGRESS) {
 		return nil, err
 	}
 	return net.FileConn(f)
 }
 
-// fits reports whether an answer belongs to this query. We have packed the query: its question follows the header of 12 bytes.
+// fits reports whether answer is a response to query. This package packed the query, so its
+// question directly follows the 12-byte header.
 func fits(answer, query []byte) bool {
 	_, end, err := dns.UnpackDomainName(query, 12)
 	return err == nil && len(answer) >= end+4 && bytes.Equal(answer[:2], query[:2]) && answer[2]&0x80 != 0 &&
 		bytes.EqualFold(answer[12:end+4], query[12:end+4])
 }
 
-// failure reports whether it makes sense to ask another resolver.
+// failure reports whether the answer is SERVFAIL or REFUSED, so that another resolver is worth
+// trying.
 func failure(answer []byte) bool {
 	code := int(answer[3] & 0xf)
 	return code == dns.RcodeServerFailure || code == dns.RcodeRefused
 }
 
-// closeAfter closes a connection when ctx ends, unless stop is called before.
+// closeAfter closes c when ctx ends, unless stop is called first.
 func closeAfter(ctx context.Context, c io.Closer) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { c.Close() })
 }

@@ -17,13 +17,15 @@ import (
 	"warden/api"
 )
 
-// upstream is a resolver outside, at a loopback address of this machine. It says how often it was asked.
+// upstream is a fake external resolver on a loopback address. It counts the queries that it
+// receives.
 type upstream struct {
 	asked atomic.Int32
 	port  uint16
 }
 
-// newUpstream has answer make the answers. Its port is one that is free for UDP and TCP; port 0 chooses.
+// newUpstream starts a resolver on UDP and TCP that handles queries with answer. If port is 0, it
+// picks a free port.
 func newUpstream(t *testing.T, ip string, port uint16, answer func(w dns.ResponseWriter, q *dns.Msg)) *upstream {
 	t.Helper()
 	u := &upstream{}
@@ -50,7 +52,8 @@ func newUpstream(t *testing.T, ip string, port uint16, answer func(w dns.Respons
 	return u
 }
 
-// give answers with n addresses, and cuts what does not fit.
+// give returns a handler that answers with n addresses, truncated to the size that the client
+// accepts.
 func give(n int) func(dns.ResponseWriter, *dns.Msg) {
 	return func(w dns.ResponseWriter, q *dns.Msg) {
 		r := new(dns.Msg).SetReply(q)
@@ -89,7 +92,8 @@ func writeResolvConf(t *testing.T, path string, ips ...string) {
 	}
 }
 
-// TestOutside: a task asks for names that the cluster does not have, as it would ask the node's resolver.
+// TestOutside checks that queries for external names are forwarded to the node's resolver, except
+// for a task whose networks are all internal.
 func TestOutside(t *testing.T) {
 	u := newUpstream(t, "127.0.0.1", 0, give(100))
 	c := newCluster(t, resolvConf(t, "127.0.0.1"))
@@ -146,14 +150,16 @@ func TestOutside(t *testing.T) {
 	}
 }
 
-// TestOwnResolvers: a task that names DNS servers asks those, and not the node's. They are asked from the task's own network: a server at the same
-// address on the node hears nothing.
+// TestOwnResolvers checks that the DNS servers in a task's spec replace the node's resolvers. They
+// must be queried from the task's namespace, so a server with the same address on the node receives
+// nothing.
 func TestOwnResolvers(t *testing.T) {
 	node := newUpstream(t, "127.0.0.2", 0, give(1))
 	c := newCluster(t, resolvConf(t, "127.0.0.2"))
 	c.server.outside.port = node.port
 	ns, task := newNamespace(t), taskIn("asker", "", "front")
-	task.Spec.Container = &api.Container{DnsServers: []string{"127.0.0.11", "127.0.0.2"}} // the first is this server itself
+	// The first address is Warden's own server, which must be skipped.
+	task.Spec.Container = &api.Container{DnsServers: []string{"127.0.0.11", "127.0.0.2"}}
 	if err := c.server.Serve(task, ns.path()); err != nil {
 		t.Fatal(err)
 	}
@@ -178,12 +184,14 @@ func TestOwnResolvers(t *testing.T) {
 	}
 }
 
-// TestResolvers: where the first resolver of the node is of no help, the next is asked, and a changed list is used.
+// TestResolvers checks that the next resolver is tried when one fails, and that a change of
+// resolv.conf takes effect.
 func TestResolvers(t *testing.T) {
 	good := newUpstream(t, "127.0.0.1", 0, give(1))
 	newUpstream(t, "127.0.0.2", good.port, fail)
 	newUpstream(t, "127.0.0.3", good.port, silent)
-	newUpstream(t, "127.0.0.4", good.port, func(w dns.ResponseWriter, q *dns.Msg) { // answers something else
+	// This resolver sends answers that do not match the query.
+	newUpstream(t, "127.0.0.4", good.port, func(w dns.ResponseWriter, q *dns.Msg) {
 		r := new(dns.Msg).SetReply(q)
 		r.Id++
 		_ = w.WriteMsg(r)
@@ -207,7 +215,7 @@ func TestResolvers(t *testing.T) {
 	}{
 		{[]string{"127.0.0.2", "127.0.0.1"}, "NOERROR1"},
 		{[]string{"127.0.0.3", "127.0.0.1"}, "NOERROR1"},
-		{[]string{"127.0.0.4", "127.0.0.5", "127.0.0.1"}, "NOERROR1"}, // nothing is at .5
+		{[]string{"127.0.0.4", "127.0.0.5", "127.0.0.1"}, "NOERROR1"}, // nothing listens on .5
 		{[]string{"127.0.0.2", "127.0.0.2"}, "SERVFAIL0"},
 	} {
 		r := &resolvers{file: resolvConf(t, c.ips...), port: good.port, turn: 100 * time.Millisecond}

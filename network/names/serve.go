@@ -10,8 +10,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// datagrams answers queries over UDP. It does not wait for the answers of other resolvers. If there are too many queries, it drops some: clients ask
-// again.
+// datagrams answers queries over UDP. Forwarded queries run in their own goroutines. If too many of
+// them are in flight, further ones are dropped, and the client retries.
 func (t *client) datagrams(conn *net.UDPConn) {
 	buf := make([]byte, queryMax)
 	for {
@@ -26,7 +26,8 @@ func (t *client) datagrams(conn *net.UDPConn) {
 				_, _ = conn.WriteToUDPAddrPort(v.answer, from)
 			}
 			if v.outside != nil && t.queries.take() {
-				t.work.Go(func() { // ends with its answer, its patience, or t.ctx
+				// The goroutine ends when an answer arrives, the query times out, or t.ctx ends.
+				t.work.Go(func() {
 					defer t.queries.give()
 					_, _ = conn.WriteToUDPAddrPort(t.outside.ask(t.ctx, "udp", v.outside), from)
 				})
@@ -36,7 +37,8 @@ func (t *client) datagrams(conn *net.UDPConn) {
 	}
 }
 
-// rest waits, so that the task uses no more than its share of the processor.
+// rest pauses after work that started at began, so that the task uses no more than its share of CPU
+// time.
 func (t *client) rest(began time.Time) {
 	now := time.Now()
 	if d := t.pace.done(now.Sub(began), now); d > 0 {
@@ -55,13 +57,14 @@ func (t *client) accept(l *net.TCPListener) {
 			return
 		}
 		began := time.Now()
-		if err != nil { // out of files: others give some back
+		if err != nil { // probably out of file descriptors; back off until some are freed
 			began = began.Add(-burst)
 		} else if !t.conns.take() {
-			_ = conn.SetLinger(0) // nothing of it stays
+			_ = conn.SetLinger(0) // reset the connection, so that the kernel keeps no state for it
 			conn.Close()
 		} else {
-			t.work.Go(func() { // ends with the connection, which ends when it is idle, or with t.ctx
+			// The goroutine ends when the connection is closed or idle, or when t.ctx ends.
+			t.work.Go(func() {
 				defer t.conns.give()
 				t.stream(conn)
 			})

@@ -14,7 +14,8 @@ import (
 	"warden/internal/netns"
 )
 
-// Where tasks ask, and where the sockets are: from portFirst down, outside the range that the kernel gives to clients.
+// Tasks send their queries to portAsked. The server listens on the first free port from portFirst
+// down to portLast, above the kernel's range of ephemeral ports.
 const (
 	portAsked = 53
 	portFirst = 65053
@@ -35,7 +36,7 @@ func listen(path string) (udp *net.UDPConn, tcp *net.TCPListener, err error) {
 		if err := redirect(uint16(tcp.Addr().(*net.TCPAddr).Port)); err != nil {
 			udp.Close()
 			tcp.Close()
-			return fmt.Errorf("leading port %d to the sockets: %w", portAsked, err)
+			return fmt.Errorf("redirecting port %d to the sockets: %w", portAsked, err)
 		}
 		return nil
 	})
@@ -59,21 +60,22 @@ func bind() (*net.UDPConn, *net.TCPListener, error) {
 	}
 }
 
-// redirect sends packets for port 53 of the server's address to port, and makes the answers come from port 53. It replaces earlier rules.
+// redirect sends packets for port 53 of the server's address to port, and makes the answers come
+// from port 53. It replaces earlier rules.
 func redirect(port uint16) error {
 	c, err := nftables.New()
 	if err != nil {
 		return err
 	}
 	table := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "warden-names"}
-	c.AddTable(table) // so that there is one to delete
+	c.AddTable(table) // deleting a table that does not exist would fail
 	c.DelTable(table)
 	c.AddTable(table)
 	chain := c.AddChain(&nftables.Chain{
 		Name: "output", Table: table, Type: nftables.ChainTypeFilter,
 		Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityRaw,
 	})
-	const source, destination = 0, 2 // of a port in the transport header
+	const source, destination = 0, 2 // offsets of the ports in the transport header
 	for protocol, sum := range map[byte]uint32{unix.IPPROTO_UDP: 6, unix.IPPROTO_TCP: 16} {
 		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: rewrite(protocol, sum, 16, destination, portAsked, port)})
 		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: rewrite(protocol, sum, 12, source, port, portAsked)})
@@ -81,7 +83,9 @@ func redirect(port uint16) error {
 	return c.Flush()
 }
 
-// rewrite changes a port from one to another in packets that have the server's address at ipAt.
+// rewrite returns a rule that changes the port at offset portAt from the value from to the value
+// to. The rule matches packets that have the server's address at offset ipAt. sum is the offset of
+// the protocol's checksum.
 func rewrite(protocol byte, sum, ipAt, portAt uint32, from, to uint16) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: ipAt, Len: 4},

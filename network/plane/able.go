@@ -11,16 +11,16 @@ import (
 	"warden/network/rules"
 )
 
-// trialPause is the time between two trials of a host that lacks something.
+// trialPause is how long a failed probe of the host's features is cached.
 const trialPause = time.Minute
 
-// trial remembers how the last one ended: each makes the kernel look for modules.
+// trial caches the result of rules.Able, because each call makes the kernel search for modules.
 type trial struct {
 	at    time.Time
 	lacks error
 }
 
-// able returns what the host lacks. Errors: CodeUnsupported.
+// able returns a CodeUnsupported error if the host lacks a required feature.
 func (t *trial) able() error {
 	if t.at.IsZero() || t.lacks != nil && time.Since(t.at) > trialPause {
 		t.at, t.lacks = time.Now(), rules.Able()
@@ -28,7 +28,8 @@ func (t *trial) able() error {
 	return t.lacks
 }
 
-// able returns what the process lacks. Errors: CodeUnsupported.
+// able returns a CodeUnsupported error if this process lacks CAP_NET_ADMIN or cannot open TUN
+// devices.
 func able() error {
 	const container = "; in a container, `docker run` needs --cap-add NET_ADMIN --cap-add SYS_PTRACE --device /dev/net/tun"
 	if !hasCapability(os.Getpid(), unix.CAP_NET_ADMIN) {

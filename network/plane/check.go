@@ -17,16 +17,19 @@ import (
 	"warden/network"
 )
 
-// Bounds of one check.
+// These are the limits of one network check.
 const (
-	peersAsked = 64                     // other nodes, drawn from those that this one needs
-	echoTries  = 4                      // the first one may wait for the tunnel
-	echoLonger = 3                      // more tries of the node that leaves the handshake to the other
-	echoTime   = 300 * time.Millisecond // for an answer
+	peersAsked = 64 // how many randomly chosen peers are tested
+	// echoTries is the number of pings per test. The first may wait for the tunnel's handshake.
+	echoTries = 4
+	// echoLonger is the number of extra pings by the node that waits for its peer's handshake.
+	echoLonger = 3
+	echoTime   = 300 * time.Millisecond // timeout of one ping
 	smallest   = 576                    // bytes; every link carries packets of this size
 )
 
-// check looks for what is wrong with the node's network; with an address, on the way there from that task of this node.
+// check diagnoses the node's network and returns the problems. If task and address are given, it
+// tests the path from that local task to the address.
 func (k *keeper) check(ctx context.Context, task, address string) []*api.NetworkFinding {
 	k.mu.Lock()
 	found, isOpen, a := slices.Clone(k.findings), k.isOpen, k.attached[task]
@@ -45,13 +48,15 @@ func (k *keeper) check(ctx context.Context, task, address string) []*api.Network
 	if task != "" && a == nil {
 		return append(found, &api.NetworkFinding{Class: "not-connected", Text: "task " + task + " is not connected to the network"})
 	}
-	if !isOpen { // there is nothing to look at
+	if !isOpen { // nothing is set up on this host yet
 		return found
 	}
 	if full := k.crowded(); full != nil {
 		found = append(found, full)
 	}
-	if diverted := k.made.rules.Diverted(); diverted != nil { // every further test would fail, and blame firewalls
+	// If another program diverts the traffic, all further tests would fail and wrongly blame
+	// firewalls.
+	if diverted := k.made.rules.Diverted(); diverted != nil {
 		return append(found, diverted)
 	}
 	if stuck := k.made.tunnel.Stuck(); stuck != nil {
@@ -68,7 +73,7 @@ func (k *keeper) check(ctx context.Context, task, address string) []*api.Network
 	return found
 }
 
-// notes returns what is worth knowing of the node's network, though it works.
+// notes returns warnings about the node's network that do not keep it from working.
 func (k *keeper) notes() []*api.NetworkFinding {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -77,7 +82,7 @@ func (k *keeper) notes() []*api.NetworkFinding {
 	}
 	notes := k.made.tunnel.Notes()
 	if why := k.made.tunnel.Free(); why != nil {
-		notes = append(notes, &api.NetworkFinding{Class: "memory", Text: fmt.Sprintf("the process that encrypts the traffic to other nodes has no memory cgroup, so a flood may have it take up to 2 GiB: %v", why),
+		notes = append(notes, &api.NetworkFinding{Class: "memory", Text: fmt.Sprintf("the process that encrypts the traffic to other nodes has no memory cgroup, so a flood of packets can make it use up to 2 GiB: %v", why),
 			Hint: "give the daemon a writable cgroup (systemd: Delegate=yes)"})
 	}
 	return notes
@@ -85,7 +90,7 @@ func (k *keeper) notes() []*api.NetworkFinding {
 
 const firewalls = "check the firewalls of both nodes: they must accept packets from and to the devices wd*"
 
-// reach tries the tunnels to other nodes, all at once, and returns what is wrong.
+// reach tests the tunnels to up to peersAsked of the nodes concurrently, and returns the problems.
 func (k *keeper) reach(ctx context.Context, nodes []string) []*api.NetworkFinding {
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	nodes = nodes[:min(len(nodes), peersAsked)]
@@ -98,13 +103,15 @@ func (k *keeper) reach(ctx context.Context, nodes []string) []*api.NetworkFindin
 	return slices.DeleteFunc(found, func(f *api.NetworkFinding) bool { return f == nil })
 }
 
-// way tries the tunnel to another node; nil: it works.
+// way tests the tunnel to another node. It returns nil if the tunnel works.
 func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
 	k.mu.Lock()
 	peer, own := k.state.Peers().Peers[id], k.state.Settings.GetNumber()
 	k.mu.Unlock()
 	gateway, tries := peer.GetAddress(), echoTries
-	if own < peer.GetNumber() { // both may be checking: if both start a handshake at the same moment, both fail
+	// Both nodes may be running a check, and simultaneous handshakes both fail. So the node with
+	// the lower number pings longer before it starts a handshake.
+	if own < peer.GetNumber() {
 		tries += echoLonger
 	}
 	if !echo(ctx, "", gateway, 0, tries) {
@@ -130,13 +137,14 @@ func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
 			lost = size
 		}
 	}
-	const around = 20 + 8 + 32 // IPv4, UDP and WireGuard
+	const around = 20 + 8 + 32 // header bytes of IPv4, UDP and WireGuard
 	return &api.NetworkFinding{Class: api.FindingLarge, PeerId: id,
 		Text: fmt.Sprintf("large packets are lost on the way to node %s or back: packets of about %d bytes get through, but the nodes send up to %d", id, fits+around, device.MTU+around),
 		Hint: "compare the MTU of both hosts (`ip link`) and of the network between them. All must have the same one"}
 }
 
-// needed returns the other nodes that this one exchanges packets with: those that run tasks which its own may call; all, if there are published ports.
+// needed returns the IDs of the nodes with which this node exchanges packets. These are the nodes
+// whose tasks the local tasks may call, or all peers if any port is published.
 func needed(s *network.State) (nodes []string) {
 	blocks, need := blocksOf(s), map[string]bool{}
 	for id, scope := range s.Scopes {
@@ -158,13 +166,13 @@ func needed(s *network.State) (nodes []string) {
 	return nodes
 }
 
-// blocks finds the node that has an address.
+// blocks maps the address blocks of nodes to node IDs.
 type blocks struct {
 	nodes map[netip.Prefix]string
-	bits  []int // lengths that prefixes have
+	bits  []int // the distinct prefix lengths in nodes
 }
 
-// blocksOf returns those of the other nodes.
+// blocksOf returns the address blocks of all nodes except this one.
 func blocksOf(s *network.State) blocks {
 	all := blocks{nodes: map[netip.Prefix]string{}}
 	for id, p := range s.Peers().Peers {
@@ -191,7 +199,9 @@ func (b blocks) node(ip netip.Addr) string {
 	return ""
 }
 
-// echo reports whether an address answers to ICMP packets of a size, in bytes, from a network namespace; "" is this host's. 0 is the smallest size.
+// echo pings an address up to tries times and reports whether it answers. ns is the network
+// namespace to send from, or "" for the host's. size is the size of the IP packet in bytes; 0 means
+// the minimum.
 func echo(ctx context.Context, ns, address string, size, tries int) bool {
 	var conn net.PacketConn
 	open := func() (err error) { conn, err = net.ListenPacket("ip4:icmp", "0.0.0.0"); return err }
@@ -208,15 +218,16 @@ func echo(ctx context.Context, ns, address string, size, tries int) bool {
 	const ipHeader, ipHeaderMax, header = 20, 60, 8
 	to := &net.IPAddr{IP: net.ParseIP(address)}
 	request := make([]byte, max(header, (size-ipHeader)&^1))
-	request[0] = 8 // type, code, sum, ID and number; RFC 792
+	request[0] = 8 // type, code, checksum, identifier and sequence number; see RFC 792
 	binary.BigEndian.PutUint32(request[4:], rand.Uint32())
 	binary.BigEndian.PutUint16(request[2:], checksum(request))
-	answer := make([]byte, ipHeaderMax+len(request)) // net takes the IP header off afterwards
+	// Leave room for the IP header, which package net strips only after reading.
+	answer := make([]byte, ipHeaderMax+len(request))
 	for range tries {
 		if ctx.Err() != nil {
 			return false
 		}
-		_, _ = conn.WriteTo(request, to) // one that is refused gets no answer either
+		_, _ = conn.WriteTo(request, to) // a failed write shows up as a missing answer
 		_ = conn.SetReadDeadline(time.Now().Add(echoTime))
 		for {
 			n, from, err := conn.ReadFrom(answer)

@@ -28,38 +28,45 @@ import (
 	"warden/network"
 )
 
-// Config is what a Client needs.
+// Config holds the settings of a Client.
 type Config struct {
-	StateDir string // of the daemon; the process has the folder "network" in it
-	Version  string // of the daemon: a process of another version is replaced
+	StateDir string // the daemon's state directory; the process uses its subfolder "network"
+	Version  string // the daemon's version; a process of another version is replaced
 	Logger   *slog.Logger
 
-	at func(start func() error) error // calls start in the network of another host, for tests; nil: in the daemon's own
+	// at lets tests start the process in the network namespace of a simulated host. If at is nil,
+	// the process runs in the daemon's namespace.
+	at func(start func() error) error
 }
 
-// Client is the daemon's client of the network process. It starts the process if there is none, and again if it died. Safe for concurrent use.
+// Client is the daemon's client of the network process. It starts the process if none is running,
+// and restarts it if it dies. It is safe for concurrent use.
 type Client struct {
 	cfg    Config
 	dir    string
 	conn   *grpc.ClientConn
 	remote api.PlaneClient
 	memory memory
-	former map[string]*api.TaskReady // what a process that was replaced said of its tasks, until Watch has told; by ID
+	// former holds the readiness of each task, by ID, as last reported by a process that was
+	// replaced. Watch clears it after passing it on.
+	former map[string]*api.TaskReady
 }
 
-// folder is the process's in the state directory.
+// folder is the name of the process's folder inside the state directory.
 const folder = "network"
 
 const (
-	callTime   = 15 * time.Second // for an answer; Attach waits for newsTime in it
-	startTime  = 15 * time.Second // for a process to listen, with lockTime in it
+	callTime   = 15 * time.Second // timeout of a call; includes Attach's wait of newsTime
+	startTime  = 15 * time.Second // timeout for a new process to listen; includes lockTime
 	retryPause = 50 * time.Millisecond
-	logMax     = 1 << 20 // bytes; a process that starts cuts a longer log
+	logMax     = 1 << 20 // in bytes; a larger log is truncated when a process starts
 )
 
-// Start finds or starts the network process of this state directory. It returns a client that works until ctx ends. After that, the process keeps
-// running if it has changed something on this host. If the process cannot do its work, Start returns no error: the status that Watch passes on says why.
-// Errors: CodePermissions and CodeInternal for a folder that cannot be used; those of ctx.
+// Start finds or starts the network process of the state directory. It returns a client that works
+// until ctx ends. After that, the process keeps running if it has changed anything on this host.
+//
+// If the process cannot do its work, Start still succeeds, and Watch reports the reason in the
+// status. Errors: CodePermissions or CodeInternal if the folder is unusable, or ctx.Err().
 func Start(ctx context.Context, cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, dir: filepath.Join(cfg.StateDir, folder)}
 	if err := durable.MkdirPrivate(c.dir); err != nil {
@@ -70,7 +77,7 @@ func Start(ctx context.Context, cfg Config) (*Client, error) {
 		grpc.WithIdleTimeout(0), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(warden.MessageMax), grpc.MaxCallSendMsgSize(warden.MessageMax)),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: startTime, Backoff: backoff.Config{BaseDelay: retryPause, Multiplier: 2, MaxDelay: 5 * time.Second}}))
 	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, "making a client of the node's network", err)
+		return nil, warden.Recode(warden.CodeInternal, "creating the client of the network process", err)
 	}
 	context.AfterFunc(ctx, func() { c.conn.Close() })
 	c.remote = api.NewPlaneClient(c.conn)
@@ -78,12 +85,15 @@ func Start(ctx context.Context, cfg Config) (*Client, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		cfg.Logger.Warn("could not start the network process; trying again", "error", err) // Watch goes on trying
+		// This is not fatal, because Watch keeps retrying.
+		cfg.Logger.Warn("could not start the network process; trying again", "error", err)
 	}
 	return c, nil
 }
 
-// replace ends a process of another version. The next call starts this one's, which goes on with what the other has made, and knows.
+// replace stops the running process if it has another version than the daemon. The retry of the
+// call then starts a process of the daemon's version, which takes over the host's network and the
+// old process's state.
 func (c *Client) replace(ctx context.Context) error {
 	hello := &api.PlaneHello{Version: c.cfg.Version}
 	return c.call(ctx, func(ctx context.Context) error {
@@ -111,7 +121,7 @@ func (c *Client) replace(ctx context.Context) error {
 	})
 }
 
-// remember asks the process for all that it knows.
+// remember copies the process's whole network state into c.memory.
 func (c *Client) remember(ctx context.Context) error {
 	stream, err := c.remote.State(ctx, &api.PlaneHello{Version: c.cfg.Version})
 	for err == nil {
@@ -126,8 +136,11 @@ func (c *Client) remember(ctx context.Context) error {
 	return err
 }
 
-// Feed passes the sets of a manager on to the process, and the acknowledgements back. The first acknowledgement says what the process already has.
-// Feed returns nil when the manager ends the stream. After an error, for example because the process died, the manager has to start a new stream.
+// Feed relays a manager's sets to the process, and the process's acknowledgements to the manager.
+// The first acknowledgement describes the state that the process already has.
+//
+// Feed returns nil when the manager ends the stream. After an error, for example because the
+// process died, the manager has to start a new stream.
 func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error {
 	ctx, cancel := context.WithCancel(manager.Context())
 	defer cancel()
@@ -135,7 +148,7 @@ func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.Netwo
 	if err != nil {
 		return err
 	}
-	go func() { // ends with the manager's stream, which ends with this call
+	go func() { // ends with the manager's stream, which ends when Feed returns
 		var batch network.Batch
 		for {
 			set, err := manager.Recv()
@@ -147,10 +160,10 @@ func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.Netwo
 				cancel()
 				return
 			}
-			sets, _ := batch.Add(set) // the process refuses the same
+			sets, _ := batch.Add(set) // the process rejects the same batch and reports the error
 			c.memory.take(sets...)
 			if stream.Send(set) != nil {
-				return // the receiving side says why
+				return // stream.Recv below returns the error
 			}
 		}
 	}()
@@ -162,8 +175,10 @@ func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.Netwo
 		if err != nil {
 			return err
 		}
-		if first && !c.memory.fits(ack.GetHave()) { // the manager sends nothing before it
-			ack.Sums = nil // so that whole scopes fill the memory again
+		// The manager sends no set before the first acknowledgement, so the memory cannot change
+		// during this comparison.
+		if first && !c.memory.fits(ack.GetHave()) {
+			ack.Sums = nil // makes the manager send whole scopes, which refill the memory
 		}
 		if err := manager.Send(ack); err != nil {
 			return err
@@ -171,11 +186,15 @@ func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.Netwo
 	}
 }
 
-// Attach connects a task, which has its address, to the network. netns is a path that opens the task's network namespace while the call lasts.
-// When it returns, the task can make and take connections, and the network state is at least as new as the record of the task. Attaching a task
-// again changes nothing. Errors: CodeUnsupported if this node cannot connect tasks.
+// Attach connects a task to the network. The task must already have an address. netns is the path
+// of the task's network namespace and is needed only during the call.
+//
+// When Attach returns, the task can open and accept connections, and the network state is at least
+// as new as the record of the task. Attach is idempotent. Errors: CodeUnsupported if this node
+// cannot connect tasks.
 func (c *Client) Attach(ctx context.Context, task *api.Task, netns string) error {
-	for _, own := range []string{"/proc/self/", "/proc/thread-self/"} { // of this process, not of the one that opens it
+	// In the network process, /proc/self would refer to that process instead of the daemon.
+	for _, own := range []string{"/proc/self/", "/proc/thread-self/"} {
 		if rest, ok := strings.CutPrefix(netns, own); ok {
 			netns = fmt.Sprintf("/proc/%d/%s", os.Getpid(), rest)
 		}
@@ -186,7 +205,7 @@ func (c *Client) Attach(ctx context.Context, task *api.Task, netns string) error
 	})
 }
 
-// Detach disconnects a task. It is no error if the task is not attached.
+// Detach disconnects a task. It is a no-op if the task is not attached.
 func (c *Client) Detach(ctx context.Context, taskID string) error {
 	return c.call(ctx, func(ctx context.Context) error {
 		_, err := c.remote.Detach(ctx, &api.DetachRequest{TaskId: taskID})
@@ -194,7 +213,8 @@ func (c *Client) Detach(ctx context.Context, taskID string) error {
 	})
 }
 
-// Drain returns when a task has got no new connection for a while. Errors: CodeUnavailable; CodeUnsupported if the process cannot tell; that of ctx.
+// Drain waits until the task has received no new connection for a while; see ready.Quiet. Errors:
+// CodeUnavailable, CodeUnsupported if the process lacks this call, or the error of ctx.
 func (c *Client) Drain(ctx context.Context, taskID string) error {
 	_, err := c.remote.Drain(ctx, &api.DetachRequest{TaskId: taskID})
 	return api.FromError(err)
@@ -209,8 +229,8 @@ func (c *Client) Check(ctx context.Context, r *api.CheckNetworkRequest) (reply *
 	return reply, err
 }
 
-// Remove removes all that the process has set up on this host, and ends the process. It is for a node that leaves its cluster. The next call of any
-// method starts the process again.
+// Remove undoes everything that the process has set up on this host, and ends the process. A node
+// calls it when it leaves its cluster. The next call of any method starts the process again.
 func (c *Client) Remove(ctx context.Context) error {
 	c.memory.clear()
 	return c.call(ctx, func(ctx context.Context) error {
@@ -219,7 +239,8 @@ func (c *Client) Remove(ctx context.Context) error {
 	})
 }
 
-// Disconnect is Remove for a host whose daemon does not run. It does nothing if the state directory never had a network process.
+// Disconnect does the work of Remove on a host whose daemon is not running. It is a no-op if the
+// state directory never had a network process.
 func Disconnect(ctx context.Context, cfg Config) error {
 	if _, err := os.Stat(filepath.Join(cfg.StateDir, folder)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -233,11 +254,14 @@ func Disconnect(ctx context.Context, cfg Config) error {
 	return c.Remove(ctx)
 }
 
-// Watch calls f with the status of the process: first with the whole status, which names all attached tasks, then with each change. If the process
-// dies, f gets the whole status of the next one. Watch replaces a process that hangs. It returns when ctx ends. It may be called once.
+// Watch calls f with the status of the process: first with the full status, which lists all
+// attached tasks, then with each change. If the process dies, f gets the full status of the next
+// process. Watch also replaces a process that hangs. It returns when ctx ends, and must be called
+// only once.
 //
-// A process that has just replaced another knows of no task whether it is ready. Its first status has what the other one said: if tasks that are ready
-// were reported as not ready, they would get no connections for a moment.
+// A process that has just replaced an older version does not know yet which tasks are ready. Watch
+// therefore adds the old process's reports to the first status. Otherwise ready tasks would briefly
+// be reported as not ready, and would get no connections.
 func (c *Client) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 	heard, trouble := make(chan struct{}, 1), ""
 	go guard(ctx, heard, c.kill) // ends with ctx
@@ -281,7 +305,8 @@ func (c *Client) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 	}
 }
 
-// call calls f until the process has answered. All calls may be repeated.
+// call retries f while the process is unavailable, for at most callTime. This is safe because all
+// calls of the process are idempotent.
 func (c *Client) call(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
@@ -298,7 +323,7 @@ func (c *Client) call(ctx context.Context, f func(context.Context) error) error 
 	}
 }
 
-// dial connects to the process, and starts it where there is none.
+// dial connects to the process. It starts the process if none is running.
 func (c *Client) dial(ctx context.Context, _ string) (net.Conn, error) {
 	conn, err := c.connect(ctx)
 	if err == nil {
@@ -310,7 +335,8 @@ func (c *Client) dial(ctx context.Context, _ string) (net.Conn, error) {
 	return c.connect(ctx)
 }
 
-// connect connects by way of the open folder, since the path of a socket has 107 bytes at most.
+// connect dials the process's socket through a file descriptor of its folder, because a socket path
+// is limited to 107 bytes.
 func (c *Client) connect(ctx context.Context) (net.Conn, error) {
 	dir, err := os.Open(c.dir)
 	if err != nil {
@@ -346,8 +372,10 @@ func (c *Client) start(ctx context.Context) error {
 		w.Close()
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	// In a session of its own, as the supervisors of tasks are: it outlives the daemon.
-	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", verb, c.cfg.Version}, Dir: c.dir, Env: []string{memoryLimit}, Stderr: log,
+	// Like the supervisors of tasks, the process runs in its own session so that it outlives the
+	// daemon.
+	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", verb, c.cfg.Version}, Dir: c.dir, Stderr: log,
+		Env:        []string{memoryLimit, "GOMAXPROCS=" + os.Getenv("GOMAXPROCS")},
 		ExtraFiles: []*os.File{w, memory}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	if c.cfg.at == nil {
 		err = cmd.Start()
@@ -360,13 +388,13 @@ func (c *Client) start(ctx context.Context) error {
 		remembered.Close()
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	go func() { // ends when the process has read it, or ends
+	go func() { // ends when the process has read the state or has exited
 		if err := c.memory.write(remembered); err != nil {
 			c.cfg.Logger.Warn("could not give the last network state to the network process; managers will send it", "error", err)
 		}
 		remembered.Close()
 	}()
-	go cmd.Wait() // ends with the process; how is in its log
+	go cmd.Wait() // ends with the process, which logs why it exited
 	stop := context.AfterFunc(ctx, func() { r.Close() })
 	defer stop()
 	word, err := io.ReadAll(io.LimitReader(r, 4<<10))
@@ -374,7 +402,7 @@ func (c *Client) start(ctx context.Context) error {
 		return warden.Recode(warden.CodeUnavailable, op, err)
 	}
 	if string(word) != readyWord {
-		return warden.Errorf(warden.CodeUnavailable, op, "%s", cmp.Or(string(word), "it ended early; see "+path))
+		return warden.Errorf(warden.CodeUnavailable, op, "%s", cmp.Or(string(word), "the process exited before it was ready; see "+path))
 	}
 	return nil
 }

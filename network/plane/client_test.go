@@ -26,7 +26,8 @@ import (
 	"warden/test/wire"
 )
 
-// start returns a client, and what ends it. All tests share one host, so the test ends only when the process has given up its network.
+// start returns a client and a function that stops it. All tests share one host, so the test's
+// cleanup waits until the process has released the host's network.
 func start(t *testing.T, dir, version string) (*Client, context.CancelFunc) {
 	t.Helper()
 	wire.NeedRoot(t)
@@ -41,7 +42,7 @@ func start(t *testing.T, dir, version string) (*Client, context.CancelFunc) {
 	return c, end
 }
 
-// pid returns the process that serves a state directory; 0: none.
+// pid returns the PID of the network process for a state directory, or 0 if there is none.
 func pid(dir string) int {
 	all, _ := filepath.Glob("/proc/[0-9]*/cwd")
 	for _, link := range all {
@@ -53,7 +54,8 @@ func pid(dir string) int {
 	return 0
 }
 
-// manager is the stream of a manager that sends sets and takes acknowledgements.
+// manager is a fake of a manager's stream. It sends sets and receives acknowledgements through
+// channels.
 type manager struct {
 	grpc.ServerStream
 	ctx  context.Context
@@ -115,17 +117,17 @@ func TestFeed(t *testing.T) {
 	}
 }
 
-// address is what a node has to know before it can connect tasks.
+// address holds the settings that a node needs before it can connect tasks.
 var address = &api.NetworkSettings{Zone: "default", Number: 1, Address: "10.192.1.1", Blocks: []string{"10.192.1.0/26"}, Pools: []string{"10.192.0.0/12"}}
 
-// TestAttachAwaitsTheState holds that a task starts with what its manager knew.
+// TestAttachAwaitsTheState checks that Attach waits until the network state is as new as the task.
 func TestAttachAwaitsTheState(t *testing.T) {
 	c, _ := start(t, t.TempDir(), "1")
 	m, _ := feed(t, c)
 	<-m.acks
 	attached := make(chan error, 1)
 	ns := wire.Space(t)
-	go func() { // ends with the state
+	go func() { // ends when the state reaches index 9
 		attached <- c.Attach(t.Context(), &api.Task{Id: "t1", Address: "10.192.1.2", Meta: &api.Meta{Index: 9}}, ns)
 	}()
 	m.sets <- &api.NetworkSet{Index: 8, Settings: address}
@@ -145,7 +147,8 @@ func TestAttachAwaitsTheState(t *testing.T) {
 	}
 }
 
-// TestLife holds when the process ends, and that another comes for one that was killed.
+// TestLife checks that the process is restarted after a kill, outlives its daemon while it has a
+// task, is replaced by another version, and exits when it is idle.
 func TestLife(t *testing.T) {
 	dir := t.TempDir()
 	c, end := start(t, dir, "1")
@@ -202,7 +205,7 @@ func TestLife(t *testing.T) {
 	wire.Until(t, "a process that keeps nothing ends with its daemon", func() bool { return pid(dir) == 0 })
 }
 
-// TestOnePlane holds that two daemons never change one host's network.
+// TestOnePlane checks that a second daemon cannot manage the same host's network.
 func TestOnePlane(t *testing.T) {
 	start(t, t.TempDir(), "1")
 	c, _ := start(t, t.TempDir(), "1")
@@ -218,8 +221,8 @@ func TestOnePlane(t *testing.T) {
 	}
 }
 
-// TestNameDecidesNothing holds that an ordinary user cannot keep the network away: neither by the name that older versions took, also where the
-// user says that it is a network process, nor by the lock.
+// TestNameDecidesNothing checks that an ordinary user cannot block the network process. The user
+// binds olderName while imitating a network process, and also tries to take the lock.
 func TestNameDecidesNothing(t *testing.T) {
 	wire.NeedRoot(t)
 	for what, attr := range map[string]*syscall.SysProcAttr{
@@ -236,7 +239,8 @@ func TestNameDecidesNothing(t *testing.T) {
 	}
 }
 
-// TestOlderProcess holds that a process of a version without the lock keeps its network, and gives it away when it ends.
+// TestOlderProcess checks that the process of an older version, which holds only olderName, keeps
+// the host's network until it exits.
 func TestOlderProcess(t *testing.T) {
 	wire.NeedRoot(t)
 	older := hold(t, "older", nil)
@@ -257,19 +261,20 @@ func TestOlderProcess(t *testing.T) {
 	wire.Until(t, "the process has the name, so that an older one would not manage the network too", hasName)
 }
 
-// hasName reports whether some process has the name that older versions took.
+// hasName reports whether any process has bound olderName.
 func hasName() bool {
 	sockets, _ := os.ReadFile("/proc/thread-self/net/unix")
 	return strings.Contains(string(sockets), " "+olderName+"\n")
 }
 
-// holdName has the tests' binary take the name as an older process does, with arguments that look like that one's. A user tries to take the lock too.
+// holdName makes the test binary imitate an older network process: it has the same command line and
+// binds olderName. In the role "user", it also checks that taking the lock is denied.
 func holdName(args []string) (handled bool) {
 	if len(args) != 3 || args[1] != verb || args[2] != "older" && args[2] != "user" {
 		return false
 	}
 	name, err := bind(olderName)
-	defer runtime.KeepAlive(name) // else the garbage collector may close it
+	defer runtime.KeepAlive(name) // otherwise the garbage collector may close the socket
 	if err == nil && args[2] == "user" {
 		if _, failed := tunnel.Lock(); !errors.Is(failed, os.ErrPermission) {
 			err = fmt.Errorf("a user who takes the lock gets %v, want %v", failed, os.ErrPermission)
@@ -280,7 +285,7 @@ func holdName(args []string) (handled bool) {
 	return true
 }
 
-// hold starts a process that has the name until the test ends or the function is called.
+// hold starts a process that binds olderName until the test ends or end is called.
 func hold(t *testing.T, who string, attr *syscall.SysProcAttr) (end func()) {
 	t.Helper()
 	wire.Until(t, "no process has the name", func() bool { return !hasName() })
@@ -304,7 +309,7 @@ func hold(t *testing.T, who string, attr *syscall.SysProcAttr) (end func()) {
 	return end
 }
 
-// hasLock reports whether some process has the network.
+// hasLock reports whether any process holds the lock on the host's network.
 func hasLock(t *testing.T) bool {
 	t.Helper()
 	f, err := tunnel.Lock()
@@ -329,7 +334,8 @@ func TestSocketIsRootsAlone(t *testing.T) {
 	}
 }
 
-// TestMemory holds that a new process knows what the dead one was told, and one of another version too, while no manager answers.
+// TestMemory checks that a new process gets its predecessor's network state without a manager, both
+// after a crash and after a change of version.
 func TestMemory(t *testing.T) {
 	dir := t.TempDir()
 	c, end := start(t, dir, "1")
@@ -367,12 +373,16 @@ func TestMemory(t *testing.T) {
 	wire.Until(t, "another process serves", func() bool { _, err := c.remote.Hello(t.Context(), &api.PlaneHello{}); return err == nil })
 	knows(c, "the one after its death")
 	next, _ := start(t, dir, "2")
+	// Start returns after callTime, even if the new process is still reading the large state.
+	wire.Until(t, "the next version serves", func() bool { _, err := next.remote.Hello(t.Context(), &api.PlaneHello{}); return err == nil })
 	knows(next, "the one of another version")
 	end()
 }
 
-// A session ended while a set was on its way to the process, so that the daemon remembers another state. Changes alone would leave it a part of each
-// scope, and the next process would take that for the whole.
+// TestMemoryThatDiffersIsFilledAgain simulates a session that ended while a set was on its way to
+// the process, so that the daemon's copy differs from the process's state. The node must request
+// whole scopes. Incremental changes would leave the daemon with partial scopes, which the next
+// process would treat as complete.
 func TestMemoryThatDiffersIsFilledAgain(t *testing.T) {
 	c, _ := start(t, t.TempDir(), "1")
 	m, _ := feed(t, c)

@@ -10,7 +10,8 @@ import (
 	"warden/test/wire"
 )
 
-// A node reports a taken port before it has any task, and without a key: the scheduler skips it.
+// TestATakenPortIsReported checks that a node reports a conflict on its tunnel port before it has
+// any task. It must also withhold its key, so that the scheduler skips the node.
 func TestATakenPortIsReported(t *testing.T) {
 	wire.NeedRoot(t)
 	t.Chdir(t.TempDir())

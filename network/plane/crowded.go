@@ -11,10 +11,12 @@ import (
 	"warden/network/rules"
 )
 
-// crowdedPart is how full the host's table of connections is, in percent, when it is named. A full one takes no new connections of anybody on the host.
+// crowdedPart is the usage of the host's conntrack table, in percent, from which a check reports
+// it. A full table blocks new connections for every program on the host.
 const crowdedPart = 90
 
-// crowded returns that the host's table of connections is nearly full, and which task has most of them; nil: it is not.
+// crowded returns a finding if the host's conntrack table is nearly full, and nil otherwise. If one
+// task opened most of the connections, the finding names that task.
 func (k *keeper) crowded() *api.NetworkFinding {
 	return k.crowdedOf(conntrack("count"), conntrack("max"))
 }
@@ -24,7 +26,7 @@ func (k *keeper) crowdedOf(count, most int) *api.NetworkFinding {
 		return nil
 	}
 	f := &api.NetworkFinding{Class: "connections", Text: fmt.Sprintf("the kernel's table of connections is nearly full (%d of %d); when it is full, new connections of all tasks and of the host fail", count, most),
-		Hint: fmt.Sprintf("if these are not too many, make room: `sysctl -w net.netfilter.nf_conntrack_max=%d`", 2*most)}
+		Hint: fmt.Sprintf("if this many connections are expected, enlarge the table: `sysctl -w net.netfilter.nf_conntrack_max=%d`", 2*most)}
 	if task, has := k.busiest(); 2*has > count {
 		f.Text += fmt.Sprintf(". Task %s opened %d of them", task, has)
 		f.Hint = "stop this task, or change what it does. " + strings.ToUpper(f.Hint[:1]) + f.Hint[1:]
@@ -32,7 +34,7 @@ func (k *keeper) crowdedOf(count, most int) *api.NetworkFinding {
 	return f
 }
 
-// conntrack returns a number that the kernel tells of this host's connections; 0: it does not.
+// conntrack returns the value of the sysctl nf_conntrack_NAME, or 0 if it cannot be read.
 func conntrack(name string) int {
 	b, err := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_" + name)
 	if err != nil {
@@ -42,9 +44,11 @@ func conntrack(name string) int {
 	return n
 }
 
-// busiest returns the task of this node that opened most of the connections that there are, and how many.
+// busiest returns the local task that opened the most connections in the conntrack table, and their
+// number.
 func (k *keeper) busiest() (task string, connections int) {
-	open, _ := rules.Openers() // where the table changes meanwhile, it is an error and a count
+	// If the table changes during the dump, Openers returns an error but still a usable count.
+	open, _ := rules.Openers()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for id, a := range k.attached {

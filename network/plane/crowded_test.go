@@ -13,7 +13,8 @@ import (
 	"warden/test/wire"
 )
 
-// TestCrowded: a table of connections that is nearly full is named, with the task that opened most of them.
+// TestCrowded checks that a nearly full conntrack table is reported, with the task that opened most
+// of the connections.
 func TestCrowded(t *testing.T) {
 	h := wire.Hosts(t, 1)[0]
 	ns, err := os.Open(h.Netns)
@@ -30,7 +31,8 @@ func TestCrowded(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		table := conn.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: "tracks"}) // the kernel tracks connections where a rule asks for them
+		// The kernel tracks connections only if some rule uses conntrack.
+		table := conn.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: "tracks"})
 		chain := conn.AddChain(&nftables.Chain{Name: "input", Table: table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter})
 		conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}}})
 		if err := conn.Flush(); err != nil {

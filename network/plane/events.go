@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// watched are the messages that tell of something that somebody took away. What is only added breaks nothing that has to be mended at once.
-// The packet filter is not among them: where somebody listens to it, each element of each change costs more. Package rules watches it.
+// watched lists the netlink messages that announce deletions. Additions break nothing that needs an
+// immediate repair. The packet filter is not listed, because a subscriber makes every change of a
+// set element more expensive. Package rules polls the filter instead.
 var watched = []struct {
 	family int
 	groups []uint32
@@ -20,7 +21,8 @@ var watched = []struct {
 		[]netlink.HeaderType{unix.RTM_DELLINK, unix.RTM_DELADDR, unix.RTM_DELROUTE, unix.RTM_DELRULE}},
 }
 
-// watchHost calls changed when somebody has taken away a device, an address, a route or a policy rule, of Warden's or not, until stop is called.
+// watchHost calls changed whenever a device, an address, a route or a policy rule is deleted on the
+// host, whether or not it belongs to Warden. Calling stop ends the watch.
 func watchHost(changed func()) (stop func(), err error) {
 	var conns []*netlink.Conn
 	var running sync.WaitGroup
@@ -41,10 +43,11 @@ func watchHost(changed func()) (stop func(), err error) {
 				return stop, err
 			}
 		}
-		running.Go(func() { // ends with c
+		running.Go(func() { // ends when c is closed
 			for {
 				messages, err := c.Receive()
-				if err != nil && !errors.Is(err, unix.ENOBUFS) { // more than fits: something has surely changed
+				// ENOBUFS means that the socket overflowed, so something has certainly changed.
+				if err != nil && !errors.Is(err, unix.ENOBUFS) {
 					return
 				}
 				if err != nil || slices.ContainsFunc(messages, func(m netlink.Message) bool { return slices.Contains(w.types, m.Header.Type) }) {

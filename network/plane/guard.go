@@ -12,13 +12,16 @@ import (
 
 const (
 	tick = time.Second
-	// How many ticks the process may be silent before it is replaced: at first, and at most.
+	// patience is the number of ticks for which the process may be silent before it is replaced.
+	// The limit doubles with each replacement, up to patienceMax.
 	patience    = 30
 	patienceMax = 16 * patience
 )
 
-// guard calls replace when nothing was heard for too long, until ctx ends. It counts its own ticks: a machine that stands still, or has no time for
-// the daemon, raises no alarm. Each alarm doubles the patience, so that a process that is only slow gets through its work in the end.
+// guard is a watchdog. Until ctx ends, it calls replace whenever nothing has arrived on heard for
+// too long. It counts its own ticks instead of reading the clock, so that a suspended or overloaded
+// machine causes no false alarm. Each alarm doubles the timeout, so that a process that is merely
+// slow eventually finishes its work.
 func guard(ctx context.Context, heard <-chan struct{}, replace func(silence time.Duration)) {
 	ticks := time.NewTicker(tick)
 	defer ticks.Stop()
@@ -37,7 +40,8 @@ func guard(ctx context.Context, heard <-chan struct{}, replace func(silence time
 	}
 }
 
-// kill ends a process that hangs. Watch starts the next one, which takes over devices, rules and connections as they are.
+// kill ends a process that hangs. Watch starts the next one, which takes over devices, rules and
+// connections as they are.
 func (c *Client) kill(silence time.Duration) {
 	process, err := c.find()
 	if process == nil && err == nil {
@@ -48,13 +52,14 @@ func (c *Client) kill(silence time.Duration) {
 		err = process.Kill()
 	}
 	if err != nil {
-		c.cfg.Logger.Error("could not end the network process, which hangs", "error", err)
+		c.cfg.Logger.Error("could not kill the hung network process", "error", err)
 	}
 }
 
-// find returns the process that listens on the socket; nil: there is none.
+// find returns the process that listens on the socket, or nil if there is none.
 func (c *Client) find() (*os.Process, error) {
-	conn, err := c.connect(context.Background()) // the kernel answers at once
+	// No timeout is needed: the kernel completes the connection even if the process hangs.
+	conn, err := c.connect(context.Background())
 	if err != nil {
 		return nil, nil
 	}
@@ -66,13 +71,13 @@ func (c *Client) find() (*os.Process, error) {
 	var peer *unix.Ucred
 	var failed error
 	if err := raw.Control(func(fd uintptr) { peer, failed = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); err != nil || failed != nil {
-		return nil, fmt.Errorf("asking who listens: %v, %w", err, failed)
+		return nil, fmt.Errorf("finding the process that listens on the socket: %v, %w", err, failed)
 	}
 	process, err := os.FindProcess(int(peer.Pid))
 	if err != nil {
 		return nil, err
 	}
-	// If it has ended meanwhile, another may have got its number.
+	// The process may have exited and its PID may have been reused, so check its working directory.
 	own, err := os.Stat(c.dir)
 	if err != nil {
 		return nil, err

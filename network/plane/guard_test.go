@@ -11,7 +11,7 @@ import (
 	"warden/api"
 )
 
-// TestGuard holds when a process counts as one that hangs.
+// TestGuard checks after how much silence the watchdog declares a process hung.
 func TestGuard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -39,7 +39,7 @@ func TestGuard(t *testing.T) {
 	})
 }
 
-// each yields what is in a closed channel.
+// each yields the remaining values of a closed channel.
 func each[T any](c <-chan T) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for v := range c {
@@ -50,7 +50,8 @@ func each[T any](c <-chan T) iter.Seq[T] {
 	}
 }
 
-// TestBeat holds that a watcher hears of a process that works, and only then, though nothing changes.
+// TestBeat checks that a watcher receives a heartbeat after each call of beat, unless there is a
+// real change to report.
 func TestBeat(t *testing.T) {
 	s := newStatus("1")
 	s.report(&api.NetworkReport{Tunnel: "kernel"})

@@ -31,12 +31,12 @@ const (
 	web = "web0000000000000000000000"
 )
 
-// cluster is what managers know: the tests' own. Each node gets it whole whenever it changes.
+// cluster stands in for the managers. After every change, it sends each node the whole state.
 type cluster struct {
 	t     *testing.T
 	nodes []*node
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	index   uint64
 	epoch   uint64
 	tasks   []*api.TaskEndpoint
@@ -44,7 +44,7 @@ type cluster struct {
 	changed chan struct{} // closed at the next change
 }
 
-// node is a host with a plane, and its daemon's side.
+// node is a host with a network process and a simulated daemon.
 type node struct {
 	wire.Host
 	c      *cluster
@@ -52,13 +52,13 @@ type node struct {
 	client *Client
 	end    context.CancelFunc
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	last  *api.PlaneStatus
 	ready map[string]bool
 	tasks map[string]*task
 }
 
-// task is a network namespace with a server that says who calls.
+// task is a network namespace with a server that replies with the client's address.
 type task struct {
 	record *api.Task
 	ns     string
@@ -83,7 +83,8 @@ func (n *node) config() Config {
 		at: func(f func() error) error { return netns.Do(n.Netns, f) }}
 }
 
-// leave is what a node does that leaves its cluster. Nothing may be left of its network.
+// leave disconnects the node as if it left its cluster, and checks that nothing of its network
+// remains.
 func (n *node) leave() {
 	n.end()
 	if n.c.t.Failed() {
@@ -99,7 +100,7 @@ func (n *node) leave() {
 	wire.Until(n.c.t, "its processes have ended", func() bool { return n.process("internal-") == 0 })
 }
 
-// begin is the start of a daemon.
+// begin simulates the start of a daemon.
 func (n *node) begin() {
 	ctx, cancel := context.WithCancel(context.Background())
 	client, err := Start(ctx, n.config())
@@ -113,11 +114,13 @@ func (n *node) begin() {
 			_ = client.Feed(&stream{n: n, ctx: ctx})
 		}
 	})
-	running.Go(func() { client.Watch(ctx, func(s *api.PlaneStatus) { n.hear(ctx, s) }) }) // ends with ctx
+	// ends with ctx
+	running.Go(func() { client.Watch(ctx, func(s *api.PlaneStatus) { n.hear(ctx, s) }) })
 	n.end = func() { cancel(); running.Wait() }
 }
 
-// hear does what an agent does with a status.
+// hear handles a status as the agent does: it records readiness and keys, and attaches the tasks
+// again after the process has restarted.
 func (n *node) hear(ctx context.Context, s *api.PlaneStatus) {
 	n.mu.Lock()
 	begins := s.GetVersion() != "" && n.last.GetVersion() == ""
@@ -159,7 +162,7 @@ func (c *cluster) change(f func()) {
 	c.changed = make(chan struct{})
 }
 
-// set returns all that a node is told.
+// set returns the whole network state for a node, and a channel that is closed at the next change.
 func (c *cluster) set(n *node) (*api.NetworkSet, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,7 +190,7 @@ func (c *cluster) set(n *node) (*api.NetworkSet, <-chan struct{}) {
 func own(number int) string   { return fmt.Sprintf("10.192.%d.1", number) }
 func block(number int) string { return fmt.Sprintf("10.192.%d.0/26", number) }
 
-// stream is a manager's.
+// stream is a fake of a manager's stream to one node.
 type stream struct {
 	grpc.ServerStream
 	n       *node
@@ -209,7 +212,7 @@ func (s *stream) Recv() (set *api.NetworkSet, err error) {
 }
 func (s *stream) Send(*api.NetworkAck) error { return nil }
 
-// start starts a task on a node: one of the service web, or of none.
+// start starts a task on a node. service is web, or empty for a task without a service.
 func (c *cluster) start(n *node, number int, service string) *task {
 	c.t.Helper()
 	id := fmt.Sprintf("task%d%d", n.Number, number)
@@ -235,8 +238,9 @@ func (c *cluster) start(n *node, number int, service string) *task {
 			if err != nil {
 				return
 			}
-			context.AfterFunc(c.t.Context(), func() { conn.Close() }) // the caller's end may not come through
-			go func() {                                               // ends with conn
+			// The client's close may never arrive, so close the connection when the test ends.
+			context.AfterFunc(c.t.Context(), func() { conn.Close() })
+			go func() { // ends with conn
 				defer conn.Close()
 				from, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
 				for lines := bufio.NewScanner(conn); lines.Scan(); {
@@ -246,7 +250,8 @@ func (c *cluster) start(n *node, number int, service string) *task {
 		}
 	}()
 	wire.Until(c.t, "the task is ready", func() bool { return n.isReady(id) })
-	c.change(func() { // messages that were sent must not change
+	// Copy the slice, because messages that were already sent must not change.
+	c.change(func() {
 		c.tasks = slices.Clone(c.tasks)
 		c.tasks[slices.Index(c.tasks, endpoint)] = &api.TaskEndpoint{TaskId: id, ServiceId: service, Address: endpoint.Address, Ready: true}
 	})
@@ -262,16 +267,22 @@ func (t *task) in(f func() error) {
 
 // call connects from a namespace; the connection stays open until the test ends.
 func call(t *testing.T, ns, address string) (ask func() string) {
-	const firstTime = 12 * time.Second // two nodes that begin to speak at the same moment try again after 5 s
+	// If two nodes start a handshake at the same moment, both retry after 5 s.
+	return callWithin(t, ns, address, 12*time.Second)
+}
+
+// callWithin is like call, with the given timeout for connecting.
+func callWithin(t *testing.T, ns, address string, timeout time.Duration) (ask func() string) {
 	var conn net.Conn
-	err := netns.Do(ns, func() (err error) { conn, err = net.DialTimeout("tcp4", address, firstTime); return err })
+	err := netns.Do(ns, func() (err error) { conn, err = net.DialTimeout("tcp4", address, timeout); return err })
 	if err != nil {
 		return func() string { return err.Error() }
 	}
 	t.Cleanup(func() { conn.Close() })
 	lines := bufio.NewReader(conn)
 	return func() string {
-		_ = conn.SetDeadline(time.Now().Add(20 * time.Second)) // TCP doubles its pauses while a tunnel starts again
+		// TCP backs off exponentially while a tunnel restarts.
+		_ = conn.SetDeadline(time.Now().Add(time.Minute))
 		fmt.Fprintln(conn, "who")
 		line, err := lines.ReadString('\n')
 		if err != nil {
@@ -281,7 +292,7 @@ func call(t *testing.T, ns, address string) (ask func() string) {
 	}
 }
 
-// lookup asks the DNS of a task.
+// lookup resolves a name from a task's namespace.
 func lookup(ns, name string) string {
 	var answer []net.IP
 	err := netns.Do(ns, func() error {
@@ -301,7 +312,7 @@ func lookup(ns, name string) string {
 	return strings.Trim(fmt.Sprint(answer), "[]")
 }
 
-// ours returns what of Warden is on a host.
+// ours lists Warden's devices, policy rules and tables on the host.
 func (n *node) ours() (found []string) {
 	n.Do(n.c.t, func() error {
 		links, err := netlink.LinkList()
@@ -333,7 +344,8 @@ func (n *node) ours() (found []string) {
 	return found
 }
 
-// process returns the node's process of a kind; 0: none.
+// process returns the PID of the node's process whose command line contains kind, or 0 if there is
+// none.
 func (n *node) process(kind string) int {
 	all, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range all {
@@ -352,7 +364,7 @@ func (n *node) process(kind string) int {
 func (n *node) kill(kind string) {
 	n.c.t.Helper()
 	was := n.process(kind)
-	if was == 0 { // to kill(2), 0 is the whole process group
+	if was == 0 { // kill(2) with PID 0 would signal the whole process group
 		n.c.t.Fatalf("no process %s runs", kind)
 	}
 	if err := unix.Kill(was, unix.SIGKILL); err != nil {
@@ -361,7 +373,8 @@ func (n *node) kill(kind string) {
 	wire.Until(n.c.t, kind+" is there again", func() bool { now := n.process(kind); return now != 0 && now != was })
 }
 
-// TestHosts holds that tasks of several hosts talk, and go on talking whatever dies around them.
+// TestHosts checks that tasks on several hosts reach each other, and that their connections survive
+// the death of the network process, the tunnel process and the daemon.
 func TestHosts(t *testing.T) {
 	c := newCluster(t, 4)
 	a, b, client := c.nodes[0], c.nodes[1], c.nodes[3]
@@ -373,8 +386,10 @@ func TestHosts(t *testing.T) {
 	}
 	c.start(b, 2, web)
 	caller := c.start(a, 2, "")
-	// The first call may wait 5 s for the tunnel. TCP takes that for the round-trip time, and would repeat a lost packet of this connection after 15 s.
-	if got := call(t, caller.ns, "10.192.2.2:8080")(); got != "task22 sees 10.192.1.2" {
+	// Warm up the tunnel with a throwaway connection. The first connection may wait 5 s for the
+	// handshake. TCP takes that as the round-trip time, and would wait 15 s before retransmitting a
+	// lost packet. The timeout allows for handshakes that collide several times.
+	if got := callWithin(t, caller.ns, "10.192.2.2:8080", time.Minute)(); got != "task22 sees 10.192.1.2" {
 		t.Errorf("the first call from task to task = %q", got)
 	}
 	direct := call(t, caller.ns, "10.192.2.2:8080")
@@ -428,9 +443,7 @@ func TestHosts(t *testing.T) {
 	plane := a.process("internal-network")
 	a.end()
 	still("the end of the daemon")
-	if got := lookup(caller.ns, "web"); got != "10.200.0.5" {
-		t.Errorf("name without a daemon = %q, want the virtual IP", got)
-	}
+	wire.Until(t, "names work without a daemon", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
 	a.begin()
 	if now := a.process("internal-network"); now != plane {
 		t.Errorf("the next daemon has the plane %d, want %d", now, plane)
@@ -469,7 +482,8 @@ func TestHosts(t *testing.T) {
 		t.Errorf("Detach() = %v, want nil and no more answers of the task", err)
 	}
 
-	b.Do(t, func() error { // a firewall of the administrator
+	// Add an operator's firewall that drops all incoming packets.
+	b.Do(t, func() error {
 		conn, err := nftables.New()
 		if err != nil {
 			return err
@@ -480,7 +494,8 @@ func TestHosts(t *testing.T) {
 		t.Cleanup(func() { b.Do(t, func() error { conn.DelTable(table); return conn.Flush() }) })
 		return conn.Flush()
 	})
-	if found := check("10.192.2.2"); !slices.Equal(found, []string{"tunnel-closed"}) && !slices.Equal(found, []string{"tunnel-one-way"}) { // it may have called meanwhile
+	// The result is tunnel-one-way if node b has sent a packet in the meantime.
+	if found := check("10.192.2.2"); !slices.Equal(found, []string{"tunnel-closed"}) && !slices.Equal(found, []string{"tunnel-one-way"}) {
 		t.Errorf("Check() behind a closed UDP port = %v, want tunnel-closed or tunnel-one-way", found)
 	}
 

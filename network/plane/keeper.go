@@ -23,46 +23,55 @@ import (
 )
 
 const (
-	newsTime = 5 * time.Second       // how long a task waits for the state that its manager knew
-	mendTime = 5 * time.Second       // between two looks at what is on the host
-	beatTime = 5 * time.Second       // between two signs of life for the daemon
-	firstTry = 20 * time.Millisecond // … and at first, while the host does not let the process work: the one before may be about to end
-	restPart = 20                    // the keeper rests this many times as long as its last look took
-	restMax  = 4 * time.Second       // the longest rest: repairs and key rotations wait for the next look
-	lifeTime = time.Second           // between two starts of a tunnel's process, which may end each time at once
+	newsTime = 5 * time.Second // how long attach waits for a network state as new as the task
+	mendTime = 5 * time.Second // interval between checks of the host
+	beatTime = 5 * time.Second // interval between heartbeats to the daemon
+	// firstTry is the first retry interval while the process cannot work. It is short because the
+	// previous process may be about to exit.
+	firstTry = 20 * time.Millisecond
+	// After a check, the keeper rests for the check's duration multiplied by restPart. restMax
+	// limits the rest, because repairs and key rotations wait for the next check.
+	restPart = 20
+	restMax  = 4 * time.Second
+	// lifeTime is the minimum time between restarts of a tunnel's process, which may be in a crash
+	// loop.
+	lifeTime = time.Second
 )
 
-// restTime is the least time between two looks, however much others change. A test waits longer.
+// restTime is the minimum time between two checks of the host, however often other programs change
+// it. It is a variable so that a test can raise it.
 var restTime = time.Second
 
-// restAfter returns how long the keeper ignores changes on the host after a look of this duration.
+// restAfter returns how long the keeper ignores changes on the host after a check that took the
+// duration look.
 func restAfter(look time.Duration) time.Duration { return max(restTime, min(restPart*look, restMax)) }
 
-// keeper owns the state of the network and has all that is made from it follow.
+// keeper owns the node's network state, and keeps the host's rules, tunnels and DNS server in line
+// with it.
 type keeper struct {
 	logger *slog.Logger
 	status *status
-	one    *one          // nil: this host's network is not this process's. Of run alone
-	wake   chan struct{} // something on the host has changed
-	died   chan struct{} // the process of a tunnel has ended
+	one    *one          // the lock on the host's network, or nil if this process lacks it
+	wake   chan struct{} // signals that something on the host has changed
+	died   chan struct{} // signals that the process of a tunnel has exited
 	end    chan struct{} // closed to end run
-	ended  chan struct{} // closed by run
+	ended  chan struct{} // closed when run returns
 
-	mu       sync.Mutex // guards what follows, and puts what is done to the host in order
+	mu       sync.Mutex // guards the fields below, and serializes changes to the host
 	state    network.State
-	batch    *network.Batch // of the newest stream
-	delta    network.Delta  // what changed in the state since it was complete
-	news     chan struct{}  // closed when the state has more
+	batch    *network.Batch // the batch of the newest stream
+	delta    network.Delta  // changes to state that are not applied to the host yet
+	news     chan struct{}  // closed and replaced after each complete update of state
 	attached map[string]*attached
-	made     *made // nil: the host does not let the process work
-	isOpen   bool  // something of it is on the host
-	works    bool  // all of it is
+	made     *made // nil while the process cannot work on this host
+	isOpen   bool  // the host's network is at least partly set up
+	works    bool  // the host's network is completely set up
 	findings []*api.NetworkFinding
 	ports    ports
 	trial    trial
 }
 
-// made is what makes the host's network.
+// made holds the components that run the host's network.
 type made struct {
 	rules  *rules.Host
 	tunnel *tunnel.Tunnels
@@ -70,13 +79,14 @@ type made struct {
 	ready  *ready.Watcher
 }
 
-// attached is a task of this node. The open file keeps its network namespace, and the path of it good.
+// attached is a connected task of this node. The open file ns keeps the task's network namespace
+// alive and the path from netns valid.
 type attached struct {
 	task *api.Task
 	ns   *os.File
 }
 
-// ownNetns opens the network namespace of this process.
+// ownNetns is the path of this process's network namespace.
 const ownNetns = "/proc/thread-self/ns/net"
 
 func (a *attached) netns() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), a.ns.Fd()) }
@@ -86,11 +96,12 @@ func newKeeper(version string, logger *slog.Logger) *keeper {
 		ended: make(chan struct{}), news: make(chan struct{}), attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
 	k.look()
 	go k.run()
-	go k.beat() // ends with k.end, or with the process if that hangs
+	go k.beat() // ends when k.end is closed
 	return k
 }
 
-// beat tells the daemon that the process works, until the keeper is closed. It needs the lock that all work on the host needs.
+// beat sends heartbeats to the daemon until the keeper is closed. It takes k.mu before each
+// heartbeat, so the heartbeats stop if work on the host hangs.
 func (k *keeper) beat() {
 	tick := time.NewTicker(beatTime)
 	defer tick.Stop()
@@ -105,7 +116,7 @@ func (k *keeper) beat() {
 	}
 }
 
-// call has run look at the host soon.
+// call asks run to check the host soon.
 func (k *keeper) call() { poke(k.wake) }
 
 func poke(c chan<- struct{}) {
@@ -115,7 +126,7 @@ func poke(c chan<- struct{}) {
 	}
 }
 
-// run looks after the host's network until the keeper is closed.
+// run checks and repairs the host's network until the keeper is closed.
 func (k *keeper) run() {
 	defer close(k.ended)
 	stop, err := watchHost(k.call)
@@ -126,7 +137,8 @@ func (k *keeper) run() {
 	pause, rest := firstTry, time.Duration(0)
 	var revive <-chan time.Time
 	var revived time.Time
-	// wait returns after d or by wake, and reports false when the keeper is closed. Tunnels do not wait: without them, connections stand still.
+	// wait returns true after d or on a signal from wake, and false when the keeper is closed. It
+	// restarts dead tunnels while it waits, because connections stall without them.
 	wait := func(d time.Duration, wake <-chan struct{}) bool {
 		for end := time.After(d); ; {
 			select {
@@ -159,20 +171,20 @@ func (k *keeper) run() {
 	}
 }
 
-// revive starts the processes of tunnels that have ended.
+// revive restarts the tunnel processes that have exited.
 func (k *keeper) revive() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.made == nil {
 		return
 	}
-	if k.made.tunnel.Revive() != nil { // the next look says why
+	if k.made.tunnel.Revive() != nil { // the next call of look reports the error
 		poke(k.died)
 		k.call()
 	}
 }
 
-// look takes charge of the host's network if it can, mends it, and reports how it is.
+// look claims the host's network if it can, repairs the network, and updates the status.
 func (k *keeper) look() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -183,7 +195,9 @@ func (k *keeper) look() {
 	k.report(err)
 }
 
-// report says how the network is. A node that cannot work at all has no key, and gets no tasks; another trouble leaves its tunnels as they are.
+// report publishes the node's network status. A node that cannot run a network reports no tunnel
+// key, and so gets no tasks that need one. With any other trouble, the keys are still reported and
+// the tunnels keep working.
 func (k *keeper) report(trouble error) {
 	r := &api.NetworkReport{Ips: rules.HostIPs()}
 	if k.made != nil {
@@ -199,10 +213,11 @@ func (k *keeper) report(trouble error) {
 	k.status.report(r)
 }
 
-// claim takes charge of the host's network. An error says what the host lacks.
+// claim takes charge of the host's network and creates k.made. Its error says why the process
+// cannot work on this host.
 func (k *keeper) claim() error {
 	if k.made != nil {
-		if k.one != nil { // nil: after remove
+		if k.one != nil { // k.one is nil after remove
 			k.one.takeName()
 		}
 		return nil
@@ -247,7 +262,7 @@ func hasCapability(pid, c int) bool {
 	return unix.Capget(&header, &data[0]) == nil && data[c/32].Effective&(1<<(c%32)) != 0
 }
 
-// close ends what the process does and leaves what it made.
+// close stops the keeper. The host's devices, routes and rules stay in place.
 func (k *keeper) close() {
 	close(k.end)
 	<-k.ended
@@ -285,10 +300,12 @@ func (k *keeper) have() map[string]uint64 {
 	return k.state.Have()
 }
 
-// tell calls send with all that the node knows. The receiver may be slow, and nothing waits for it.
+// tell calls send with sets that hold the node's whole network state. It holds no lock while
+// sending, so a slow receiver blocks nothing.
 func (k *keeper) tell(send func(*api.NetworkSet) error) error {
 	k.mu.Lock()
-	all := slices.Collect(sets(&k.state)) // no message in them is ever changed
+	// The sets can be used without the lock, because their messages are immutable.
+	all := slices.Collect(sets(&k.state))
 	k.mu.Unlock()
 	for _, set := range all {
 		if err := send(set); err != nil {
@@ -298,7 +315,8 @@ func (k *keeper) tell(send func(*api.NetworkSet) error) error {
 	return nil
 }
 
-// begin starts a stream of sets, and ends the one before: a set that came late would change what the greeting has described.
+// begin starts a new stream of sets and invalidates the previous stream. Otherwise a late set from
+// the old stream could change the state that the greeting describes.
 func (k *keeper) begin() (greeting *api.NetworkAck, take func(*api.NetworkSet) error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -308,7 +326,7 @@ func (k *keeper) begin() (greeting *api.NetworkAck, take func(*api.NetworkSet) e
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		if k.batch != batch {
-			return warden.Errorf(warden.CodeUnavailable, "taking a network set", "a newer stream has begun")
+			return warden.Errorf(warden.CodeUnavailable, "applying a network update", "a newer stream has replaced this one")
 		}
 		sets, err := batch.Add(set)
 		for i := 0; err == nil && i < len(sets); i++ {
@@ -318,7 +336,8 @@ func (k *keeper) begin() (greeting *api.NetworkAck, take func(*api.NetworkSet) e
 	}
 }
 
-// take makes a set part of the state, and the host's network like it once the state is whole: a set without an index is followed by more. k.mu is held.
+// take merges a set into the state. After the final set of an update, which has an index, it
+// applies the accumulated changes to the host. The caller holds k.mu.
 func (k *keeper) take(set *api.NetworkSet) error {
 	d, err := k.state.Take(set)
 	if err != nil {
@@ -343,7 +362,7 @@ func join(a, b network.Delta) network.Delta {
 		Services: append(a.Services, b.Services...), Tasks: append(a.Tasks, b.Tasks...)}
 }
 
-// follow makes the host like the state, of which d changed.
+// follow applies the changes that d lists to the host.
 func (k *keeper) follow(d network.Delta) error {
 	if k.made == nil {
 		return nil
@@ -359,13 +378,14 @@ func (k *keeper) follow(d network.Delta) error {
 		err = errors.Join(err, k.open())
 	}
 	k.watchReady(d)
-	if err == nil && d.Settings { // it may have a new key
+	if err == nil && d.Settings { // new settings may have caused a new tunnel key
 		k.report(nil)
 	}
 	return err
 }
 
-// hold claims the published ports, before the rules lead them to tasks.
+// hold reserves the published ports on the host. It must run before the rules forward these ports
+// to tasks.
 func (k *keeper) hold() error {
 	local := map[string]bool{}
 	for _, a := range k.attached {
@@ -377,7 +397,8 @@ func (k *keeper) hold() error {
 	return k.made.rules.Taken(k.ports.list())
 }
 
-// move tells the routes of nodes that have another way.
+// move applies d to the rules. It also updates the routes to the nodes in moved, whose tunnel
+// device has changed.
 func (k *keeper) move(d network.Delta, moved []string) error {
 	scope := network.PeersScope(k.state.Settings.GetZone())
 	for _, id := range moved {
@@ -386,7 +407,8 @@ func (k *keeper) move(d network.Delta, moved []string) error {
 	return k.made.rules.Apply(&k.state, d, k.made.tunnel.Way)
 }
 
-// open makes what every connected host has. Before, there is nothing of Warden in its network.
+// open sets up the tunnels, routes and rules that every connected host needs. Until the first call,
+// Warden has set up no networking on the host.
 func (k *keeper) open() error {
 	if k.works {
 		return nil
@@ -400,7 +422,8 @@ func (k *keeper) open() error {
 	return err
 }
 
-// watchReady tells the watcher of the tasks that changed, and has tasks looked at again whose service publishes other ports.
+// watchReady passes changed tasks to the readiness watcher. It also watches a local task again if
+// the published ports of its service have changed.
 func (k *keeper) watchReady(d network.Delta) {
 	for _, e := range d.Tasks {
 		k.made.ready.Know(e.ID, k.state.Ports().Tasks[e.ID])
@@ -424,9 +447,10 @@ func (k *keeper) watch(a *attached) {
 	}
 }
 
-// mend puts right what others or accidents have changed.
+// mend repairs the parts of the host's network that other programs or failures have changed.
 func (k *keeper) mend() error {
-	if k.state.Settings.GetAddress() == "" { // what an earlier process made stays as it is until a manager has said how it should be
+	// Keep the setup of an earlier process until a manager has sent the node's settings.
+	if k.state.Settings.GetAddress() == "" {
 		return nil
 	}
 	if err := k.open(); err != nil {
@@ -444,7 +468,8 @@ func (k *keeper) mend() error {
 	return errors.Join(held, err, merr)
 }
 
-// await returns when the state has all that the task's manager knew, at the latest after newsTime: without managers the last state counts.
+// await waits until the network state is at least as new as the task's record. It gives up without
+// an error after newsTime, because the last state stays in force while no manager is reachable.
 func (k *keeper) await(ctx context.Context, task *api.Task) error {
 	late := time.NewTimer(newsTime)
 	defer late.Stop()
@@ -472,7 +497,9 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 	if err != nil {
 		return warden.Recode(warden.CodeInvalid, op, err)
 	}
-	if isOwn(ns) { // the process of the path has ended, and a program of the host has its number
+	// This happens if the process in the path has exited and a program of the host has reused its
+	// PID.
+	if isOwn(ns) {
 		ns.Close()
 		return warden.Errorf(warden.CodeInvalid, op, "%s is the network namespace of the host", netns)
 	}
@@ -544,7 +571,7 @@ func (k *keeper) connect(a *attached) error {
 	return nil
 }
 
-// letGo ends what the process does for a task.
+// letGo stops the DNS server and the readiness watcher for a task, and forgets the task.
 func (k *keeper) letGo(a *attached) {
 	id := a.task.GetId()
 	k.made.ready.Stop(id)
@@ -566,7 +593,8 @@ func (k *keeper) detach(task string) error {
 	return k.made.rules.Detach(task)
 }
 
-// drain returns when no new connections come to a task. One that is not attached gets none.
+// drain waits until the task receives no new connections. It returns at once if the task is not
+// attached.
 func (k *keeper) drain(ctx context.Context, task string) error {
 	k.mu.Lock()
 	a := k.attached[task]
@@ -574,7 +602,7 @@ func (k *keeper) drain(ctx context.Context, task string) error {
 		k.mu.Unlock()
 		return nil
 	}
-	ns, err := os.Open(a.netns()) // letGo closes the task's own
+	ns, err := os.Open(a.netns()) // a second handle, because letGo may close a.ns
 	k.mu.Unlock()
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "", err)
@@ -583,7 +611,8 @@ func (k *keeper) drain(ctx context.Context, task string) error {
 	return ready.Quiet(ctx, (&attached{ns: ns}).netns())
 }
 
-// remove takes away all that was made on this host, and then the claim to its network. The process has to end after that.
+// remove undoes the whole setup on this host, and then releases the lock on the host's network. The
+// process must exit afterwards.
 func (k *keeper) remove() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -605,7 +634,8 @@ func (k *keeper) remove() error {
 	return nil
 }
 
-// idle reports whether the process has made nothing on this host, so that its end changes nothing.
+// idle reports whether the process has set up nothing on this host, so that it can exit without any
+// effect.
 func (k *keeper) idle() bool { return !k.opened() }
 
 func (k *keeper) opened() bool {

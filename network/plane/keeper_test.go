@@ -14,7 +14,7 @@ import (
 	"warden/test/wire"
 )
 
-// known returns a keeper that knows the state up to index 1, and has nothing on the host.
+// known returns a keeper that has the state up to index 1, and has set up nothing on the host.
 func known(t *testing.T) *keeper {
 	k := &keeper{status: newStatus("1"), news: make(chan struct{}), attached: map[string]*attached{}}
 	if err := k.take(&api.NetworkSet{Index: 1, Settings: address}); err != nil {
@@ -23,7 +23,8 @@ func known(t *testing.T) *keeper {
 	return k
 }
 
-// A stream breaks in the middle of a scope. Neither its first part nor a late last part changes the state.
+// TestABrokenStreamChangesNothing breaks a stream in the middle of a scope. Neither the first part
+// nor a late final set may change the state.
 func TestABrokenStreamChangesNothing(t *testing.T) {
 	k := known(t)
 	_, take := k.begin()
@@ -39,7 +40,8 @@ func TestABrokenStreamChangesNothing(t *testing.T) {
 	}
 }
 
-// The state comes before the keeper can take charge of the host, for example while the last process ends.
+// TestNamesAfterALateClaim checks that DNS works if the state arrives before the keeper can claim
+// the host, for example while the previous process is exiting.
 func TestNamesAfterALateClaim(t *testing.T) {
 	wire.NeedRoot(t)
 	t.Chdir(t.TempDir())
@@ -59,7 +61,8 @@ func TestNamesAfterALateClaim(t *testing.T) {
 	wire.Until(t, "the task finds web", func() bool { return strings.Contains(lookup(ns, "web"), "10.200.0.5") })
 }
 
-// TestAttachForNobody: the call for a task that ends meanwhile is cancelled, and the task is detached. What connected it afterwards would stay for good.
+// TestAttachForNobody checks that a cancelled attach connects nothing. The daemon cancels the call
+// and detaches the task when the task ends, so a late connection would never be removed.
 func TestAttachForNobody(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -68,7 +71,8 @@ func TestAttachForNobody(t *testing.T) {
 	}
 }
 
-// TestAttachTheHost: the path of a namespace names a process. When it has ended, another one may have its number.
+// TestAttachTheHost checks that attach rejects the host's own namespace. A task's namespace path
+// contains a PID, which a host program may reuse after the task has ended.
 func TestAttachTheHost(t *testing.T) {
 	wire.NeedRoot(t)
 	if err := known(t).attach(t.Context(), &api.Task{Id: "t1"}, "/proc/self/ns/net"); warden.CodeOf(err) != warden.CodeInvalid {
@@ -76,7 +80,8 @@ func TestAttachTheHost(t *testing.T) {
 	}
 }
 
-// TestTellHoldsUpNothing: a daemon that takes nothing, because it is stopped for example, does not keep its node from repairs.
+// TestTellHoldsUpNothing checks that tell sends without holding the lock, so that a stalled daemon
+// does not block repairs.
 func TestTellHoldsUpNothing(t *testing.T) {
 	k, sent := known(t), 0
 	if err := k.tell(func(*api.NetworkSet) error {
@@ -90,7 +95,8 @@ func TestTellHoldsUpNothing(t *testing.T) {
 	}
 }
 
-// TestTunnelsDoNotWait: the process of a tunnel that has ended is started again at once, however long the keeper rests after its last look at the host.
+// TestTunnelsDoNotWait checks that a dead tunnel process is restarted at once, even while the
+// keeper rests between checks of the host.
 func TestTunnelsDoNotWait(t *testing.T) {
 	wire.NeedRoot(t)
 	defer func(d time.Duration) { restTime = d }(restTime)
@@ -112,7 +118,7 @@ func TestTunnelsDoNotWait(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := &node{Host: wire.Host{Netns: ownNetns}, c: &cluster{t: t}}
-	for range 2 { // the first look may still be to come
+	for range 2 { // kill twice, because the keeper's first check may cause the first restart
 		n.kill("internal-tunnel")
 	}
 	if err := k.remove(); err != nil {

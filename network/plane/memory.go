@@ -16,13 +16,14 @@ import (
 	"warden/network"
 )
 
-// memory is what the daemon remembers of what the process was told, in case it dies while no manager answers. It is on no disk.
+// memory is the daemon's copy of the network state. The daemon uses it to restart the network
+// process while no manager is reachable. The copy is never written to disk.
 type memory struct {
 	mu    sync.Mutex // guards state
 	state network.State
 }
 
-// take adds sets. One that the process would refuse changes nothing.
+// take merges sets into the copy. It ignores an invalid set, which the process also rejects.
 func (m *memory) take(sets ...*api.NetworkSet) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -31,7 +32,8 @@ func (m *memory) take(sets ...*api.NetworkSet) {
 	}
 }
 
-// fits reports whether the memory is that of a process that has these scopes. If not it is empty afterwards: a part would be taken for the whole.
+// fits reports whether the copy has the same scopes and indexes as have. If it does not, fits
+// clears the copy, because a partial copy could be mistaken for a complete one.
 func (m *memory) fits(have map[string]uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -44,7 +46,7 @@ func (m *memory) fits(have map[string]uint64) bool {
 
 func (m *memory) clear() { m.fits(nil) }
 
-// write tells a new process.
+// write sends the copy to a newly started process.
 func (m *memory) write(w io.Writer) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -57,7 +59,7 @@ func (m *memory) write(w io.Writer) error {
 	return buffered.Flush()
 }
 
-// read calls take with each set of write.
+// read decodes the output of memory.write, and calls take with each set.
 func read(r io.Reader, take func(*api.NetworkSet) error) error {
 	for buffered := bufio.NewReader(r); ; {
 		set := &api.NetworkSet{}
@@ -74,13 +76,14 @@ func read(r io.Reader, take func(*api.NetworkSet) error) error {
 	}
 }
 
-// setBytes is how large a set of sets may grow before the next one begins.
+// setBytes is the size at which the function sets starts a new set.
 const setBytes = warden.MessageMax / 4
 
-// sets returns what makes an empty state like s. The last one has its index.
+// sets yields the sets that turn an empty state into a copy of s. The last set carries the index of
+// s.
 func sets(s *network.State) iter.Seq[*api.NetworkSet] {
 	return func(yield func(*api.NetworkSet) bool) {
-		if s.Index == 0 { // it is not whole itself
+		if s.Index == 0 { // s has not received a complete update yet
 			return
 		}
 		if !yield(&api.NetworkSet{Settings: s.Settings}) {

@@ -13,17 +13,19 @@ import (
 	"warden/network/tunnel"
 )
 
-// olderName is the abstract socket that kept processes of older versions away from each other. Any local user can take the name, so it decides
-// nothing here, but while such a process has it, the network is that one's. This process takes the name too, where it is free, to keep them away.
+// olderName is the abstract socket that older versions use as their lock on the host's network. Any
+// local user can bind the name, so this version respects it only if its holder is a real network
+// process. This version also binds the name if it is free, to keep older versions out.
 const olderName = "@warden-network"
 
-// one is the right to manage the host's network, which one process has.
+// one is the exclusive lock on the host's network.
 type one struct {
 	lock  *os.File
-	older *os.File // nil: somebody else has the name
+	older *os.File // the socket bound to olderName; nil if another process has the name
 }
 
-// takeNetwork claims the host's network until the process ends. Errors: CodeInUse: another process has it.
+// takeNetwork locks the host's network until release is called or the process exits. Errors:
+// CodeInUse if another process holds the lock.
 func takeNetwork() (*one, error) {
 	o := &one{}
 	o.takeName()
@@ -41,7 +43,7 @@ func takeNetwork() (*one, error) {
 	return nil, warden.Recode(warden.CodeInternal, "claiming the host's network", err)
 }
 
-// takeName takes olderName if it is free.
+// takeName binds olderName if it is free.
 func (o *one) takeName() {
 	if o.older == nil {
 		o.older, _ = bind(olderName)
@@ -56,7 +58,8 @@ func (o *one) release() {
 	}
 }
 
-// bind returns a socket that has the name. It does not listen: nobody can connect to it.
+// bind returns a Unix socket that is bound to name. The socket does not listen, so nobody can
+// connect to it.
 func bind(name string) (*os.File, error) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -70,7 +73,8 @@ func bind(name string) (*os.File, error) {
 	return socket, nil
 }
 
-// isOfProcess reports whether a network process has the abstract socket. Others can call themselves so, but they lack the capability.
+// isOfProcess reports whether a network process holds the abstract socket. Any program can imitate
+// the command line of a network process, so the holder must also have CAP_NET_ADMIN.
 func isOfProcess(name string) bool {
 	socket := ""
 	sockets, _ := os.ReadFile("/proc/thread-self/net/unix")
@@ -87,7 +91,8 @@ func isOfProcess(name string) bool {
 			continue
 		}
 		pid, _ := strconv.Atoi(filepath.Base(process))
-		users, err := os.Readlink(process + "/ns/user") // in one of its own, everybody has all capabilities
+		// Compare user namespaces, because any user can have all capabilities in a new one.
+		users, err := os.Readlink(process + "/ns/user")
 		if err != nil || users != own || !hasCapability(pid, unix.CAP_NET_ADMIN) {
 			continue
 		}

@@ -1,12 +1,16 @@
-// Package plane has the network process of a node, and the client that the daemon calls it with.
+// Package plane implements the network process of a node, and the client through which the daemon
+// calls it.
 //
-// The network process receives the network state from managers, by way of the daemon, and makes the host's network match it with network/rules,
-// network/tunnel and network/names. It keeps running when the daemon stops, so that DNS and repairs work while the daemon is updated. Tasks talk to
-// this process and never to the daemon, which holds the node's key. The only secrets of the process are the private keys of the tunnels.
+// The network process receives the network state from managers through the daemon. It makes the
+// host's network match that state, using network/rules, network/tunnel and network/names. It keeps
+// running when the daemon stops, so that DNS and repairs work while the daemon is updated. Tasks
+// talk to this process and never to the daemon, which holds the node's key. The only secrets of the
+// process are the private keys of the tunnels.
 //
-// What must always hold: a network namespace has at most one network process. The process makes nothing on the host but its lock (see tunnel.Lock) before
-// a task is attached or a published port needs an answer. When it dies, open connections continue, and the next process takes over what it finds. A process that has
-// changed nothing on the host ends with its daemon.
+// Invariants: a network namespace has at most one network process. Until a task is attached or a
+// port is published, the process creates nothing on the host except its lock (see tunnel.Lock).
+// When the process dies, open connections continue, and the next process takes over the existing
+// setup. A process that has changed nothing on the host exits with its daemon.
 package plane
 
 import (
@@ -29,10 +33,12 @@ import (
 	"warden/network/tunnel"
 )
 
-// verb has a warden binary be the process. Its arguments are the version of the daemon that starts it, and the log level.
+// verb is the hidden command that runs warden as the network process. Its argument is the version
+// of the daemon that starts it.
 const verb = "internal-network"
 
-// Files in the process's folder, which is its working directory: so that the path of the socket is never too long.
+// These files are in the process's folder. The folder is its working directory, so that the path of
+// the socket is never too long.
 const (
 	socketFile = "socket"
 	lockFile   = "lock"
@@ -40,18 +46,19 @@ const (
 )
 
 const (
-	memoryLimit = "GOMEMLIMIT=128MiB" // the state of a network with 100,000 tasks takes some 60
-	readyFD     = 3                   // where the process says that it listens, or why not
-	memoryFD    = 4                   // what its daemon remembers, see memory.write
-	firstCall   = 10 * time.Second    // the daemon that started it has connected by then
-	lockTime    = 10 * time.Second    // for the one before to end
+	memoryLimit = "GOMEMLIMIT=128MiB" // a state with 100,000 tasks takes about 60 MiB
+	readyFD     = 3                   // the pipe to which the process writes readyWord or an error
+	memoryFD    = 4                   // the pipe that carries the daemon's copy of the state
+	firstCall   = 10 * time.Second    // how long an idle process waits for its daemon to connect
+	lockTime    = 10 * time.Second    // how long to wait for the previous process to exit
 )
 
-// canServe is whether this program calls Main. One that does not, as a test, would do something else if it were started as the process.
+// canServe is true if this program has called Main. Any other program, such as a test, would run
+// its own main function if it were started as the network process.
 var canServe bool
 
-// Main runs the network process, or the process of a tunnel, if args ask for one. In this case it does not return. A program that calls Start has to
-// call Main first.
+// Main runs the network process, or the process of a tunnel, if args ask for one. In this case it
+// does not return. A program that calls Start has to call Main first.
 func Main(args []string) (handled bool) {
 	canServe = true
 	if tunnel.Main(args) {
@@ -60,7 +67,7 @@ func Main(args []string) (handled bool) {
 	if len(args) != 3 || args[1] != verb {
 		return false
 	}
-	debug.SetTraceback("none") // a crash prints no memory
+	debug.SetTraceback("none") // keep memory contents out of crash output
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{})
 	unix.CloseOnExec(readyFD)
@@ -79,10 +86,11 @@ func Main(args []string) (handled bool) {
 	return true
 }
 
-// readyWord is what the process says when it listens. All else is why it does not.
+// readyWord is written to readyFD once the process listens. Any other text there is an error
+// message.
 const readyWord = "ready"
 
-// run serves in the working directory until ctx ends or nobody needs it.
+// run serves in the working directory until ctx ends or the process is not needed any more.
 func run(ctx context.Context, version string, logger *slog.Logger, ready func()) error {
 	const op = "opening the socket of the node's network"
 	lock, err := lockHere()
@@ -90,7 +98,8 @@ func run(ctx context.Context, version string, logger *slog.Logger, ready func())
 		return err
 	}
 	defer lock.Close()
-	if err := os.Remove(socketFile); err != nil && !errors.Is(err, fs.ErrNotExist) { // of one that was killed
+	// A process that was killed leaves its socket file behind.
+	if err := os.Remove(socketFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	syscall.Umask(0o177)
@@ -99,7 +108,11 @@ func run(ctx context.Context, version string, logger *slog.Logger, ready func())
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	ctx, cancel := whileReachable(ctx, l.(*net.UnixListener), logger)
+	socket, err := watchSocket(l.(*net.UnixListener))
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, op, errors.Join(err, l.Close()))
+	}
+	ctx, cancel := socket.whileReachable(ctx, logger)
 	defer cancel()
 	leaveUnit(ctx, logger)
 	k := newKeeper(version, logger)
@@ -112,10 +125,11 @@ func run(ctx context.Context, version string, logger *slog.Logger, ready func())
 	memory.Close()
 	s := newServer(k)
 	ready()
-	return s.serve(ctx, l)
+	return s.serve(ctx, socket)
 }
 
-// leaveUnit moves the process, and those that it will start, out of the daemon's unit. Before the machine stops, they end after all tasks.
+// leaveUnit moves the process and its future children out of the daemon's systemd unit, into a
+// scope of their own. At shutdown, systemd stops that scope after all tasks.
 func leaveUnit(ctx context.Context, logger *slog.Logger) {
 	if !systemd.Runs() {
 		return

@@ -14,12 +14,13 @@ import (
 	"warden/network"
 )
 
-// ports are the published ports that this node answers, held against other programs of the host as a server would hold them. Where a program
-// was first, it keeps its port: a service that publishes the port of SSH locks nobody out.
+// ports reserves the node's published ports by binding them, so that other programs on the host
+// cannot use them. A program that bound a port first keeps it. For example, a service that
+// publishes port 22 cannot lock the operator out of SSH.
 type ports struct {
-	held  map[port][]int    // sockets that take nothing
-	taken map[port]string   // by another program, and the service that publishes it
-	names map[string]string // of services
+	held  map[port][]int    // the sockets that reserve each port; they receive nothing
+	taken map[port]string   // ports that other programs use, with the publishing service's ID
+	names map[string]string // service names, by ID
 }
 
 type port struct {
@@ -27,7 +28,8 @@ type port struct {
 	number   uint32
 }
 
-// passing is a port of the node's own. No manager takes a service that publishes it, but older ones did.
+// passing is the VXLAN port that the node itself uses. Managers reject a service that publishes
+// this port, but older versions accepted it.
 var passing = port{api.Protocol_PROTOCOL_UDP, warden.PassPort}
 
 func (p port) String() string {
@@ -37,11 +39,12 @@ func (p port) String() string {
 	return fmt.Sprint(p.number, "/tcp")
 }
 
-// socketsMax bounds the sockets that hold ports. What is beyond is only looked at.
+// socketsMax limits the number of sockets that reserve ports. Further ports are only checked for
+// conflicts, and are not reserved.
 const socketsMax = 1024
 
-// hold makes the ports those that s publishes here, local being the services that have tasks on this node. It returns whether others are taken
-// than before.
+// hold reserves the ports that s publishes on this node, and releases all others. local holds the
+// IDs of the services that have tasks on this node. hold reports whether p.taken changed.
 func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 	want, before := map[port]string{}, p.taken
 	p.taken, p.names = map[port]string{}, map[string]string{}
@@ -74,7 +77,7 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 		if _, ok := p.held[at]; ok {
 			continue
 		}
-		if at == passing { // held here, the node could not open it itself
+		if at == passing { // reserving this port would keep the node's VXLAN device from opening it
 			p.taken[at] = id
 			continue
 		}
@@ -93,7 +96,8 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 	return !maps.Equal(p.taken, before)
 }
 
-// claim binds a port at each of the addresses. It is not free if a program has one of them; any other trouble does not count.
+// claim binds a port at each of the addresses. isFree is false if another program uses the port at
+// any of them. Other errors are ignored.
 func claim(at port, addresses []netip.Addr) (sockets []int, isFree bool) {
 	kind := unix.SOCK_STREAM
 	if at.protocol == api.Protocol_PROTOCOL_UDP {
@@ -107,14 +111,17 @@ func claim(at port, addresses []netip.Addr) (sockets []int, isFree bool) {
 		sockets = append(sockets, s)
 		own := &unix.SockaddrInet4{Port: int(at.number), Addr: a.As4()}
 		err = unix.Bind(s, own)
-		if errors.Is(err, unix.EADDRINUSE) && kind == unix.SOCK_STREAM { // perhaps by connections alone that have ended
+		// The port may be in use only by closed connections in TIME_WAIT.
+		if errors.Is(err, unix.EADDRINUSE) && kind == unix.SOCK_STREAM {
 			_ = unix.SetsockoptInt(s, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
 			err = unix.Bind(s, own)
 		}
 		if errors.Is(err, unix.EADDRINUSE) {
 			return sockets, false
 		}
-		if kind == unix.SOCK_DGRAM { // else it would swallow what comes while no task is ready
+		// Connect a UDP socket, or it would swallow the datagrams that arrive while no task is
+		// ready.
+		if kind == unix.SOCK_DGRAM {
 			_ = unix.Connect(s, &unix.SockaddrInet4{Port: 1, Addr: a.As4()})
 		}
 	}
@@ -134,7 +141,7 @@ func (p *ports) close() {
 	clear(p.held)
 }
 
-// list returns the ports that are taken.
+// list returns the published ports that other programs use.
 func (p *ports) list() (all []*api.HostPort) {
 	for at := range p.taken {
 		all = append(all, &api.HostPort{Protocol: at.protocol, Port: at.number})
@@ -142,7 +149,8 @@ func (p *ports) list() (all []*api.HostPort) {
 	return all
 }
 
-// refusal returns why a task cannot have the ports that its service publishes on the nodes of its tasks alone.
+// refusal returns an error if another program uses one of the ports that are published in host
+// mode.
 func (p *ports) refusal(published []*api.PortConfig) error {
 	for _, c := range published {
 		if at := (port{c.GetProtocol(), c.GetPublished()}); p.taken[at] != "" && c.GetMode() == api.PublishMode_PUBLISH_HOST {

@@ -13,7 +13,8 @@ import (
 	"warden/test/wire"
 )
 
-// TestTakenPort holds that a service does not take a port from a program of the host, gets it when the program ends, and keeps it then.
+// TestTakenPort checks that a service does not take a port away from a program on the host. The
+// service gets the port when the program ends, and then keeps it.
 func TestTakenPort(t *testing.T) {
 	c := newCluster(t, 3)
 	a, b, client := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -31,7 +32,7 @@ func TestTakenPort(t *testing.T) {
 			if err != nil {
 				return
 			}
-			go func() { // ends with its caller
+			go func() { // ends when the client disconnects
 				defer conn.Close()
 				_, _ = io.Copy(io.Discard, io.TeeReader(conn, writer(func(p []byte) { _, _ = conn.Write([]byte("the program\n")) })))
 			}()
@@ -59,7 +60,8 @@ func TestTakenPort(t *testing.T) {
 	}
 }
 
-// TestPassPortStaysFree: a node needs one port itself. A service that publishes it must not keep the node from connecting its tasks.
+// TestPassPortStaysFree checks that a service that publishes the VXLAN port does not keep the node
+// from opening that port itself.
 func TestPassPortStaysFree(t *testing.T) {
 	wire.NeedRoot(t)
 	var s network.State
@@ -70,7 +72,8 @@ func TestPassPortStaysFree(t *testing.T) {
 	p := ports{held: map[port][]int{}}
 	defer p.close()
 	p.hold(&s, nil)
-	conn, err := net.ListenUDP("udp4", &net.UDPAddr{Port: warden.PassPort}) // as the kernel does for the device
+	// Open the port as the kernel does for the VXLAN device.
+	conn, err := net.ListenUDP("udp4", &net.UDPAddr{Port: warden.PassPort})
 	if err != nil {
 		t.Fatalf("the node itself cannot open the port: %v", err)
 	}
@@ -84,7 +87,8 @@ type writer func(p []byte)
 
 func (w writer) Write(p []byte) (int, error) { w(p); return len(p), nil }
 
-// TestPortsOfOneNode: a task whose service publishes a port on the task's node alone does not start where a program has it.
+// TestPortsOfOneNode checks that a task is refused if another program uses one of its host-mode
+// ports.
 func TestPortsOfOneNode(t *testing.T) {
 	p := ports{taken: map[port]string{{api.Protocol_PROTOCOL_TCP, 80}: web}}
 	on := func(mode api.PublishMode, number uint32) []*api.PortConfig {

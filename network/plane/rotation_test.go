@@ -13,8 +13,8 @@ import (
 	"warden/test/wire"
 )
 
-// unattended returns a keeper in the tests' own network namespace. It looks at the host only when
-// the test calls look.
+// unattended returns a keeper in the tests' own network namespace. It checks the host only when the
+// test calls look.
 func unattended(t *testing.T) *keeper {
 	t.Helper()
 	k := &keeper{logger: slog.New(slog.NewTextHandler(t.Output(), nil)), status: newStatus("1"), news: make(chan struct{}),
@@ -34,7 +34,7 @@ func unattended(t *testing.T) *keeper {
 	return k
 }
 
-// give sends the keeper its usual settings, as change alters them.
+// give sends the keeper the default test settings, after applying change to them.
 func give(t *testing.T, k *keeper, change func(*api.NetworkSettings)) {
 	t.Helper()
 	settings := api.Clone(address)
@@ -44,8 +44,9 @@ func give(t *testing.T, k *keeper, change func(*api.NetworkSettings)) {
 	}
 }
 
-// With rp_filter on, a device without an address drops every packet. Peers move their traffic to a
-// new device as soon as they know its key.
+// TestAnAnnouncedKeyHasAnAddress checks that a new tunnel device has its address before its key is
+// announced. Peers move their traffic to the device as soon as they know the key, and with
+// rp_filter on, a device without an address drops every packet.
 func TestAnAnnouncedKeyHasAnAddress(t *testing.T) {
 	for name, isReplaced := range map[string]bool{"in one process": false, "in the next process": true} {
 		t.Run(name, func(t *testing.T) {

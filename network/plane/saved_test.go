@@ -10,8 +10,9 @@ import (
 	"warden/test/wire"
 )
 
-// A host boots with a saved ruleset, and its node has neither tasks nor published ports any more.
-// The saved table must not go on taking the calls to the ports that were published when it was saved.
+// TestSavedTableOnAnIdleNode boots a host with a saved ruleset on a node that has no tasks or
+// published ports. The saved table must be removed, or it would keep capturing connections to the
+// ports that were published when it was saved.
 func TestSavedTableOnAnIdleNode(t *testing.T) {
 	for name, act := range map[string]func(*testing.T, *keeper){
 		"connect": func(t *testing.T, k *keeper) { give(t, k, func(*api.NetworkSettings) {}) },

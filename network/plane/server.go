@@ -14,26 +14,27 @@ import (
 	"warden/api"
 )
 
-// server answers the daemon.
+// server implements the gRPC service that the daemon calls.
 type server struct {
 	api.UnimplementedPlaneServer
 	keeper *keeper
-	end    chan struct{} // closed once the process is to end
+	end    chan struct{} // closed to make the process exit
 	once   sync.Once     // closes end
 }
 
 func newServer(k *keeper) *server { return &server{keeper: k, end: make(chan struct{})} }
 
-// endTime is how long calls that are under way have once the process is to end.
+// endTime is the grace period for running calls when the process exits.
 const endTime = time.Second
 
-// serve answers until ctx ends, a call ends the process, or no daemon is connected while there is nothing to keep.
+// serve handles calls until ctx ends, a call ends the process, or the keeper is idle and no daemon
+// is connected.
 func (s *server) serve(ctx context.Context, l net.Listener) error {
 	g := grpc.NewServer(grpc.MaxRecvMsgSize(warden.MessageMax), grpc.MaxSendMsgSize(warden.MessageMax))
 	api.RegisterPlaneServer(g, s)
 	callers := &callers{Listener: l, gone: make(chan struct{}, 1)}
 	served := make(chan error, 1)
-	go func() { served <- g.Serve(callers) }() // ends with g
+	go func() { served <- g.Serve(callers) }() // ends when g is stopped
 	first := time.NewTimer(firstCall)
 	defer first.Stop()
 	for {
@@ -61,10 +62,10 @@ func (s *server) serve(ctx context.Context, l net.Listener) error {
 
 func (s *server) stop() { s.once.Do(func() { close(s.end) }) }
 
-// callers counts the connections.
+// callers is a listener that counts its open connections.
 type callers struct {
 	net.Listener
-	gone chan struct{} // says that one has ended
+	gone chan struct{} // signals that a connection was closed
 
 	mu   sync.Mutex // guards open
 	open int

@@ -9,14 +9,15 @@ import (
 	"warden/api"
 )
 
-// status is what the process says of itself. Those who watch it never wait for work on the host.
+// status holds the state that the process reports to the daemon. It has its own lock, so that
+// readers never wait for work on the host.
 type status struct {
 	version string
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	network *api.NetworkReport
-	tasks   map[string]*api.TaskReady // by ID; none is changed
-	beats   int                       // how often the process was found at work
+	tasks   map[string]*api.TaskReady // by task ID; the messages are immutable
+	beats   int                       // the number of heartbeats so far
 	changed chan struct{}             // closed at the next change
 }
 
@@ -32,7 +33,7 @@ func (s *status) change(f func()) {
 	s.changed = make(chan struct{})
 }
 
-// report sets what the node reports of its network. r must not be changed afterwards.
+// report sets the node's network report. The caller must not modify r afterwards.
 func (s *status) report(r *api.NetworkReport) {
 	if s.mu.Lock(); proto.Equal(r, s.network) {
 		s.mu.Unlock()
@@ -42,10 +43,11 @@ func (s *status) report(r *api.NetworkReport) {
 	s.change(func() { s.network = r })
 }
 
-// setReady says whether a task takes connections.
+// setReady records whether a task accepts connections.
 func (s *status) setReady(r *api.TaskReady) { s.change(func() { s.tasks[r.GetTaskId()] = r }) }
 
-// begin names a task. What was already said of it stays: a ready task that is reported as not ready for a moment loses its connections.
+// begin adds a task with its initial readiness. It keeps an existing report, because a ready task
+// that is briefly reported as not ready loses its connections.
 func (s *status) begin(r *api.TaskReady) {
 	s.change(func() {
 		if s.tasks[r.GetTaskId()] == nil {
@@ -54,7 +56,7 @@ func (s *status) begin(r *api.TaskReady) {
 	})
 }
 
-// beat says that the process works.
+// beat records a heartbeat.
 func (s *status) beat() { s.change(func() { s.beats++ }) }
 
 func (s *status) forget(task string) { s.change(func() { delete(s.tasks, task) }) }
@@ -65,14 +67,15 @@ func (s *status) trouble() string {
 	return s.network.GetTrouble()
 }
 
-// view is what one watcher has been told.
+// view records the status that one watcher has already received.
 type view struct {
 	beats  int
 	report *api.NetworkReport
 	tasks  map[string]*api.TaskReady
 }
 
-// since returns what changed since v, all of it where v is the zero value, and brings v up to date; nil: nothing. changed is closed at the next change.
+// since returns the changes since v, or nil if there are none, and brings v up to date. For a zero
+// v, it returns the full status. The channel changed is closed at the next change.
 func (s *status) since(v *view) (_ *api.PlaneStatus, changed <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

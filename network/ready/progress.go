@@ -9,32 +9,34 @@ import (
 	"warden/api"
 )
 
-// sight is what one look at a task's sockets shows.
+// sight is the result of one poll of a task's sockets.
 type sight struct {
-	listens bool            // on a port that somebody can call
-	silent  []*api.HostPort // the targets of published ports on which it does not listen
+	listens bool            // the task listens on a port that others can reach
+	silent  []*api.HostPort // the target ports of published ports on which it does not listen
 }
 
-// progress decides from a series of looks when a task is ready. It reads no clock.
+// progress decides from a series of polls when a task is ready. It reads no clock.
 type progress struct {
 	ready bool // a ready task stays ready
 	last  sight
 	told  *api.TaskReady // the last report
 
-	// changed is the task's age when it first listened, or last had fewer silent ports than ever.
-	// A port that the program closes and opens again does not count, so the looks become rare.
+	// changed is the task's age at its last progress: when it first listened, or when the number of
+	// its silent ports reached a new minimum. Closing and reopening a port is no progress, so
+	// polling still slows down.
 	changed     time.Duration
 	hasListened bool
 	fewest      int
 }
 
-// newProgress begins with a task that is not ready, unless wasReady is set.
+// newProgress returns the initial progress of a task. The task starts as ready if wasReady is true.
 func newProgress(taskID string, wasReady bool) *progress {
 	return &progress{ready: wasReady, fewest: math.MaxInt, told: &api.TaskReady{TaskId: taskID}}
 }
 
-// next takes a look at a task of this age, and returns what is to be reported, or nil. awaited says
-// that all ready tasks of the service listen on one of the silent ports.
+// next records the result of a poll at the given age of the task. It returns the report to send, or
+// nil if there is nothing new. awaited is true if all ready tasks of the service listen on a port
+// that is still silent in this task.
 func (p *progress) next(s sight, awaited bool, age time.Duration) *api.TaskReady {
 	if s.listens && !p.hasListened || len(s.silent) < p.fewest {
 		p.changed = age
@@ -56,7 +58,7 @@ func (p *progress) next(s sight, awaited bool, age time.Duration) *api.TaskReady
 // isComplete reports whether the task is ready and listens on all published ports.
 func (p *progress) isComplete() bool { return p.ready && len(p.last.silent) == 0 }
 
-// pause returns the time until the next look at a task of this age.
+// pause returns the time until the next poll of a task of this age.
 func (p *progress) pause(age time.Duration) time.Duration {
 	return min(max((age-p.changed)/10, pauseMin), pauseMax)
 }

@@ -16,7 +16,8 @@ func tcpPorts(numbers ...uint32) (ports []*api.HostPort) {
 	return ports
 }
 
-// TestProgress follows tasks with the published ports 80 and 443, with one look each second.
+// TestProgress checks the reports for tasks with the published ports 80 and 443, polled once per
+// second.
 func TestProgress(t *testing.T) {
 	const never = 1000
 	for _, c := range []struct {
@@ -79,7 +80,8 @@ func textOf(r *api.TaskReady) string {
 	return text
 }
 
-// TestUnpublishedPort: a port that is not published counts only for a task that other tasks can call.
+// TestUnpublishedPort checks that an unpublished port counts only for a task that is in a network,
+// where other tasks can reach it.
 func TestUnpublishedPort(t *testing.T) {
 	path := newNamespace(t)
 	open(t, path, "tcp", ":5432")
@@ -97,8 +99,9 @@ func TestUnpublishedPort(t *testing.T) {
 	}
 }
 
-// TestPortsThatComeAndGo: a program that keeps opening and closing a port becomes ready, and is looked
-// at less and less often. Each report is an entry in the managers' log.
+// TestPortsThatComeAndGo checks that a program that keeps opening and closing a port becomes ready,
+// and is polled less and less often. This matters because each report adds an entry to the
+// managers' raft log.
 func TestPortsThatComeAndGo(t *testing.T) {
 	p := newProgress("task", false)
 	looks := 0

@@ -14,15 +14,17 @@ import (
 	"warden/internal/netns"
 )
 
-// Times of Quiet.
 const (
-	quietTime  = 500 * time.Millisecond // without a new connection
-	quietPause = 50 * time.Millisecond  // between two looks
+	quietTime  = 500 * time.Millisecond // how long Quiet requires no new connection to arrive
+	quietPause = 50 * time.Millisecond  // interval between polls
 )
 
-// Quiet returns when no new TCP connection has come to a task for 500 ms, none is being made, and its program has taken all that came: then it can
-// be told to stop, and no caller notices. Connections that the task makes to itself count too. netns is a path that opens the task's network namespace;
-// it is needed at the beginning alone. Errors: CodeInternal where the kernel does not tell; that of ctx when it ends before.
+// Quiet waits until a task can be stopped without a client noticing. That is the case when the task
+// has received no new TCP connection for 500 ms, no handshake is in progress, and its program has
+// accepted all connections. Connections from the task to itself also count.
+//
+// path is the path of the task's network namespace and is needed only at the start. Errors:
+// CodeInternal if the kernel's tables cannot be read, or ctx.Err().
 func Quiet(ctx context.Context, path string) error {
 	const op = "waiting for a task's last connection"
 	var counters *os.File
@@ -62,8 +64,8 @@ func Quiet(ctx context.Context, path string) error {
 	}
 }
 
-// passiveOpens returns how many TCP connections have come to a network namespace, whose /proc/net/snmp the file is: a line of names, and one
-// of values.
+// passiveOpens returns how many incoming TCP connections a network namespace has received. counters
+// is the namespace's /proc/net/snmp, which has one line of names and one line of values for TCP.
 func passiveOpens(counters *os.File) (uint64, error) {
 	b := make([]byte, 16<<10)
 	n, err := counters.ReadAt(b, 0)
@@ -86,11 +88,12 @@ func passiveOpens(counters *os.File) (uint64, error) {
 			}
 		}
 	}
-	return 0, fmt.Errorf("%s does not count connections", counters.Name())
+	return 0, fmt.Errorf("%s has no TCP counter PassiveOpens", counters.Name())
 }
 
-// waiting tells whether connections wait for their program to take them, or for the caller's last packet of the handshake. Where that was lost, the caller
-// takes itself for connected, and the kernel asks for it again after a second.
+// waiting reports whether any connection is in an accept queue or lacks the final ACK of its
+// handshake. If that ACK was lost, the client already considers itself connected, and the kernel
+// repeats its SYN-ACK after a second.
 func (t tables) waiting() bool {
 	found := false
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {

@@ -1,6 +1,6 @@
-// Package ready finds out when a task is ready to take connections, and on which published ports it
-// does not listen. The package reads the kernel's tables and makes no connection. Ports that only
-// the task itself can reach, such as those on 127.0.0.1, do not count.
+// Package ready finds out when a task is ready to accept connections, and on which published ports
+// it does not listen ("silent" ports). The package reads the kernel's socket tables and opens no
+// connection. Ports that only the task itself can reach, such as those on 127.0.0.1, do not count.
 //
 //   - A task that listens on all published ports of its service is ready at once.
 //   - A task that listens on some of them is ready 2 s later. For a task in a network, any other
@@ -8,16 +8,17 @@
 //   - However, a task waits for a port on which all ready tasks of its service listen. Its program
 //     is expected to open that port, and an update must not replace the tasks that answer there.
 //   - A task without published ports is ready when it listens on any port, or after 5 s, since it
-//     may only call others.
+//     may be only a client.
 //
-// A ready task stays ready, as in Docker when a service has no health check. If a server stops listening for a moment, for example to reload its
-// configuration, it still gets connections, and refuses them.
+// A ready task stays ready, as in Docker when a service has no health check. If a server stops
+// listening for a moment, for example to reload its configuration, it still gets connections, and
+// refuses them.
 //
 // Quiet finds out when a stopping task gets no more connections.
 //
-// The callers decide what follows from either.
+// The package only observes. Its callers decide how to act on the results.
 //
-// What must always hold: watching takes at most a quarter of a core, however many tasks are not ready.
+// Invariant: polling takes at most a quarter of a core, however many tasks are not ready.
 package ready
 
 import (
@@ -33,23 +34,24 @@ import (
 	"warden/api"
 )
 
-// Times of looking at a task.
 const (
-	silentMax = 5 * time.Second       // a task without published ports is ready after this time
-	partTime  = 2 * time.Second       // a task that listens has this time to open its other ports
-	pauseMin  = 20 * time.Millisecond // between two looks; it grows with the time in which the task has opened no port
-	pauseMax  = 5 * time.Second
+	silentMax = 5 * time.Second // a task without published ports is ready after this time
+	partTime  = 2 * time.Second // a task that listens has this time to open its other ports
+	// pauseMin and pauseMax bound the interval between polls. The interval grows while the task
+	// opens no new port.
+	pauseMin = 20 * time.Millisecond
+	pauseMax = 5 * time.Second
 )
 
-// Watcher looks at tasks until they are ready. Safe for concurrent use.
+// Watcher polls the sockets of tasks until the tasks are ready. It is safe for concurrent use.
 type Watcher struct {
 	report func(*api.TaskReady)
 
 	siblings siblings
 
-	turn sync.Mutex // held while looking at a task
+	turn sync.Mutex // held during a poll, so that only one task is polled at a time
 
-	mu    sync.Mutex // guards tasks, and ports and done of each
+	mu    sync.Mutex // guards tasks, and the fields ports and done of each task
 	tasks map[string]*watched
 }
 
@@ -57,8 +59,8 @@ type Watcher struct {
 type watched struct {
 	id        string
 	service   string
-	inNetwork bool // other tasks can call it at ports that are not published
-	done      bool // it is ready and listens on all ports, so nobody looks at it
+	inNetwork bool // other tasks can reach its unpublished ports
+	done      bool // polling has ended, because the task is ready and listens on all ports
 	address   netip.Addr
 	ports     []*api.PortConfig
 	tables    tables
@@ -66,19 +68,21 @@ type watched struct {
 	ended     chan struct{}
 }
 
-// New returns a watcher that calls report when a task becomes ready, and when the published ports
-// change on which it does not listen. A task that is not ready is first reported after 5 s. Watch
-// and Stop wait for a running call of report. So report must not call the watcher, and must not take
-// a lock that a caller of Watch or Stop holds.
+// New returns a watcher that calls report when a task becomes ready, and when the task's silent
+// ports change. A task that is not ready is first reported after 5 s.
+//
+// Watch and Stop wait for a running call of report. Therefore report must not call the watcher, and
+// must not take a lock that a caller of Watch or Stop holds.
 func New(report func(*api.TaskReady)) *Watcher {
 	return &Watcher{report: report, tasks: map[string]*watched{}}
 }
 
-// Watch watches the task until it listens on all ports. It reports a task that is ready already,
-// for example after a restart of this process, before it returns. ports are the published ports of
-// the service; call Watch again when they change. netns is a path that opens the task's network
-// namespace. The path is needed only during the call; the namespace stays open until the watching
-// ends or Stop is called.
+// Watch polls the task until it listens on all ports. If the task is already ready, for example
+// after a restart of this process, Watch reports it before returning.
+//
+// ports are the published ports of the service; call Watch again when they change. netns is the
+// path of the task's network namespace and is needed only during the call. The namespace stays open
+// until polling ends or Stop is called.
 func (w *Watcher) Watch(task *api.Task, ports []*api.PortConfig, netns string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -120,15 +124,17 @@ func (w *Watcher) Watch(task *api.Task, ports []*api.PortConfig, netns string) e
 	return nil
 }
 
-// Know tells the watcher how the managers see a task of a service with published ports, on any node.
-// endpoint is nil for a task that is gone or publishes no port; it must not be changed afterwards.
+// Know gives the watcher the managers' view of a task, on any node, whose service has published
+// ports. endpoint is nil if the task is gone or publishes no port. The caller must not modify
+// endpoint afterwards.
 func (w *Watcher) Know(taskID string, endpoint *api.TaskEndpoint) { w.siblings.put(taskID, endpoint) }
 
 func samePorts(a, b []*api.PortConfig) bool {
 	return slices.EqualFunc(a, b, func(a, b *api.PortConfig) bool { return proto.Equal(a, b) })
 }
 
-// Stop stops watching the task. After it returns, the task is not reported. It is no error if the task is not watched.
+// Stop stops watching the task. After Stop returns, the task is not reported again. Stop is a no-op
+// if the task is not watched.
 func (w *Watcher) Stop(taskID string) {
 	w.mu.Lock()
 	t := w.tasks[taskID]
@@ -153,7 +159,8 @@ func (w *Watcher) Close() {
 	}
 }
 
-// wait reports what changes until the task is ready and listens on all ports, or until ctx ends.
+// wait polls the task and reports changes. It returns when the task is ready and listens on all
+// ports, or when ctx ends.
 func (w *Watcher) wait(ctx context.Context, t *watched, p *progress) {
 	for began := time.Now(); ; {
 		w.mu.Lock()
@@ -183,7 +190,8 @@ func (w *Watcher) wait(ctx context.Context, t *watched, p *progress) {
 	}
 }
 
-// look calls sight for one task at a time. Then it waits for three times as long as that took.
+// look polls one task at a time. After each poll it sleeps three times as long as the poll took,
+// which limits polling to a quarter of a core.
 func (w *Watcher) look(t *watched, ports []*api.PortConfig) sight {
 	w.turn.Lock()
 	defer w.turn.Unlock()
@@ -192,7 +200,7 @@ func (w *Watcher) look(t *watched, ports []*api.PortConfig) sight {
 	return t.sight(ports)
 }
 
-// sight reads where the task listens.
+// sight reads from the kernel on which ports the task listens.
 func (t *watched) sight(ports []*api.PortConfig) (s sight) {
 	if !t.tables.readable || len(ports) == 0 {
 		return sight{listens: t.tables.readable && t.tables.any()}

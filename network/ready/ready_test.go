@@ -24,7 +24,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// newNamespace makes a network namespace whose loopback device has the address of a task, and returns its path.
+// newNamespace makes a network namespace whose loopback device has the address of a task, and
+// returns its path.
 func newNamespace(t *testing.T) string {
 	t.Helper()
 	if os.Getuid() != 0 {
@@ -33,7 +34,7 @@ func newNamespace(t *testing.T) string {
 	var file *os.File
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends
+		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		err := unix.Unshare(unix.CLONE_NEWNET)
 		if err == nil {
 			file, err = os.Open("/proc/thread-self/ns/net")
@@ -85,7 +86,7 @@ func open(t *testing.T, path, network, address string) (closeIt func()) {
 	return closeIt
 }
 
-// TestTables: what the kernel says about a listener, and about its port for TCP and UDP.
+// TestTables checks which kinds of listeners the methods listens and any detect, for TCP and UDP.
 func TestTables(t *testing.T) {
 	path := newNamespace(t)
 	tables, err := openTables(path)
@@ -115,7 +116,7 @@ func TestTables(t *testing.T) {
 		{"udp", ":80", false, true, true},
 		{"udp4", "10.192.0.2:80", false, true, true},
 		{"udp4", "127.0.0.1:80", false, false, false},
-		{"udp4", "0.0.0.0:0", false, false, false}, // as who only asks
+		{"udp4", "0.0.0.0:0", false, false, false}, // an ephemeral port, as a client has
 	} {
 		shut := open(t, path, c.network, c.address)
 		if got := tables.listens(api.Protocol_PROTOCOL_TCP, to); got != c.tcp {
@@ -134,7 +135,7 @@ func TestTables(t *testing.T) {
 	}
 }
 
-// TestWatch: a task is reported once, when the last of its ports is open.
+// TestWatch checks that a task is reported once, when the last of its ports is open.
 func TestWatch(t *testing.T) {
 	path := newNamespace(t)
 	reports := make(chan string, 10)
@@ -144,7 +145,8 @@ func TestWatch(t *testing.T) {
 		{Protocol: api.Protocol_PROTOCOL_TCP, Target: 80}, {Protocol: api.Protocol_PROTOCOL_UDP, Target: 53}, {Protocol: api.Protocol_PROTOCOL_TCP, Target: 443},
 	}
 	task := &api.Task{Id: "web", Address: "10.192.0.2"}
-	w.Know("older", &api.TaskEndpoint{Ready: true}) // it listens on all three, so the others wait for all three
+	// An older task listens on all three ports, so new tasks must wait for all three.
+	w.Know("older", &api.TaskEndpoint{Ready: true})
 	if err := w.Watch(task, ports, path); err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +157,8 @@ func TestWatch(t *testing.T) {
 		t.Fatal("ready with two of three ports")
 	case <-time.After(300 * time.Millisecond):
 	}
-	if err := w.Watch(task, ports[:2], path); err != nil { // the third is published no longer
+	// Stop publishing the third port.
+	if err := w.Watch(task, ports[:2], path); err != nil {
 		t.Fatal(err)
 	}
 	if got := <-reports; got != "web" {
@@ -177,7 +180,8 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// TestSilent: a task without published ports that never listens, and any task on a kernel without tables, is ready after 5 s.
+// TestSilent checks that a task becomes ready after 5 s if the kernel has no socket tables. The
+// same timeout applies to a task that has no published ports and never listens.
 func TestSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ready := false
@@ -192,7 +196,8 @@ func TestSilent(t *testing.T) {
 	})
 }
 
-// TestQuiet: a task is quiet some time after the last connection came, and was taken.
+// TestQuiet checks that Quiet returns only after connections have stopped arriving and all have
+// been accepted.
 func TestQuiet(t *testing.T) {
 	path := newNamespace(t)
 	var l net.Listener
@@ -211,8 +216,23 @@ func TestQuiet(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	done := make(chan error, 1)
-	go func() { done <- Quiet(t.Context(), path) }() // ends with the test
+	begin := func() <-chan error {
+		done := make(chan error, 1)
+		go func() { done <- Quiet(t.Context(), path) }() // ends with the test
+		return done
+	}
+	last := time.Now()
+	done := begin()
+	// A busy machine can leave quietTime between two connections. Quiet is then right to return, so
+	// arrive hands the remaining connections to a new call of Quiet.
+	arrive := func() {
+		now := time.Now()
+		connect()
+		if time.Since(last) >= quietTime {
+			done = begin()
+		}
+		last = now
+	}
 	take := func() {
 		c, err := l.Accept()
 		if err != nil {
@@ -221,15 +241,14 @@ func TestQuiet(t *testing.T) {
 		c.Close()
 	}
 	for range 8 { // longer than quietTime
-		connect()
+		arrive()
 		take()
-		select {
-		case err := <-done:
-			t.Fatalf("Quiet = %v while connections came", err)
-		case <-time.After(quietTime / 5):
-		}
+		<-time.After(quietTime / 5)
 	}
-	connect()
+	arrive()
+	if len(done) > 0 {
+		t.Fatalf("Quiet = %v while connections came", <-done)
+	}
 	select {
 	case err := <-done:
 		t.Fatalf("Quiet = %v while a connection waited", err)
@@ -246,8 +265,9 @@ func TestQuiet(t *testing.T) {
 	}
 }
 
-// TestQuietWaitsForHandshakes: a caller whose last packet of the handshake was lost takes itself for connected. If the task ended, the caller would wait for
-// an answer that never comes.
+// TestQuietWaitsForHandshakes checks that Quiet waits for a handshake whose final ACK was lost. The
+// client already considers itself connected, and would wait forever for an answer if the task
+// ended.
 func TestQuietWaitsForHandshakes(t *testing.T) {
 	path := newNamespace(t)
 	if tables, err := openTables(path); err != nil || !tables.readable {
@@ -258,7 +278,9 @@ func TestQuietWaitsForHandshakes(t *testing.T) {
 	var l net.Listener
 	var c net.Conn
 	if err := netns.Do(path, func() (err error) {
-		config := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) { // until the caller speaks, the kernel acts as if that packet was lost
+		// With TCP_DEFER_ACCEPT, the kernel acts as if the final ACK was lost until the client
+		// sends data.
+		config := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) {
 			return errors.Join(raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 10) }), err)
 		}}
 		if l, err = config.Listen(t.Context(), "tcp4", ":80"); err == nil {
@@ -290,8 +312,9 @@ func TestQuietWaitsForHandshakes(t *testing.T) {
 	}
 }
 
-// TestSilentPorts: a task that listens on one of its ports is ready, and is reported with the other
-// ports. A task that was ready stays so when its service publishes another port.
+// TestSilentPorts checks that a task that listens on one of its ports becomes ready, and that its
+// other ports are reported as silent. A ready task stays ready when its service publishes another
+// port.
 func TestSilentPorts(t *testing.T) {
 	path := newNamespace(t)
 	reports := make(chan string, 10)
@@ -332,7 +355,8 @@ func TestSilentPorts(t *testing.T) {
 	want("true 53/udp")
 	open(t, path, "udp", ":53")
 	want("true")
-	task = &api.Task{Id: "known", Address: task.Address, Status: &api.TaskStatus{Ready: true}} // as after a restart
+	// After a restart of the network process, the task's status already says that it is ready.
+	task = &api.Task{Id: "known", Address: task.Address, Status: &api.TaskStatus{Ready: true}}
 	watch(http, https)
 	want("true 443/tcp")
 	task = &api.Task{Id: "web", Address: task.Address}

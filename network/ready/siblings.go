@@ -7,23 +7,23 @@ import (
 	"warden/api"
 )
 
-// siblings knows on which ports the ready tasks of each service listen, on all nodes. The zero value
-// knows no task. Safe for concurrent use.
+// siblings knows on which ports the ready tasks of each service listen, on all nodes. The zero
+// value knows no task. Safe for concurrent use.
 type siblings struct {
-	mu     sync.Mutex                   // guards what follows
+	mu     sync.Mutex                   // guards the fields below
 	tasks  map[string]*api.TaskEndpoint // the ready tasks, by ID
 	counts map[countOf]int
 }
 
-// countOf is the key of a count: the ready tasks of a service that do not listen on a port. The key
-// without a port counts all ready tasks of the service.
+// countOf is a key of siblings.counts. Its value is the number of ready tasks of the service that
+// do not listen on the port. A key without a port counts all ready tasks of the service.
 type countOf struct {
 	service  string
 	protocol api.Protocol
 	port     uint32
 }
 
-// put replaces what is known of a task.
+// put replaces the endpoint of a task. A task that is nil or not ready is forgotten.
 func (s *siblings) put(id string, t *api.TaskEndpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,8 +53,9 @@ func (s *siblings) count(t *api.TaskEndpoint, n int) {
 	}
 }
 
-// listenOnAny reports whether one of the ports is open in every ready task of the service. It returns
-// false if no task is ready. A port that only some tasks open, such as a leader's, does not count.
+// listenOnAny reports whether one of the ports is open in every ready task of the service. It
+// returns false if no task is ready. A port that only some tasks open, such as a leader's, does not
+// count.
 func (s *siblings) listenOnAny(service string, ports []*api.HostPort) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,21 +13,21 @@ import (
 	"warden/internal/netns"
 )
 
-// tables are the kernel's tables of the sockets of one network namespace, asked with sock_diag(7).
+// tables queries the kernel's socket tables of one network namespace with sock_diag(7).
 type tables struct {
 	fd       int
-	readable bool // false: the kernel was built without them
+	readable bool // false if the kernel was built without sock_diag
 }
 
-// States of sockets, as the kernel numbers them.
+// These are the kernel's numbers for the states of sockets.
 const (
 	stateSynReceived    = 3
-	stateClose          = 7 // of a UDP socket that is bound and not connected
+	stateClose          = 7 // the state of a UDP socket that is bound but not connected
 	stateListen         = 10
-	stateNewSynReceived = 12 // stateSynReceived, before there is a whole socket
+	stateNewSynReceived = 12 // like stateSynReceived, before the kernel has created a full socket
 )
 
-// clientPorts is the first port that the kernel gives to sockets of clients.
+// clientPorts is the start of the kernel's default range of ephemeral ports.
 const clientPorts = 32768
 
 func openTables(path string) (t tables, err error) {
@@ -38,7 +38,7 @@ func openTables(path string) (t tables, err error) {
 	if err != nil {
 		return t, fmt.Errorf("reading which ports are open: %w", err)
 	}
-	// The kernel answers at once, or never: it must not be waited for.
+	// The kernel answers at once or never, so a read must not block forever.
 	_ = unix.SetsockoptTimeval(t.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 1})
 	nothing := func(socket) bool { return false }
 	t.readable = t.list(unix.AF_INET, unix.IPPROTO_TCP, 0, nothing) == nil && t.list(unix.AF_INET, unix.IPPROTO_UDP, 0, nothing) == nil
@@ -47,7 +47,7 @@ func openTables(path string) (t tables, err error) {
 
 func (t tables) close() { unix.Close(t.fd) }
 
-// listens reports whether a socket would receive what another task sends to this address.
+// listens reports whether a socket would receive packets that another task sends to the address.
 func (t tables) listens(p api.Protocol, to netip.AddrPort) bool {
 	r := request{family: unix.AF_INET, protocol: unix.IPPROTO_TCP, local: to}
 	if p == api.Protocol_PROTOCOL_UDP {
@@ -61,7 +61,8 @@ func (t tables) listens(p api.Protocol, to netip.AddrPort) bool {
 	return err == nil && found
 }
 
-// any reports whether any socket receives what other tasks send. A UDP socket counts only if its program has chosen the port.
+// any reports whether the task listens on any address other than loopback. A UDP socket counts only
+// if its port is not ephemeral.
 func (t tables) any() bool {
 	found := false
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
@@ -77,7 +78,7 @@ func (t tables) any() bool {
 	return found
 }
 
-// list calls each for the sockets in these states, until it returns false.
+// list calls each for every socket whose state is in the bit mask states, until each returns false.
 func (t tables) list(family, protocol byte, states uint32, each func(socket) bool) error {
 	return t.ask(request{family: family, protocol: protocol, states: states}, each)
 }
@@ -86,17 +87,18 @@ func (t tables) list(family, protocol byte, states uint32, each func(socket) boo
 type socket struct {
 	state byte
 	local netip.AddrPort
-	queue uint32 // of one that listens: connections that its program has not taken
+	queue uint32 // for a listening socket, the length of its accept queue
 }
 
-// request asks for the socket that gets what is sent to local, or without it for all sockets in these states.
+// request is a sock_diag query. If local is set, it asks for the socket that receives packets sent
+// to that address. Otherwise it asks for all sockets in the given states.
 type request struct {
 	family, protocol byte
 	states           uint32
 	local            netip.AddrPort
 }
 
-// marshal returns the request as the kernel takes it: a struct nlmsghdr and a struct inet_diag_req_v2.
+// marshal encodes the request as a struct nlmsghdr followed by a struct inet_diag_req_v2.
 func (r request) marshal() []byte {
 	const header, size, id = 16, 72, 24
 	b := make([]byte, size)
@@ -111,22 +113,22 @@ func (r request) marshal() []byte {
 	binary.NativeEndian.PutUint32(b[header+4:], r.states)
 	if r.local.IsValid() {
 		port, address := b[id:], b[id+4:]
-		if r.protocol == unix.IPPROTO_UDP { // the kernel has the two ends the other way round here
+		if r.protocol == unix.IPPROTO_UDP { // for UDP, the kernel swaps source and destination
 			port, address = b[id+2:], b[id+20:]
 		}
 		binary.BigEndian.PutUint16(port, r.local.Port())
 		copy(address, r.local.Addr().AsSlice())
-		binary.NativeEndian.PutUint64(b[id+40:], ^uint64(0)) // whatever its cookie
+		binary.NativeEndian.PutUint64(b[id+40:], ^uint64(0)) // match any socket cookie
 	}
 	return b
 }
 
-// ask sends a request and calls each for the sockets of the answer, until it returns false.
+// ask sends a request and calls each for every socket in the answer, until each returns false.
 func (t tables) ask(r request, each func(socket) bool) error {
 	if err := unix.Sendto(t.fd, r.marshal(), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}
-	buf := make([]byte, 8<<10) // no message of the kernel is longer
+	buf := make([]byte, 8<<10) // large enough for any message from the kernel
 	for more := true; ; {
 		n, _, err := unix.Recvfrom(t.fd, buf, 0)
 		if errors.Is(err, unix.EINTR) {
@@ -152,7 +154,7 @@ func (t tables) ask(r request, each func(socket) bool) error {
 			if s, ok := parse(m.Data); ok && more {
 				more = each(s)
 			}
-			if r.local.IsValid() { // nothing follows the only one
+			if r.local.IsValid() { // the answer to a lookup has only one message
 				return nil
 			}
 		}

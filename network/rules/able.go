@@ -12,8 +12,10 @@ import (
 	"warden/internal/thread"
 )
 
-// Able tries in a new network namespace whether this host has what a Host needs. The namespace ends with the call, so nothing changes on the host.
-// Errors: CodeUnsupported says in one sentence what is missing. nil can also mean that the caller may not make a namespace.
+// Able checks whether the kernel has the features that a Host needs. It tests them in a temporary
+// network namespace, so nothing changes on the host. A CodeUnsupported error names the missing
+// feature in one sentence. Able also returns nil if the caller is not allowed to create a
+// namespace.
 func Able() (err error) {
 	_ = thread.Run(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
@@ -40,10 +42,12 @@ func Able() (err error) {
 	return err
 }
 
-// missing are the kernel's answers where it does not have something.
+// missing lists the errors with which the kernel reports a missing feature.
 var missing = []error{unix.EOPNOTSUPP, unix.ENOENT, unix.EAFNOSUPPORT, unix.EPROTONOSUPPORT}
 
-// lacks returns what if err is one of the answers; without answers, of missing. A refusal is told as it is. Another error is left to the real thing.
+// lacks returns an error with the text what if err matches one of answers, which default to
+// missing. It reports a permission error with its own text. It returns nil for any other error,
+// which the real setup will then report.
 func lacks(what string, err error, answers ...error) error {
 	if len(answers) == 0 {
 		answers = missing
@@ -58,7 +62,7 @@ func lacks(what string, err error, answers ...error) error {
 	return nil
 }
 
-// rewrite writes a setting of the namespace as it is.
+// rewrite tests whether sysctls are writable, by writing the current value of one back.
 func rewrite() error {
 	path := sysctl{name: "ipv4/ip_forward"}.path()
 	is, err := os.ReadFile(path)

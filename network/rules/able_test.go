@@ -6,7 +6,7 @@ import (
 	"warden/test/wire"
 )
 
-// TestAble: a host that can run the tests of this package has all that a trial looks for, and the trial leaves nothing.
+// TestAble checks that Able succeeds on a host that can run the tests of this package.
 func TestAble(t *testing.T) {
 	wire.NeedRoot(t)
 	if err := Able(); err != nil {

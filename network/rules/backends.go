@@ -6,29 +6,31 @@ import (
 	"warden/api"
 )
 
-// backends has the ready tasks of a service in one scope, and the service's virtual IP or ports there.
+// backends holds the ready tasks of a service in one scope, and the service's virtual IP or
+// published ports in that scope.
 type backends struct {
 	virtual uint32
 	ports   []*api.PortConfig
 	all     places           // the ready tasks
 	here    map[uint32]bool  // the ready tasks of this node, by address
-	silent  map[uint32][]key // task.silent of the ready tasks that have such ports, by address
+	silent  map[uint32][]key // the silent ports of the ready tasks that have any, by address
 }
 
 // port holds the tasks that answer at a published port. For a moment, the tasks can belong to two
 // services: both publish the port with mode host, and the task of one has not left this node yet.
 type port struct {
 	places
-	targets map[uint32]uint32 // the port of each task, by address
+	targets map[uint32]uint32 // the target port of each task, by address
 }
 
-// places are tasks in a row without gaps, so that one can be drawn.
+// places is a list of task addresses without gaps, so that a rule can pick a task by a random
+// index.
 type places struct {
 	addresses []uint32
 	index     map[uint32]int
 }
 
-// add returns the place that changed, or -1.
+// add appends an address and returns its index, or -1 if the list already has the address.
 func (p *places) add(a uint32) int {
 	if _, ok := p.index[a]; ok {
 		return -1
@@ -41,7 +43,8 @@ func (p *places) add(a uint32) int {
 	return len(p.addresses) - 1
 }
 
-// remove moves the last task to the place that gets free. It returns the place that changed, or -1.
+// remove deletes an address and fills the gap with the last address. It returns the index that
+// changed, or -1 if the address is not in the list.
 func (p *places) remove(a uint32) int {
 	i, ok := p.index[a]
 	if !ok {
@@ -55,7 +58,7 @@ func (p *places) remove(a uint32) int {
 	return i
 }
 
-// enter makes a ready task a backend of its service. isHere says that it is a task of this node.
+// enter makes a ready task a backend of its service. isHere is true for a task of this node.
 func (c *cluster) enter(b *backends, t task, isHere bool) {
 	if isHere {
 		put(&b.here, t.address, true)
@@ -83,7 +86,7 @@ func (c *cluster) leave(b *backends, address uint32) {
 	delete(b.silent, address)
 }
 
-// put adds an entry to a map, and makes the map if it is nil.
+// put adds an entry to a map, and allocates the map if it is nil.
 func put[V any](m *map[uint32]V, k uint32, v V) {
 	if *m == nil {
 		*m = map[uint32]V{}
@@ -91,8 +94,8 @@ func put[V any](m *map[uint32]V, k uint32, v V) {
 	(*m)[k] = v
 }
 
-// openPorts leads the published ports of a service to one of its ready tasks. It leaves out the
-// ports on which the task does not listen, and the ports with mode host of a task of another node.
+// openPorts adds a ready task as a backend of its service's published ports. It skips ports on
+// which the task does not listen, and skips host-mode ports if the task is on another node.
 func (c *cluster) openPorts(b *backends, address uint32) {
 	for _, config := range b.ports {
 		if isHostMode(config) && !b.here[address] || slices.Contains(b.silent[address], targetOf(config)) {
@@ -133,8 +136,9 @@ func (c *cluster) closePorts(b *backends, address uint32) {
 	}
 }
 
-// place writes place i of a row into the map tasks, takes away the place behind the last one, and
-// writes the size of the row into the map sizes. k is the virtual IP or the published port.
+// place updates the nftables maps after index i of the backend list row has changed. In the map
+// tasks, it writes element i and deletes the element past the end of the list. In the map sizes, it
+// writes the size class of the list. k is the virtual IP or the published port.
 func (c *cluster) place(tasks, sizes int, k key, row []uint32, targets map[uint32]uint32, i int) {
 	at := func(i int) key { k := k; k[len(sets[sizes].key)] = uint32(i); return k }
 	if i < len(row) {
@@ -142,7 +146,7 @@ func (c *cluster) place(tasks, sizes int, k key, row []uint32, targets map[uint3
 	}
 	c.e.del(tasks, at(len(row)))
 	if len(row) == 0 {
-		c.e.del(sizes, k) // callers are refused
+		c.e.del(sizes, k) // without this element, new connections are refused
 	} else {
 		c.e.put(sizes, k, value{uint32(sizeOf(len(row)))})
 	}
@@ -154,7 +158,7 @@ func published(p *api.PortConfig) key { return key{protocolNumber(p.GetProtocol(
 
 func targetOf(p *api.PortConfig) key { return key{protocolNumber(p.GetProtocol()), p.GetTarget()} }
 
-// same tells whether a service is called in this way already.
+// same reports whether the service already has this virtual IP and these ports.
 func (b *backends) same(virtual uint32, ports []*api.PortConfig) bool {
 	return virtual == b.virtual && slices.EqualFunc(ports, b.ports, func(p, q *api.PortConfig) bool {
 		return published(p) == published(q) && p.GetTarget() == q.GetTarget() && p.GetMode() == q.GetMode()

@@ -6,8 +6,8 @@ import (
 	"warden/api"
 )
 
-// TestSilentPortGetsNoCalls: a published port leads only to the tasks that listen there, unless a
-// task has a health check.
+// TestSilentPortGetsNoCalls checks that a published port leads only to tasks that listen on its
+// target port or have a health check.
 func TestSilentPortGetsNoCalls(t *testing.T) {
 	l := newLab(t, Config{})
 	b3, c1 := l.serving("b3", syslog), l.serving("c1", syslog)
@@ -29,8 +29,8 @@ func TestSilentPortGetsNoCalls(t *testing.T) {
 	l.try("client", both, "10.99.0.1:82", "unseen sees 10.99.0.100")
 }
 
-// TestSharedHostPort: two services have one port with mode host, and for a moment a task each on one
-// node. The port goes on answering when one of the tasks has left.
+// TestSharedHostPort lets two services publish the same host-mode port, with one task each on the
+// same node. The port must keep working after one of the tasks has left.
 func TestSharedHostPort(t *testing.T) {
 	l := newLab(t, Config{})
 	port := bothPorts(9100, 8080, hostMode)

@@ -12,20 +12,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A batch is one transaction of the packet filter: messages in the form that the kernel reads. With 100,000 tasks it has some 20 MB, so
-// that each element is written once, into its place. github.com/google/nftables, which has the expressions, copies each several times, and
-// knows no tables with an owner.
+// A batch is one nftables transaction, encoded as netlink messages. With 100,000 tasks a batch has
+// about 20 MB, so each element is encoded once, directly into the buffer. The library
+// github.com/google/nftables is used only for expressions, because it copies each element several
+// times and does not support owned tables.
 type batch struct {
 	b []byte
 }
 
-// perMessage is how many elements go in one message: an attribute of netlink holds 64 KiB.
+// perMessage is the number of set elements in one message. A netlink attribute holds at most 64
+// KiB.
 const perMessage = 400
 
-// Flags of a table.
+// These are flags of an nftables table.
 const (
-	tableOwner   = 2 // only the socket that made it may change it: it stays when somebody flushes all rules. Linux 5.12
-	tablePersist = 4 // … and is not deleted with that socket. Linux 6.9
+	// tableOwner allows only the socket that created the table to change it, so the table survives
+	// a flush of the ruleset. It needs Linux 5.12.
+	tableOwner = 2
+	// tablePersist keeps an owned table after its socket is closed. It needs Linux 6.9.
+	tablePersist = 4
 )
 
 func newBatch() *batch {
@@ -34,8 +39,8 @@ func newBatch() *batch {
 	return t
 }
 
-// newBatchAt returns a batch that the kernel refuses with ERESTART unless its rules still have this
-// generation.
+// newBatchAt returns a batch that the kernel rejects with ERESTART if the ruleset has changed since
+// the given generation.
 func newBatchAt(generation uint32) *batch {
 	t := newBatch()
 	t.number(unix.NFNL_BATCH_GENID, generation)
@@ -43,7 +48,7 @@ func newBatchAt(generation uint32) *batch {
 	return t
 }
 
-// header begins a message and returns where.
+// header starts a message and returns its offset in the buffer.
 func (t *batch) header(kind uint16, flags uint16, family byte, resource uint16) int {
 	at := len(t.b)
 	t.b = append(t.b, make([]byte, 4)...)
@@ -55,7 +60,7 @@ func (t *batch) header(kind uint16, flags uint16, family byte, resource uint16) 
 	return at
 }
 
-// message adds one whose attributes write adds.
+// message appends an nftables message. It calls write to append the message's attributes.
 func (t *batch) message(kind, flags uint16, table *nftables.Table, write func()) {
 	at := t.header(unix.NFNL_SUBSYS_NFTABLES<<8|kind, flags, byte(table.Family), 0)
 	write()
@@ -74,7 +79,7 @@ func (t *batch) number(kind uint16, n uint32) {
 	t.nest(kind, func() { t.b = binary.BigEndian.AppendUint32(t.b, n) })
 }
 
-// nest adds an attribute whose content write adds.
+// nest appends an attribute. It calls write to append the attribute's content.
 func (t *batch) nest(kind uint16, write func()) {
 	at := len(t.b)
 	t.b = append(t.b, 0, 0)
@@ -88,10 +93,11 @@ func (t *batch) nest(kind uint16, write func()) {
 
 const nested = unix.NLA_F_NESTED
 
-// replace adds a table, and deletes before what is there of it.
+// replace creates an empty table, after deleting any existing table of the same name.
 func (t *batch) replace(table *nftables.Table, flags uint32) {
 	name := func() { t.text(unix.NFTA_TABLE_NAME, table.Name) }
-	t.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, table, name) // deleting one that is not there would be an error
+	// Create the table first, because deleting a table that does not exist is an error.
+	t.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, table, name)
 	t.message(unix.NFT_MSG_DELTABLE, 0, table, name)
 	t.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, table, func() {
 		name()
@@ -122,7 +128,8 @@ func (t *batch) rule(table *nftables.Table, chain string, all exprs) error {
 	return t.ruleBefore(table, chain, 0, nil, all)
 }
 
-// ruleBefore adds a rule before the one with a handle, or at the end if the handle is 0.
+// ruleBefore inserts a rule before the rule with the given handle, or at the end of the chain if
+// handle is 0.
 func (t *batch) ruleBefore(table *nftables.Table, chain string, handle uint64, userData []byte, all exprs) (err error) {
 	flags := uint16(unix.NLM_F_CREATE)
 	if handle == 0 {
@@ -152,7 +159,8 @@ func (t *batch) ruleBefore(table *nftables.Table, chain string, handle uint64, u
 	return err
 }
 
-// zone adds the expression that sets the zone of the original direction. The library knows it for both directions only.
+// zone appends an expression that sets the conntrack zone for the original direction only. The
+// library can set the zone only for both directions.
 func (t *batch) zone(register uint32) {
 	t.nest(unix.NFTA_LIST_ELEM|nested, func() {
 		t.text(unix.NFTA_EXPR_NAME, "ct")
@@ -164,7 +172,7 @@ func (t *batch) zone(register uint32) {
 	})
 }
 
-// set adds a set without elements. id is any number that no other set of the batch has.
+// set adds an empty set. id must be unique among the sets of the batch.
 func (t *batch) set(s *set, id int) {
 	keys := datatype(s.key)
 	t.message(unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, table, func() {
@@ -192,13 +200,13 @@ func (t *batch) set(s *set, id int) {
 	})
 }
 
-// element is one of a set, with its value in a map.
+// element is an element of a set or map. Only maps use its value.
 type element struct {
 	key   key
 	value value
 }
 
-// elements adds elements to a set, or deletes them.
+// elements adds elements to a set or deletes them, depending on the message type kind.
 func (t *batch) elements(kind uint16, s *set, all []element) {
 	for len(all) > 0 {
 		part := all[:min(len(all), perMessage)]
@@ -238,7 +246,7 @@ func (t *batch) element(kind uint16, s *set, e *element) {
 	})
 }
 
-// openSocket returns a socket for batches in the namespace of the thread.
+// openSocket opens a netlink socket for batches in the calling thread's network namespace.
 func openSocket() (int, error) {
 	s, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
 	if err != nil {
@@ -257,14 +265,15 @@ func openSocket() (int, error) {
 	return s, nil
 }
 
-// send has the kernel carry the batch out: all of it, or nothing and an error. When the call returns, it is done.
+// send commits the batch atomically: the kernel applies all of it, or none of it and send returns
+// an error. The changes are in effect when send returns.
 func (t *batch) send(socket int) error {
 	t.header(unix.NFNL_MSG_BATCH_END, 0, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)
 	return t.pass(socket, 0)
 }
 
-// pass gives the kernel the messages, and returns its first refusal other than fine. It reads all
-// answers, so that the next batch finds none of them.
+// pass sends the messages to the kernel and returns the first error that it reports, ignoring the
+// error number fine. It reads all replies, so that none are left for the next batch.
 func (t *batch) pass(socket int, fine syscall.Errno) error {
 	err := unix.Sendto(socket, t.b, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})
 	if errors.Is(err, unix.EMSGSIZE) {
@@ -280,14 +289,15 @@ func (t *batch) pass(socket int, fine syscall.Errno) error {
 		case errors.Is(err, unix.EAGAIN):
 			return cmp.Or(failed, lost)
 		case errors.Is(err, unix.ENOBUFS):
-			// When the kernel refuses a table, it also refuses each message for that table. It
-			// reports the overflow first, but the earliest answers, with the cause, are still there.
+			// When the kernel rejects a table, it also rejects each message for that table, and the
+			// replies can overflow the socket. The overflow is reported first, but the earliest
+			// replies, which name the cause, can still be read.
 			lost = err
 			continue
 		case err != nil:
 			return errors.Join(failed, err)
 		}
-		// Each refusal is a datagram: a header, the error number, and the message that was refused.
+		// Each error reply is a datagram with a header, the error number, and the rejected message.
 		// The end of a long message does not fit into b, and is not needed.
 		if failed != nil || n < 2*unix.SizeofNlMsghdr+4 || binary.NativeEndian.Uint16(b[4:]) != unix.NLMSG_ERROR {
 			continue

@@ -12,7 +12,7 @@ import (
 	"warden/test/wire"
 )
 
-// loadable returns a filter in a new namespace that has the device for passing.
+// loadable returns a filter in a new namespace that has a stand-in for the VXLAN device.
 func loadable(t *testing.T) *filter {
 	t.Helper()
 	ns := namespace(t)
@@ -22,8 +22,9 @@ func loadable(t *testing.T) *filter {
 	return &f
 }
 
-// TestKernelRefusesTableFlags asks for a flag that no kernel knows, as Linux 6.1 does not know
-// tablePersist. The kernel then refuses more messages than the socket has room for.
+// TestKernelRefusesTableFlags checks that load falls back to a table without flags. It requests a
+// flag that no kernel knows, just as Linux 6.1 does not know tablePersist. The kernel's error
+// replies then overflow the socket.
 func TestKernelRefusesTableFlags(t *testing.T) {
 	f := loadable(t)
 	f.flags |= 1 << 30
@@ -32,8 +33,8 @@ func TestKernelRefusesTableFlags(t *testing.T) {
 	}
 }
 
-// TestLongMessageIsRefused: the kernel sends a refused message back, and one with many elements is
-// longer than what pass reads.
+// TestLongMessageIsRefused checks that pass handles an error reply that is longer than its buffer.
+// The kernel echoes the rejected message, which is long if it has many elements.
 func TestLongMessageIsRefused(t *testing.T) {
 	f := loadable(t)
 	b := newBatch()
@@ -46,7 +47,8 @@ func TestLongMessageIsRefused(t *testing.T) {
 	}
 }
 
-// TestBatchExceedsSendBuffer: the error names the setting, and the next try has a new buffer.
+// TestBatchExceedsSendBuffer checks that the error names the sysctl to raise, and that the next
+// attempt uses a new socket with a new buffer.
 func TestBatchExceedsSendBuffer(t *testing.T) {
 	f := loadable(t)
 	must(t, f.remove())

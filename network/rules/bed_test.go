@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	leaktest.Main(m)
 }
 
-// namespace makes a network namespace with a loopback device, and returns a path that opens it.
+// namespace creates a network namespace with a loopback device, and returns its path.
 func namespace(t testing.TB) string {
 	t.Helper()
 	path := wire.Space(t)
@@ -43,7 +43,7 @@ func within(t testing.TB, netns string, f func() error) {
 	}
 }
 
-// cable connects two namespaces by a veth.
+// cable connects two namespaces with a veth pair.
 func cable(t testing.TB, from, name, to, peer string) {
 	t.Helper()
 	ns, err := os.Open(to)
@@ -61,7 +61,7 @@ func cable(t testing.TB, from, name, to, peer string) {
 	})
 }
 
-// address gives a device an address and takes it up.
+// address gives a device an address and brings it up.
 func address(t testing.TB, netns, name, prefix string) {
 	t.Helper()
 	within(t, netns, func() error { return wire.Address(name, prefix) })
@@ -73,10 +73,11 @@ func gate(t testing.TB, netns, via string) {
 	within(t, netns, func() error { return netlink.RouteAdd(&netlink.Route{Gw: net.ParseIP(via)}) })
 }
 
-// tunnelNet stands for the tunnels between nodes. As WireGuard does, it takes from a node only addresses that are the node's, and
-// carries a packet to the node that has the destination. It does not encrypt.
+// tunnelNet is an unencrypted fake of the tunnels between nodes. Like WireGuard, it accepts a
+// packet only if the source address belongs to the sending node, and delivers it to the node that
+// owns the destination address.
 type tunnelNet struct {
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards nodes
 	nodes map[string]*tunnelNode
 }
 
@@ -85,7 +86,7 @@ type tunnelNode struct {
 	blocks []netip.Prefix
 }
 
-// join makes a tunnel device in a host's namespace.
+// join creates a tunnel device in a host's namespace.
 func (n *tunnelNet) join(t testing.TB, host, netns, device string, blocks ...string) {
 	t.Helper()
 	var fd int
@@ -147,7 +148,8 @@ func (n *tunnelNet) carry(from *tunnelNode, device string, packet []byte) {
 	}
 }
 
-// server answers each caller, over TCP and UDP, with its own name and the address that it sees.
+// server answers each client, over TCP and UDP, with its own name and the client's address as it
+// sees it.
 type server struct {
 	mu   sync.Mutex // guards seen
 	seen []string
@@ -192,10 +194,11 @@ func serve(t testing.TB, netns, name, at string) *server {
 				return
 			}
 			_, _ = c.Write(answer(c.RemoteAddr()))
-			all.Go(func() { // ends with the caller, or the test
+			all.Go(func() { // ends when the client disconnects or the test ends
 				defer context.AfterFunc(ctx, func() { c.Close() })()
 				defer c.Close()
-				_, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) // as they are, they would leave a pipe
+				// The wrappers keep io.Copy from using splice, which would leave a pipe open.
+				_, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c})
 			})
 		}
 	})
@@ -209,16 +212,17 @@ func (s *server) sawFrom(host string) bool {
 	return slices.Contains(s.seen, host)
 }
 
-// patience is how long an answer may take on a busy machine.
-const patience = 5 * time.Second
+// patience is how long an answer may take on a busy machine. It is shorter than the 30 s after
+// which the kernel forgets an idle UDP flow.
+const patience = 20 * time.Second
 
-// Answers of ask that come from no server.
+// ask returns these results if no server answers.
 const (
 	refused = "refused"
 	silence = "silence"
 )
 
-// ask returns what the server at an address answers.
+// ask connects from a namespace to an address, and returns the server's answer.
 func ask(netns, protocol, at string, patience time.Duration) string {
 	deadline := time.Now().Add(patience)
 	var answer string
@@ -228,7 +232,7 @@ func ask(netns, protocol, at string, patience time.Duration) string {
 			return err
 		}
 		defer c.Close()
-		for b := make([]byte, 64); ; { // a datagram may be lost: ask again
+		for b := make([]byte, 64); ; { // retry, because a datagram may be lost
 			if protocol == "udp" {
 				if _, err := c.Write([]byte("?")); err != nil {
 					return err
@@ -254,7 +258,7 @@ func ask(netns, protocol, at string, patience time.Duration) string {
 	return err.Error()
 }
 
-// datagram returns an IPv4 packet with a UDP datagram, whatever source it claims.
+// datagram builds an IPv4 packet that holds a UDP datagram with the given source address.
 func datagram(source, destination string) []byte {
 	from, to := netip.MustParseAddr(source).As4(), netip.MustParseAddrPort(destination)
 	target := to.Addr().As4()
@@ -274,7 +278,7 @@ func datagram(source, destination string) []byte {
 	return p
 }
 
-// forge sends a datagram with a source that is not the sender's.
+// forge sends a datagram with a spoofed source address.
 func forge(netns, source, destination string) error {
 	return inside(netns, func() error {
 		s, err := unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
@@ -286,7 +290,8 @@ func forge(netns, source, destination string) error {
 	})
 }
 
-// pass sends a forged datagram in a VXLAN frame, as node from passes on what comes from outside, to node to at gateway.
+// pass imitates node number from as it passes an outside client on to node number to. It sends a
+// forged datagram inside a VXLAN frame to the address gateway.
 func pass(netns string, from, to uint32, gateway, source, destination string) error {
 	return inside(netns, func() error {
 		c, err := net.Dial("udp4", net.JoinHostPort(gateway, fmt.Sprint(passPort)))
@@ -303,7 +308,7 @@ func pass(netns string, from, to uint32, gateway, source, destination string) er
 	})
 }
 
-// bridge makes a switch of a namespace.
+// bridge creates the bridge br0 in a namespace, which then acts as a switch.
 func bridge(t testing.TB, netns string) {
 	t.Helper()
 	within(t, netns, func() error {

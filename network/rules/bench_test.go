@@ -16,7 +16,8 @@ import (
 	"warden/test/wire"
 )
 
-// crowd returns what a node is told whose tasks share a network with 100,000 others, of 1,000 services that are all published.
+// crowd returns a set with the given numbers of tasks and services. All tasks share one network,
+// and every service publishes a port.
 func crowd(tasks, services int) *api.NetworkSet {
 	member := &api.NetworkScope{Id: red, Whole: true, Network: &api.Network{Id: red}}
 	ports := &api.NetworkScope{Id: network.PortsScope("default"), Whole: true}
@@ -66,7 +67,7 @@ func must(b testing.TB, err error) {
 	}
 }
 
-// BenchmarkLoad is a node that hears of 100,000 tasks and 1,000 services for the first time.
+// BenchmarkLoad measures the first Apply of 100,000 tasks and 1,000 services.
 func BenchmarkLoad(b *testing.B) {
 	var spent cpu
 	var memory int64
@@ -97,7 +98,8 @@ func live() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// BenchmarkChange is one task that becomes ready, or ceases to be, among 100,000 of 1,000 services.
+// BenchmarkChange measures toggling the readiness of one task among 100,000 tasks of 1,000
+// services.
 func BenchmarkChange(b *testing.B) {
 	h, s := crowded(b, func(h *Host, s *network.State, d network.Delta) { must(b, h.Apply(s, d, nil)) })
 	b.ResetTimer()
@@ -113,7 +115,7 @@ func BenchmarkChange(b *testing.B) {
 	spent.report(b)
 }
 
-// BenchmarkMend is the look at a host where somebody else changed a rule.
+// BenchmarkMend measures Mend after another program has changed a rule.
 func BenchmarkMend(b *testing.B) {
 	h, _ := crowded(b, func(h *Host, s *network.State, d network.Delta) { must(b, h.Apply(s, d, nil)) })
 	b.ResetTimer()
@@ -128,7 +130,7 @@ func BenchmarkMend(b *testing.B) {
 	spent.report(b)
 }
 
-// cpu adds up what operations take, apart from how busy the machine is.
+// cpu accumulates CPU time, which does not depend on how busy the machine is.
 type cpu struct{ user, system, begunUser, begunSystem int64 }
 
 func (c *cpu) now() (user, system int64) {
@@ -150,14 +152,15 @@ func (c *cpu) report(b *testing.B) {
 	b.ReportMetric(float64(c.system)/float64(b.N), "kernel-ns/op")
 }
 
-// BenchmarkAttach connects a task to a node that has 1,000.
+// BenchmarkAttach measures attaching a task to a node that already has 1,000 tasks.
 func BenchmarkAttach(b *testing.B) {
 	h, _ := crowded(b, func(h *Host, s *network.State, d network.Delta) { must(b, h.Apply(s, d, nil)) })
 	netns := namespace(b)
 	attach := func(i int) {
 		l := Local{TaskID: fmt.Sprint("t", i), Address: to4(0x0ac00100 + uint32(i)).String(), Networks: []string{red}}
 		must(b, h.Attach(l, netns))
-		within(b, netns, func() error { // the next one has this name, too
+		// Rename the device, because the next task needs the same name in this namespace.
+		within(b, netns, func() error {
 			link, err := netlink.LinkByName(taskEnd)
 			if err != nil {
 				return err
@@ -178,7 +181,8 @@ func BenchmarkAttach(b *testing.B) {
 	spent.report(b)
 }
 
-// BenchmarkCut is the search for the connections of a task that is gone, among 1,000 and 10,000 of others. Its cost must grow as their number does, and no faster.
+// BenchmarkCut measures the search for a removed task's connections among 1,000 and 10,000 other
+// connections. The cost must grow at most linearly.
 func BenchmarkCut(b *testing.B) {
 	for _, open := range []int{1_000, 10_000} {
 		b.Run(fmt.Sprint(open), func(b *testing.B) {
@@ -199,10 +203,10 @@ func BenchmarkCut(b *testing.B) {
 	}
 }
 
-// track has the kernel keep track of so many connections from 10.193.0.0/16 to a task at 10.192.2.2.
+// track creates n conntrack entries from 10.193.0.0/16 to a task at 10.192.2.2.
 func track(n int) error { return trackCalls(n, net.IPv4(10, 192, 2, 2), net.IPv4(10, 192, 2, 2)) }
 
-// trackCalls is track for connections to an address that a task answers.
+// trackCalls is like track for connections that are sent to address and answered by task.
 func trackCalls(n int, address, task net.IP) error {
 	ct, err := netlink.NewHandle(unix.NETLINK_NETFILTER)
 	if err != nil {

@@ -5,12 +5,14 @@ import (
 	"slices"
 )
 
-// A packet has to pass the rules of everybody who filters on a host: ours, and those of dockerd, ufw,
-// firewalld or the operator. Many firewalls refuse what they do not know, by a chain's policy or by a
-// last rule that matches all packets. The packets of our devices are accepted just before that
-// point, and our own table decides about them. Every other rule of the firewall holds.
+// A packet has to pass every firewall on the host: Warden's rules, and those of dockerd, ufw,
+// firewalld or the operator. Many firewalls end in a catch-all that refuses unknown traffic, either
+// as a chain's policy or as a last rule that matches all packets. Warden inserts rules that accept
+// the packets of its devices just before the catch-all, and filters those packets in its own table.
+// All other rules of the firewall stay in effect.
 //
-// This file finds that point. It does no I/O, and serves nftables and legacy iptables alike.
+// This file finds the insertion point. It does no I/O, and works for both nftables and legacy
+// iptables.
 
 // scope says which packets a rule matches.
 type scope int
@@ -18,7 +20,7 @@ type scope int
 const (
 	scopeAll     scope = iota
 	scopeGeneric       // the rule looks only at the protocol, the type of packet or a rate
-	scopeSome          // it looks at anything else, or we do not understand it
+	scopeSome          // the rule has any other condition, including unknown ones
 )
 
 // verdict is what a rule does with the packets that it matches.
@@ -34,25 +36,28 @@ const (
 	verdictGoto
 )
 
-// foreignRule is as much as we need to know of a rule of another firewall.
+// foreignRule summarizes a rule of another firewall.
 type foreignRule struct {
 	scope     scope
 	verdict   verdict
 	target    string // the chain of a jump or a goto
 	logs      bool
-	namesOurs bool // it matches our devices by their common prefix
+	namesOurs bool // the rule matches Warden's devices by their common prefix
 	handle    uint64
 }
 
-// foreignChain is a chain of another firewall, without the rules that we have put there.
+// foreignChain is a chain of another firewall, without the rules that Warden has inserted.
 type foreignChain struct {
-	name        string
-	openings    []opening // our rules that the chain needs if it refuses; only input and forward chains have any
+	name string
+	// openings lists the rules that Warden must insert if the chain has a catch-all. Only input and
+	// forward chains have openings.
+	openings    []opening
 	policyDrops bool
 	rules       []foreignRule
 }
 
-// An opening is one of our two rules. It accepts what comes in by our devices, or what leaves by them.
+// An opening is one of the two rules that Warden inserts into a foreign chain. One rule accepts
+// packets that arrive on Warden's devices, and the other accepts packets that leave through them.
 type opening int
 
 const (
@@ -65,35 +70,38 @@ var inputOpenings, forwardOpenings = []opening{incoming}, []opening{incoming, ou
 // foreignChains are the chains of one table, by name.
 type foreignChains map[string]*foreignChain
 
-// A spot is the place before a rule of a chain. The index behind the last rule is the chain's end.
+// A spot is the position before the rule with the given index in a chain. An index past the last
+// rule means the end of the chain.
 type spot struct {
 	chain *foreignChain
 	index int
 }
 
-// catchAll returns the spot where our packets have passed all rules that apply to some packets only,
-// and would next be refused. It returns false if the base chain accepts what it does not know.
+// catchAll returns the spot for Warden's rules: after all conditional rules, and before the
+// catch-all that would refuse the packet. It returns false if the base chain accepts unknown
+// traffic.
 func (all foreignChains) catchAll(base *foreignChain) (spot, bool) {
 	w := walk{chains: all}
 	end := w.through(base, 0)
 	return w.best, end == verdictDrop || end == verdictReturn && base.policyDrops
 }
 
-// A walk follows a packet that no rule with a condition matches.
+// A walk traces a packet that matches no conditional rule through the chains.
 type walk struct {
 	chains foreignChains
-	// best is the spot for our rules: behind the last rule with a condition, and before the
+	// best is the spot for Warden's rules: after the last conditional rule, and before the
 	// catch-all. An outer chain is preferred, since other rules may also jump to an inner chain.
 	best  spot
 	depth int
-	// isLate is true once the catch-all has begun, with a log message for instance.
+	// isLate is true once the walk has reached the catch-all, which may begin with a log rule.
 	isLate bool
 }
 
-// maxDepth is how deep the kernel lets nftables chains call each other.
+// maxDepth is the kernel's limit on nested jumps between nftables chains.
 const maxDepth = 16
 
-// through returns how the packet leaves a chain: with verdictAccept, verdictDrop or verdictReturn.
+// through traces the packet through chain c, and returns how it leaves the chain: with
+// verdictAccept, verdictDrop or verdictReturn.
 func (w *walk) through(c *foreignChain, depth int) verdict {
 	for i := 0; ; i++ {
 		if w.best.chain == nil || !w.isLate && depth <= w.depth {
@@ -106,7 +114,8 @@ func (w *walk) through(c *foreignChain, depth int) verdict {
 		next := w.chains[r.target]
 		switch {
 		case r.scope == scopeGeneric && (r.verdict == verdictReject || r.verdict == verdictNone):
-			// `-p tcp -j REJECT --reject-with tcp-reset` only chooses how the catch-all answers.
+			// A rule such as `-p tcp -j REJECT --reject-with tcp-reset` is part of the catch-all.
+			// It only chooses how packets are refused.
 			w.isLate = true
 		case r.scope != scopeAll, r.verdict == verdictJump && next.isGuard():
 			w.best, w.isLate = spot{}, false
@@ -114,7 +123,7 @@ func (w *walk) through(c *foreignChain, depth int) verdict {
 			w.isLate = w.isLate || r.logs
 		case r.verdict == verdictJump || r.verdict == verdictGoto:
 			if next == nil || depth == maxDepth {
-				return verdictAccept // we cannot tell, so we add nothing
+				return verdictAccept // the outcome is unknown, so insert no rule
 			}
 			before := *w
 			end := w.through(next, depth+1)
@@ -132,14 +141,15 @@ func (w *walk) through(c *foreignChain, depth int) verdict {
 	}
 }
 
-// isGuard reports whether a chain returns some packets to its caller. If the chain refuses the
-// others, it is an allow list, and a jump to it holds like the rule `ip saddr != X drop`.
+// isGuard reports whether a chain has a conditional return. If the chain refuses all other packets,
+// it is an allow list. A jump to it then counts as a conditional rule, like `ip saddr != X drop`.
 func (c *foreignChain) isGuard() bool {
 	return c != nil && slices.ContainsFunc(c.rules, func(r foreignRule) bool { return r.verdict == verdictReturn && r.scope != scopeAll })
 }
 
-// isSharedRefusal reports whether a chain accepts no packet and a rule with a condition leads to it,
-// as in `ip daddr X jump deny`. An opening inside such a chain would undo that rule.
+// isSharedRefusal reports whether chain c accepts no packet and is the target of a conditional
+// rule, as in `ip daddr X jump deny`. An accept rule inside such a chain would defeat the
+// conditional rule.
 func (all foreignChains) isSharedRefusal(c *foreignChain) bool {
 	if all.reach(func(r foreignRule) bool { return r.verdict == verdictAccept }, c) {
 		return false
@@ -155,12 +165,14 @@ func (all foreignChains) isSharedRefusal(c *foreignChain) bool {
 	return slices.Contains(called, c) || all.reach(func(r foreignRule) bool { return r.target == c.name }, called...)
 }
 
-// nameOurs reports whether a chain, or one that it calls, has a foreign rule for our devices.
+// nameOurs reports whether the firewall has its own rule for Warden's devices in the chain base or
+// in a chain that base calls.
 func (all foreignChains) nameOurs(base *foreignChain) bool {
 	return all.reach(func(r foreignRule) bool { return r.namesOurs }, base)
 }
 
-// reach reports whether the chains in from, or those that they call, have a rule that is sought.
+// reach reports whether isSought is true for any rule in the chains from, or in the chains that
+// they call.
 func (all foreignChains) reach(isSought func(foreignRule) bool, from ...*foreignChain) bool {
 	seen := map[*foreignChain]bool{nil: true}
 	var search func(c *foreignChain) bool
@@ -174,7 +186,7 @@ func (all foreignChains) reach(isSought func(foreignRule) bool, from ...*foreign
 	return slices.ContainsFunc(from, search)
 }
 
-// bases returns the chains on the hooks that our packets pass, ordered by name.
+// bases returns the base chains on the input and forward hooks, ordered by name.
 func (all foreignChains) bases() (bases []*foreignChain) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if all[name].openings != nil {

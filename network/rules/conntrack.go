@@ -12,36 +12,42 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// partTime is how long a task has to answer to connections that began just before it was to get no more. A caller whose first packet was lost sends it again after a second.
+// partTime is how long a task that was just removed from load balancing has to answer pending
+// connection attempts. It is shorter than the second after which a client retransmits its first
+// packet.
 const partTime = 300 * time.Millisecond
 
-// cutter ends connections of tasks that are gone, in the kernel's table: UDP would go on being sent to them for minutes, and a TCP
-// client would wait for an answer. One pass over the table costs the same for one task as for thousands, so it takes all that came
-// while the last pass ran.
+// cutter deletes the conntrack entries of tasks that are gone. Otherwise UDP flows would keep going
+// to such a task for minutes, and TCP clients would wait for an answer. A pass over the table costs
+// the same for one task as for thousands, so each pass handles all requests that arrived during the
+// previous pass.
 type cutter struct {
 	netns   string
 	isStale func(f connection, host map[uint32]bool) bool // Host.isStale
-	mu      sync.Mutex                                    // guards what follows
-	next    *sweep                                        // nil: nothing to do
+	mu      sync.Mutex                                    // guards the fields below
+	next    *sweep                                        // the pending requests, or nil
 	isAtIt  bool
 	passes  sync.WaitGroup
 	lastErr error
 }
 
-// sweep is what one pass does with the table.
+// sweep describes the work of one pass over the conntrack table.
 type sweep struct {
-	gone map[uint32]bool // addresses whose connections end
-	// parting are addresses that may be about to stop. Calls that they have not answered are overdue after partTime. Younger calls stay: one that
-	// is answered while it is cut would hang.
+	gone map[uint32]bool // addresses whose connections are deleted
+	// parting holds the addresses of tasks that may be about to stop. Connection attempts that such
+	// a task has not answered become overdue after partTime. They are not deleted sooner, because a
+	// connection that is answered during its deletion would hang.
 	parting map[uint32]bool
-	overdue map[string]bool // calls that end if they still have no answer, so that the caller's next try gets another task; by connection.name
-	// If udp is set, the pass checks the UDP flows against the rules. A datagram that was under way
-	// can bring a stale flow back. So a pass that finds a stale flow is repeated once, after partTime.
+	// overdue holds connection attempts, by connection.name, that are deleted if they are still
+	// unanswered. The client's retransmission then reaches another task.
+	overdue map[string]bool
+	// If udp is set, the pass checks the UDP flows against the rules. A datagram in flight can
+	// recreate a stale flow, so a pass that finds a stale flow is repeated once, after partTime.
 	udp, isRepetition bool
-	isStale           func(connection) bool // with udp: set when the pass begins
+	isStale           func(connection) bool // set at the start of a pass that checks UDP flows
 }
 
-// cut has a pass made soon. It keeps none of the maps.
+// cut schedules a pass in the background. It copies the maps of p, so the caller may reuse them.
 func (c *cutter) cut(p sweep) {
 	if len(p.gone)+len(p.parting)+len(p.overdue) == 0 && !p.udp {
 		return
@@ -63,7 +69,7 @@ func (c *cutter) cut(p sweep) {
 	}
 }
 
-// run makes passes until there is nothing left to cut.
+// run performs passes until no request is pending.
 func (c *cutter) run() {
 	for {
 		c.mu.Lock()
@@ -81,8 +87,8 @@ func (c *cutter) run() {
 	}
 }
 
-// pass goes once through the table of the thread's network namespace, and plans the next pass if
-// one is needed.
+// pass scans the conntrack table of the calling thread's network namespace once, and schedules a
+// follow-up pass if one is needed.
 func (c *cutter) pass(p sweep) error {
 	var unlisted error
 	later := sweep{isRepetition: true}
@@ -110,14 +116,17 @@ func (c *cutter) pass(p sweep) error {
 // wait returns when no pass runs or is planned. The caller must not hold Host.mu.
 func (c *cutter) wait() { c.passes.Wait() }
 
-// cutsAtOnce is how many connections one message to the kernel ends.
+// cutsAtOnce is the number of deletions in one write to the kernel.
 const cutsAtOnce = 64
 
-// read goes through the table of the thread's network namespace. It returns the messages that end connections, and the calls that wait for a parting address.
+// read scans the conntrack table of the calling thread's network namespace. It returns the messages
+// that delete connections, and the unanswered connections to parting addresses.
 //
-// Each message names its connection by the direction that has the address: by the time that the kernel reads it, the caller may
-// have opened another one from the same port to the same virtual IP, which another task answers. The kernel's ID of a connection does not tell the two apart, as it is made
-// of the caller's direction and a place in memory.
+// Each message identifies its connection by the tuple whose source is the task's address. The
+// client's tuple would be ambiguous: before the kernel reads the message, the client may have
+// opened a new connection from the same port to the same virtual IP, which another task answers.
+// The conntrack ID does not tell the two apart, because it is derived from the client's tuple and a
+// memory address.
 func (p sweep) read() (cuts []*batch, waiting map[string]bool, err error) {
 	found, waiting := 0, map[string]bool{}
 	err = connections(func(c connection) {
@@ -162,24 +171,28 @@ func send(cuts []*batch) error {
 	}
 	defer unix.Close(socket)
 	for _, t := range cuts {
-		err = errors.Join(err, t.pass(socket, unix.ENOENT)) // it may have ended by itself
+		// ENOENT means that the connection has already ended.
+		err = errors.Join(err, t.pass(socket, unix.ENOENT))
 	}
 	return err
 }
 
-// connection is one in the kernel's table.
+// connection is an entry of the conntrack table.
 type connection struct {
-	from, to                               uint32 // who opened it, and who answers
-	called                                 uint32 // the address that the opener sends to
-	seenAs                                 uint32 // the address that the answers go to
+	// the addresses of the client and of the actual server
+	from, to uint32
+	// the address to which the client sends, before NAT
+	called                                 uint32
+	seenAs                                 uint32 // the client's address as the server sees it
 	fromPort, toPort, calledPort, seenPort uint32
 	protocol                               byte
 	mark                                   uint32
 	answered                               bool
-	message                                []byte // the attributes that the kernel tells of it; good until each returns
+	// the raw netlink attributes; valid only during the callback
+	message []byte
 }
 
-// name finds the connection again in a later pass.
+// name returns a key that identifies the connection in a later pass.
 func (c connection) name() (name string) {
 	for kind, content := range attributes(c.message) {
 		if kind == nl.CTA_TUPLE_REPLY || kind == nl.CTA_ID {
@@ -189,7 +202,8 @@ func (c connection) name() (name string) {
 	return name
 }
 
-// connections calls each for all connections of IPv4 in the network namespace of the thread. It keeps none of them: there may be hundreds of thousands.
+// connections calls each for every IPv4 connection in the calling thread's network namespace. It
+// streams the entries, because there may be hundreds of thousands.
 func connections(each func(connection)) error {
 	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_CTNETLINK<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
 	req.AddRawData([]byte{unix.AF_INET, unix.NFNETLINK_V0, 0, 0})
@@ -223,7 +237,7 @@ type ends struct {
 	source, sourcePort, destination, destinationPort uint32
 }
 
-// directionOf reads a tuple of the kernel.
+// directionOf parses a conntrack tuple.
 func directionOf(tuple []byte) (e ends) {
 	for part, list := range attributes(tuple) {
 		for kind, content := range attributes(list) {
@@ -252,7 +266,8 @@ func bigEndian(b []byte) (n uint32) {
 	return n
 }
 
-// Openers returns how many connections each address has opened, of those of IPv4 in the kernel's table of this thread's network namespace.
+// Openers returns how many IPv4 connections each address has opened, according to the conntrack
+// table of the calling thread's network namespace.
 func Openers() (map[netip.Addr]int, error) {
 	open := map[uint32]int{}
 	err := connections(func(c connection) { open[c.from]++ })

@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestCutLeavesWhatFollows: a caller may use a port again, for the same virtual IP, while the connections of a task that is gone are being cut. Another task answers the new
-// connection, and it stays.
+// TestCutLeavesWhatFollows lets a client reuse its source port for the same virtual IP while a
+// removed task's connections are being deleted. Another task answers the new connection, which must
+// survive.
 func TestCutLeavesWhatFollows(t *testing.T) {
 	const calls = 100
 	left := 0
@@ -19,7 +20,8 @@ func TestCutLeavesWhatFollows(t *testing.T) {
 		for range calls {
 			err := trackCalls(1, virtual, gone)
 			cuts, _, failed := sweep{gone: map[uint32]bool{0x0ac00202: true}}.read()
-			// The kernel most often puts the second connection where the first one was in its memory.
+			// The kernel usually allocates the second connection at the memory address of the
+			// first, so both get the same ID.
 			err = errors.Join(err, failed, send(cuts), trackCalls(1, virtual, other), send(cuts), connections(func(connection) { left++ }), netlink.ConntrackTableFlush(netlink.ConntrackTable))
 			if err != nil {
 				return err
@@ -32,7 +34,8 @@ func TestCutLeavesWhatFollows(t *testing.T) {
 	}
 }
 
-// TestYoungCallsStay: of two calls that a parting task has not answered, only the one that has waited for partTime ends.
+// TestYoungCallsStay creates two unanswered connections to a task that is about to stop. Only the
+// overdue connection may be deleted.
 func TestYoungCallsStay(t *testing.T) {
 	ns, task := namespace(t), net.IPv4(10, 192, 2, 2)
 	var left []string

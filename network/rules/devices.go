@@ -11,28 +11,30 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"warden"
+	"warden/internal/netdump"
 )
 
-// Sizes of packets. A tunnel between nodes with the usual 1500 has 1420; VXLAN in it takes 50 more.
+// tunnelMTU is the MTU of a tunnel over a link with the usual MTU of 1500. passCost is the overhead
+// of VXLAN inside the tunnel, in bytes.
 const (
 	tunnelMTU = 1420
 	passCost  = 50
 )
 
-// hostMAC is the address of the host's end of each task's device.
+// hostMAC is the MAC address of the host's end of every task's veth pair.
 var hostMAC = net.HardwareAddr{2, 0x77, 0, 0, 0, 1}
 
-// taskMAC is that of the task's end.
+// taskMAC returns the MAC address of the task's end of its veth pair.
 func taskMAC(address uint32) net.HardwareAddr {
 	a := to4(address).As4()
 	return net.HardwareAddr{2, 0x78, a[0], a[1], a[2], a[3]}
 }
 
-// aliasOurs begins the alias of a task's device; the task's ID follows.
+// aliasOurs is the prefix of the alias of a task's device. The task's ID follows it.
 const aliasOurs = "warden task "
 
-// devices sets up what does not depend on peers and tasks: the tunnels' devices, forwarding, and
-// the device for passing.
+// devices sets up the parts that do not depend on peers or tasks: the tunnel devices, IP
+// forwarding, and the VXLAN device.
 func (h *Host) devices() error {
 	if err := h.followTunnels(); err != nil {
 		return err
@@ -41,13 +43,14 @@ func (h *Host) devices() error {
 		return fmt.Errorf("turning on forwarding: %w", err)
 	}
 	if err := h.passDevice(); err != nil {
-		return fmt.Errorf("making the device %s: %w", passing, err)
+		return fmt.Errorf("creating the device %s: %w", passing, err)
 	}
 	return nil
 }
 
-// forward has the host forward packets. Where it did not before, it goes on to forward none between the devices that it has so far: no host
-// becomes a router because of its tasks. Devices that come later, as Docker's, are not concerned.
+// forward turns on IP forwarding. If forwarding was off, it stays blocked between the host's
+// existing devices, so that running tasks does not turn the host into a router. Devices that are
+// created later, such as Docker's, are not affected.
 func (h *Host) forward() error {
 	return inside(h.cfg.Netns, func() error {
 		on := sysctl{"ipv4/ip_forward", 1}
@@ -63,7 +66,7 @@ func (h *Host) forward() error {
 				h.elements.put(setClosed, key{uint32(link.Attrs().Index)}, value{})
 			}
 		}
-		if h.isLoaded { // the rule comes first
+		if h.isLoaded { // block the traffic before turning forwarding on
 			if err := h.filter.update(h.elements); err != nil {
 				return err
 			}
@@ -72,7 +75,7 @@ func (h *Host) forward() error {
 	})
 }
 
-// unforward undoes forward, unless there are devices by now that may need it.
+// unforward undoes forward, unless new devices have appeared that may need forwarding.
 func (h *Host) unforward(closed map[key]value) error {
 	all, err := h.rt.LinkList()
 	if err != nil || len(closed) == 0 {
@@ -96,7 +99,7 @@ func (h *Host) passDevice() error {
 		}
 	}
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
-		// wireguard-go merges only packets with a checksum.
+		// Turn UDP checksums on, because wireguard-go coalesces only packets that have one.
 		v := &netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), VxlanId: passID, Port: passPort, SrcAddr: own, UDPCSum: true}
 		v.Name, v.HardwareAddr, v.MTU = passing, mac, h.mtu-passCost
 		if err := h.rt.LinkAdd(v); err != nil {
@@ -113,7 +116,8 @@ func (h *Host) passDevice() error {
 			return err
 		}
 	}
-	if err := h.address(link); err != nil { // without one, rp_filter drops everything
+	// On a device without an address, rp_filter drops every packet.
+	if err := h.address(link); err != nil {
 		return err
 	}
 	if err := inside(h.cfg.Netns, func() error {
@@ -134,13 +138,14 @@ func (h *Host) passDevice() error {
 	return nil
 }
 
-// address gives a device the node's own address.
+// address assigns the node's address in the pools to a device.
 func (h *Host) address(link netlink.Link) error {
 	return h.rt.AddrReplace(link, &netlink.Addr{IPNet: ipNet(single(h.own.address))})
 }
 
-// Tunnel prepares a device that package tunnel has created. Call it before other nodes learn the key of the device: until then, packets that arrive
-// through it are dropped. Apply and Mend also prepare all devices that they find.
+// Tunnel prepares a device that package tunnel has created. An unprepared device drops incoming
+// packets, so call Tunnel before other nodes learn the device's key. Apply and Mend also prepare
+// all tunnel devices that they find.
 func (h *Host) Tunnel(device string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -151,8 +156,9 @@ func (h *Host) Tunnel(device string) error {
 	return warden.Wrap("preparing a tunnel", err)
 }
 
-// tunnel prepares a tunnel. Its packets are checked by the tunnel itself. While keys change, a node's packets come by one device and go by
-// another, which a strict rp_filter would drop.
+// tunnel gives a tunnel device its address and sysctls. It selects the loose rp_filter: during a
+// key rotation, a peer's packets may arrive on one device and leave through the other, and a strict
+// rp_filter would drop them. WireGuard checks source addresses itself.
 func (h *Host) tunnel(link netlink.Link) error {
 	name := link.Attrs().Name
 	if err := h.address(link); err != nil {
@@ -160,7 +166,8 @@ func (h *Host) tunnel(link netlink.Link) error {
 	}
 	return inside(h.cfg.Netns, func() error {
 		conf := "ipv4/conf/" + name + "/"
-		return setAll(sysctl{conf + "rp_filter", 2}, sysctl{conf + "route_localnet", 1}) // for published ports on 127.0.0.1
+		// route_localnet is needed for connections to published ports on 127.0.0.1.
+		return setAll(sysctl{conf + "rp_filter", 2}, sysctl{conf + "route_localnet", 1})
 	})
 }
 
@@ -182,7 +189,8 @@ func (h *Host) followTunnels() error {
 	return nil
 }
 
-// recover finds the tasks that an earlier process attached, and the devices that it closed. What the state says of the tasks completes them.
+// recover finds the tasks that an earlier process attached, and the devices between which it
+// blocked forwarding. The tasks' services and networks are filled in later from the network state.
 func (h *Host) recover() error {
 	all, err := h.rt.LinkList()
 	if err != nil {
@@ -196,17 +204,23 @@ func (h *Host) recover() error {
 		}
 		h.add(&local{Local: Local{TaskID: id, Address: to4(address).String()}, address: address})
 	}
-	err = h.filter.read(&sets[setClosed], func(k key, v value) {
-		// A table from a saved ruleset has numbers that belong to no device.
+	closed, err := netdump.Whole(func() (map[key]value, error) {
+		found := map[key]value{}
+		return found, h.filter.read(&sets[setClosed], func(k key, v value) { found[k] = v })
+	})
+	for k, v := range closed {
+		// A table that was loaded from a saved ruleset can hold indexes of devices that do not
+		// exist.
 		if slices.ContainsFunc(all, func(l netlink.Link) bool { return uint32(l.Attrs().Index) == k[0] }) {
 			h.elements.put(setClosed, k, v)
 		}
-	})
+	}
 	return ignore(err, unix.ENOENT)
 }
 
-// Attach connects a task to the host's network. netns is a path that opens the task's network namespace. When it returns, the task can make and take
-// connections. Attaching a task again repairs its connection.
+// Attach connects a task to the host's network. netns is the path of the task's network namespace.
+// When Attach returns, the task can open and accept connections. Attaching a task again repairs its
+// connection.
 func (h *Host) Attach(l Local, netns string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -221,12 +235,14 @@ func (h *Host) connect(l Local, netns string) error {
 	case h.own.address == 0:
 		return warden.Errorf(warden.CodeUnavailable, "", "the node has no address from the address pools yet")
 	case len(l.Networks) > attachments:
-		return warden.Errorf(warden.CodeTooLarge, "", "it is in %d networks; the limit is %d", len(l.Networks), attachments)
+		return warden.Errorf(warden.CodeTooLarge, "", "the task is in %d networks; the limit is %d", len(l.Networks), attachments)
 	}
 	for _, old := range h.cluster.locals {
-		if old.TaskID == l.TaskID || old.address == address { // a task that had the address has ended, even if it is still to be detached
+		// An earlier task with the same address has ended, even if it has not been detached yet.
+		if old.TaskID == l.TaskID || old.address == address {
 			h.cluster.detach(old)
-			h.routes.del(route{tableNodes, single(old.address)}) // it went with the old device
+			// The kernel deletes this route with the old device.
+			h.routes.del(route{tableNodes, single(old.address)})
 		}
 	}
 	h.add(&local{Local: l, netns: netns, address: address})
@@ -236,7 +252,7 @@ func (h *Host) connect(l Local, netns string) error {
 	return h.commit()
 }
 
-// Detach disconnects a task. It is no error if the task is not attached.
+// Detach disconnects a task. It is a no-op if the task is not attached.
 func (h *Host) Detach(taskID string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -253,31 +269,34 @@ func (h *Host) Detach(taskID string) error {
 	link, found := h.rt.LinkByName(taskDevice(l.address))
 	if found == nil {
 		found = ignore(h.rt.LinkDel(link), unix.ENODEV)
-	} else if errors.As(found, new(netlink.LinkNotFoundError)) { // it went with the task's namespace
+	} else if errors.As(found, new(netlink.LinkNotFoundError)) {
+		// The kernel has deleted the device with the task's namespace.
 		found = nil
 	}
 	err = errors.Join(err, found)
 	return warden.Wrap("detaching task "+taskID, err)
 }
 
-// plug makes a task's device, and both of its ends what they should be.
+// plug creates a task's veth pair if necessary, and configures both ends.
 func (h *Host) plug(l *local) error {
 	name := taskDevice(l.address)
 	mtu := h.mtu
 	link, err := h.rt.LinkByName(name)
 	if err == nil && inside(l.netns, func() error { return h.taskEnd(l, mtu) }) != nil {
-		err = errors.Join(h.rt.LinkDel(link), netlink.LinkNotFoundError{}) // its other end is not where it should be
+		// The other end is not in the task's namespace, so recreate the pair.
+		err = errors.Join(h.rt.LinkDel(link), netlink.LinkNotFoundError{})
 	}
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
 		if err := h.newDevice(l, name, mtu); err != nil {
-			return fmt.Errorf("making the device %s: %w", name, err)
+			return fmt.Errorf("creating the device %s: %w", name, err)
 		}
 		link, err = h.rt.LinkByName(name)
 	}
 	if err != nil {
 		return err
 	}
-	// The MTU comes before the settings: a device that rises to 1280 gets the default settings of IPv6.
+	// Set the MTU before the sysctls. When the MTU rises to 1280 or more, the kernel resets the
+	// device's IPv6 settings to their defaults.
 	if link.Attrs().MTU != mtu {
 		if err := h.rt.LinkSetMTU(link, mtu); err != nil {
 			return err
@@ -319,7 +338,8 @@ func (h *Host) newDevice(l *local, name string, mtu int) error {
 // taskEnd is the name of a task's device in its namespace.
 const taskEnd = "eth0"
 
-// taskEnd sets up the end that is in the namespace of the thread.
+// taskEnd configures the task's end of its veth pair. The calling thread must be in the task's
+// namespace.
 func (h *Host) taskEnd(l *local, mtu int) error {
 	rt, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {
@@ -331,7 +351,7 @@ func (h *Host) taskEnd(l *local, mtu int) error {
 		return err
 	}
 	if link.Attrs().HardwareAddr.String() != taskMAC(l.address).String() {
-		return fmt.Errorf("%s is another device", taskEnd)
+		return fmt.Errorf("the device %s in the task's namespace does not have the task's MAC address", taskEnd)
 	}
 	lo, err := rt.LinkByName("lo")
 	if err != nil {

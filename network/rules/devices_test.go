@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// The kernel gives a device the default settings of IPv6 when its MTU rises to 1280.
+// TestIPv6StaysOffWhenTheMTURises checks that Mend turns IPv6 off again. The kernel resets a
+// device's IPv6 settings when its MTU rises to 1280 or more.
 func TestIPv6StaysOffWhenTheMTURises(t *testing.T) {
 	l := newLab(t, Config{})
 	for _, mtu := range []int{1200, tunnelMTU} {

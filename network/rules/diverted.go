@@ -12,13 +12,15 @@ import (
 	"warden/api"
 )
 
-// routesAsked is how many of its routes Diverted asks the kernel for.
+// routesAsked is the maximum number of route lookups in one call of Diverted.
 const routesAsked = 256
 
-// Diverted returns a finding if a policy rule of another program takes the cluster's traffic before
-// Warden's rules see it. wg-quick makes such a rule for a VPN that is the default route: the kernel
-// puts a rule without a priority in front of all others. The kernel's own lookup decides, so a rule
-// that only comes first is no finding.
+// Diverted returns a finding if another program's policy rule captures the cluster's traffic before
+// Warden's policy rules apply. wg-quick creates such a rule for a VPN that is the default route,
+// because the kernel puts a rule without a priority in front of all others.
+//
+// Diverted uses the kernel's route lookup, so it does not report a rule that comes first but leaves
+// the cluster's traffic alone.
 func (h *Host) Diverted() *api.NetworkFinding {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -62,14 +64,16 @@ func (h *Host) PolicyFor(addresses []string) string {
 // foreignRules returns the IPv4 policy rules of other programs, in the kernel's order. The rule for
 // the host's own addresses is not among them.
 func (h *Host) foreignRules() []netlink.Rule {
-	all, _ := h.rt.RuleList(netlink.FAMILY_V4) // Mend reports a host whose rules cannot be read
+	all, _ := h.rt.RuleList(netlink.FAMILY_V4) // Mend reports the error if the rules cannot be read
 	return slices.DeleteFunc(all, func(r netlink.Rule) bool { return r.Protocol == protocolOurs || r.Table == unix.RT_TABLE_LOCAL })
 }
 
-// takenBy describes the one of the rules that decides the way to an address; "" if none of them does.
+// takenBy returns a description of the rule among rules that determines the route to the address,
+// or "" if none of them does.
 func (h *Host) takenBy(rules []netlink.Rule, to netip.Addr, lookup *netlink.RouteGetOptions) string {
 	lookup.FIBMatch = true
-	table, effect := unix.RT_TABLE_UNSPEC, "discards the packets for "+to.String() // as blackhole and prohibit rules do
+	// If the lookup fails, the cause is a blackhole or prohibit rule.
+	table, effect := unix.RT_TABLE_UNSPEC, "discards the packets for "+to.String()
 	routes, err := h.rt.RouteGetWithOptions(to.AsSlice(), lookup)
 	if err == nil && len(routes) > 0 {
 		table = routes[0].Table

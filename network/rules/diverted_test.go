@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// ipBatch runs commands of ip, one a line, in a namespace.
+// ipBatch runs commands of the ip program, one per line, in a namespace.
 func ipBatch(t *testing.T, netns, commands string) {
 	t.Helper()
 	within(t, netns, func() error {

@@ -12,10 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The answer to a client that another node passed on leaves by the device for passing, and has that
-// node's number in its mark. A program on the device copies the mark to the last four bytes of the
-// destination's MAC address. The program then clears the mark of every packet: VXLAN would look up
-// the route of its own packet with the mark, and that route leads back into the device.
+// When another node has passed a client's connection on to this node, the replies leave through the
+// VXLAN device and carry that node's number in their mark. A BPF program on the device copies the
+// mark into the last four bytes of the destination MAC address. The program then clears the mark of
+// every packet. Otherwise VXLAN would route its outer packet by the mark, and that route leads back
+// into the device.
 //
 // An nftables chain could do the same, but a saved ruleset with such a chain would not load. Most
 // kernels refuse a chain for a device that does not exist yet, and nft cannot parse the rule.
@@ -41,18 +42,18 @@ func egressProgram() []instruction {
 	)
 	return []instruction{
 		{move, 0x16, 0, 0},    // r6 = the packet
-		{load, 0x62, mark, 0}, // r2 = its mark
-		{store, 0x2a, -4, 0},  // the stack keeps a copy
+		{load, 0x62, mark, 0}, // r2 = the packet's mark
+		{store, 0x2a, -4, 0},  // copy the mark to the stack
 		{unix.BPF_ALU64 | unix.BPF_AND, 0x02, 0, markMask}, // r2 &= 0xff
 		{unix.BPF_JMP | unix.BPF_JNE, 0x02, 6, markPassed}, // if r2 != 0xd7, skip the call
-		{set, 0x02, 0, 2},  // to byte 2 of the frame
-		{move, 0xa3, 0, 0}, // from the copy
+		{set, 0x02, 0, 2},  // destination: byte 2 of the frame
+		{move, 0xa3, 0, 0}, // source: the copy on the stack
 		{unix.BPF_ALU64 | unix.BPF_ADD, 0x03, 0, -4},
-		{set, 0x04, 0, 4}, // four bytes
+		{set, 0x04, 0, 4}, // length: four bytes
 		{set, 0x05, 0, 0}, // no flags
 		{unix.BPF_JMP | unix.BPF_CALL, 0, 0, storeBytes},
 		{set, 0x02, 0, 0},
-		{store, 0x26, mark, 0}, // the mark = 0
+		{store, 0x26, mark, 0}, // clear the packet's mark
 		{set, 0x00, 0, goOn},
 		{unix.BPF_JMP | unix.BPF_EXIT, 0, 0, 0},
 	}
@@ -64,7 +65,7 @@ func loadEgress() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	license := []byte{0} // the program calls nothing that asks for one
+	license := []byte{0} // the program calls no helper that requires a license
 	var pins runtime.Pinner
 	defer pins.Unpin()
 	pins.Pin(&code[0])
@@ -85,8 +86,9 @@ func loadEgress() (int, error) {
 	}
 }
 
-// attachEgress puts the program on the device for passing, in the namespace of the thread. It
-// returns false if the kernel lacks such programs, or does not allow this process to load one.
+// attachEgress attaches the BPF program to the VXLAN device in the calling thread's namespace. It
+// returns false if the kernel does not support such programs, or does not allow this process to
+// load one.
 func attachEgress() (bool, error) {
 	link, err := netlink.LinkByName(passing)
 	if err != nil {
@@ -108,7 +110,8 @@ func attachEgress() (bool, error) {
 	return err == nil, nil
 }
 
-// mendEgress calls load if the program is missing, for example because its device was made anew.
+// mendEgress calls load if the BPF program is missing, for example because its device was
+// recreated.
 func (f *filter) mendEgress(load func() error) error {
 	if f.isBlind {
 		return nil

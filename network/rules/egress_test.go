@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestEgressProgramComesBack: without the program, a client gets no answer by way of another node.
+// TestEgressProgramComesBack checks that Mend restores the BPF program. Without it, a client that
+// connects through another node gets no answer.
 func TestEgressProgramComesBack(t *testing.T) {
 	l := newLab(t, Config{unguarded: true})
 	h := l.hosts["b"]
@@ -19,7 +20,8 @@ func TestEgressProgramComesBack(t *testing.T) {
 	l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
 }
 
-// TestEgressTableIsRemoved: the table of an older release would keep a saved ruleset from loading.
+// TestEgressTableIsRemoved checks that load removes the egress table of older releases, which would
+// keep a saved ruleset from loading.
 func TestEgressTableIsRemoved(t *testing.T) {
 	f := loadable(t)
 	program(t, f.netns, "nft", "add", "table", "netdev", egressTable.Name)

@@ -8,46 +8,50 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The sets and maps of the ruleset. All that the cluster and the node's tasks change is in them.
+// These constants identify the nftables sets and maps. The rules are fixed, and everything that
+// depends on the cluster or on local tasks is stored in these sets. As in nft's syntax, "a . b" is
+// a concatenated key.
 const (
-	setPools        = iota // all addresses of the cluster's pools, as ranges
-	setNodes               // every address of every node on the real network
-	setSources             // … and those that only the nodes themselves speak of: calls from there are made like calls of nodes
-	setGateways            // every other node's own address in the pools
-	setPassers             // … and the MAC address that it passes clients on with
-	setTasks               // tasks of this node: which address may come out of which device
-	setSelf                // tasks of this node: address . same address
-	setInternal            // tasks of this node that are in internal networks alone
-	setNetworks            // task of this node . 0, 1, … -> number of a network that it is in
-	setMembers             // number of a network . task of any node
-	setVirtual             // virtual IP -> chain for as many tasks as it has
-	setVirtualTasks        // virtual IP . 0, 1, … -> ready task
-	setPorts               // published port -> chain for as many tasks as it has
-	setPortTasks           // published port . 0, 1, … -> ready task and its port
-	setPublished           // tasks of this node: ports that others may pass clients on to
-	setHostPorts           // services of this node that tasks may call
-	setTaken               // published ports that programs of this host have
-	setClosed              // devices between which the host forwarded nothing before Warden
-	setHostMode            // published ports with mode host that lead to a task of this node
-	setOwnIPs              // the addresses in setNodes that this node has
-	setZoneNodes           // the addresses in setNodes that other nodes of this zone have
-	setNodeGateways        // address of another node on the real network -> its own address in the pools
+	setPools = iota // the cluster's address pools, as ranges
+	setNodes        // all addresses of all nodes on the physical network
+	// setSources is setNodes plus the addresses that nodes report for themselves. Connections from
+	// these addresses are treated as coming from a node.
+	setSources
+	setGateways     // each other node's address in the pools (its gateway)
+	setPassers      // another node's gateway . the end of its VXLAN MAC address
+	setTasks        // a local task's device . the source address that it may use
+	setSelf         // a local task's address . the same address
+	setInternal     // local tasks whose networks are all internal
+	setNetworks     // local task . index -> the number of one of its networks
+	setMembers      // network number . a member task on any node
+	setVirtual      // virtual IP -> the chain for its number of ready tasks
+	setVirtualTasks // virtual IP . index -> ready task
+	setPorts        // published port -> the chain for its number of ready tasks
+	setPortTasks    // published port . index -> ready task and its target port
+	setPublished    // local task . a port to which other nodes may pass clients
+	setHostPorts    // ports of the host to which tasks may connect
+	setTaken        // published ports that other programs on the host use
+	setClosed       // devices between which forwarding was off before Warden
+	setHostMode     // host-mode published ports that lead to a local task
+	setOwnIPs       // this node's addresses in setNodes
+	setZoneNodes    // the addresses in setNodes of other nodes in this zone
+	setNodeGateways // another node's physical address -> its gateway
 	setsCount
 )
 
-// kind is what a part of a key or a value is.
+// kind is the data type of one part of a key or value.
 type kind int
 
 const (
 	kindAddress kind = iota
 	kindProtocol
 	kindPort
-	kindNumber  // as the kernel counts
-	kindNetwork // the number of a network, which rules hold in the packet's priority
-	kindIndex   // of a device
-	kindBytes   // four bytes that mean nothing to nft
+	kindNumber  // an integer in host byte order
+	kindNetwork // a network's number, which rules store in the packet's priority
+	kindIndex   // the index of a device
+	kindBytes   // four opaque bytes
 	kindDevice  // a task's device, given as the task's address
-	kindChain   // one of the chains for as many tasks
+	kindChain   // a load-balancing chain, given as its size class
 )
 
 var types = map[kind]nftables.SetDatatype{
@@ -58,9 +62,9 @@ var types = map[kind]nftables.SetDatatype{
 
 type set struct {
 	name       string
-	key, value []kind // without value: a set, else a map
+	key, value []kind // value is nil for a plain set, and non-nil for a map
 	chain      func(k int) string
-	isRanges   bool // the second part of a key is 1 for the first address behind a range
+	isRanges   bool // an interval set; key[1] is 1 for the first address after a range
 }
 
 var sets = [setsCount]set{
@@ -88,7 +92,7 @@ var sets = [setsCount]set{
 	setNodeGateways: {name: "node_gateways", key: []kind{kindAddress}, value: []kind{kindAddress}},
 }
 
-// A key and a value have as many parts as their set says; the others are 0.
+// A key or value uses as many parts as its set declares. The remaining parts are 0.
 type (
 	key   [3]uint32
 	value [2]uint32
@@ -102,11 +106,12 @@ type (
 	}
 )
 
-// elements is what the sets should hold, and what of it the kernel does not have.
+// elements holds the desired content of the sets, and the changes that the kernel has not received
+// yet.
 type elements struct {
 	has     [setsCount]map[key]value
-	changed map[ref]was // what the kernel has instead
-	isNew   bool        // the kernel has none of it, and no change needs a note
+	changed map[ref]was // the kernel's current value of each changed element
+	isNew   bool        // the sets are not loaded yet, so changes need no tracking
 }
 
 func newElements() *elements {
@@ -138,7 +143,8 @@ func (e *elements) del(set int, k key) {
 	delete(e.has[set], k)
 }
 
-// diff returns what has to go and to come, by set, so that the kernel has what it should. Both are nil if it has.
+// diff returns the elements to delete from and to add to each of the kernel's sets. Both maps are
+// nil if the kernel is up to date.
 func (e *elements) diff() (gone, come map[int][]element) {
 	add := func(to *map[int][]element, set int, el element) {
 		if *to == nil {
@@ -161,7 +167,9 @@ func (e *elements) diff() (gone, come map[int][]element) {
 	return gone, come
 }
 
-// encode writes each part as the kernel has it in registers: in network order, but for what it counts itself, and filled up to 4 bytes.
+// encode appends the parts of a key or value in the kernel's register format. Each part is padded
+// to a multiple of 4 bytes. Plain numbers, network numbers and device indexes are in host byte
+// order; all other parts are in network byte order.
 func encode(b []byte, kinds []kind, parts []uint32) []byte {
 	for i, k := range kinds {
 		v := parts[i]

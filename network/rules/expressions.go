@@ -8,8 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An expression list says the same as a piece of nft's text, which stands beside it where the rules are. Values go through the 32-bit
-// registers from r0 on; what a lookup finds, from r4 on.
+// The functions in this file build pieces of nftables rules. The file ruleset.go shows the nft
+// syntax beside each rule. Operands use the 32-bit registers from r0 on, and the results of lookups
+// use those from r4 on.
 const (
 	r0 = unix.NFT_REG32_00 + iota
 	r1
@@ -21,7 +22,7 @@ const (
 
 type exprs []expr.Any
 
-// rule joins what a rule consists of.
+// rule concatenates expressions into one rule.
 func rule(parts ...exprs) exprs {
 	var all exprs
 	for _, p := range parts {
@@ -30,10 +31,12 @@ func rule(parts ...exprs) exprs {
 	return all
 }
 
-// native is how the kernel holds numbers that it makes itself: marks, and the results of numgen and fib.
+// native encodes v in host byte order, which the kernel uses for marks and for the results of
+// numgen and fib.
 func native(v uint32) []byte { return binary.NativeEndian.AppendUint32(nil, v) }
 
-// iif matches packets that come in by a device. A name that ends with * stands for all that begin so.
+// iif matches packets that arrive on the named device. A name that ends with * matches all names
+// with that prefix.
 func iif(name string) exprs    { return deviceIs(expr.MetaKeyIIFNAME, expr.CmpOpEq, name) }
 func notIif(name string) exprs { return deviceIs(expr.MetaKeyIIFNAME, expr.CmpOpNeq, name) }
 func oif(name string) exprs    { return deviceIs(expr.MetaKeyOIFNAME, expr.CmpOpEq, name) }
@@ -62,7 +65,7 @@ func daddr(register uint32) expr.Any { return ipHeader(register, 16, 4) }
 func dport(register uint32) expr.Any { return transport(register, 2, 2) }
 func proto(register uint32) expr.Any { return &expr.Meta{Key: expr.MetaKeyL4PROTO, Register: register} }
 
-// called loads the protocol and the destination's port into r0 and r1.
+// called loads the protocol into r0 and the destination port into r1.
 func called() exprs { return exprs{proto(r0), dport(r1)} }
 
 func protocol(p byte) exprs {
@@ -73,13 +76,14 @@ func udpPort(port uint16) exprs {
 	return append(protocol(unix.IPPROTO_UDP), dport(r0), &expr.Cmp{Op: expr.CmpOpEq, Register: r0, Data: binary.BigEndian.AppendUint16(nil, port)})
 }
 
-// in looks what r0 and the registers behind it hold up in a set.
+// in matches if the set contains the key that is stored in the registers from r0 on.
 func in(set int) exprs { return exprs{&expr.Lookup{SourceRegister: r0, SetName: sets[set].name}} }
 func notIn(set int) exprs {
 	return exprs{&expr.Lookup{SourceRegister: r0, SetName: sets[set].name, Invert: true}}
 }
 
-// find is in for a map: what it holds goes into a register, or is done if it is a verdict.
+// find looks up the key that starts at r0 in a map, and loads the value into register. If the value
+// is a verdict, the kernel executes it.
 func find(set int, register uint32) exprs {
 	return exprs{&expr.Lookup{SourceRegister: r0, DestRegister: register, IsDestRegSet: true, SetName: sets[set].name}}
 }
@@ -88,7 +92,8 @@ func from(set int) exprs    { return append(exprs{saddr(r0)}, in(set)...) }
 func notFrom(set int) exprs { return append(exprs{saddr(r0)}, notIn(set)...) }
 func to(set int) exprs      { return append(exprs{daddr(r0)}, in(set)...) }
 
-// isHost matches packets whose source or destination is an address of the host.
+// isHost matches packets whose destination is an address of the host. If source is true, it tests
+// the source address instead.
 func isHost(source bool) exprs {
 	return exprs{&expr.Fib{Register: r0, ResultADDRTYPE: true, FlagSADDR: source, FlagDADDR: !source}, equal(r0, unix.RTN_LOCAL)}
 }
@@ -97,7 +102,7 @@ func equal(register, value uint32) expr.Any {
 	return &expr.Cmp{Op: expr.CmpOpEq, Register: register, Data: native(value)}
 }
 
-// masked compares the bits of a register that mask names.
+// masked compares r0&mask with value.
 func masked(op expr.CmpOp, mask, value uint32) exprs {
 	return exprs{
 		&expr.Bitwise{SourceRegister: r0, DestRegister: r0, Len: 4, Mask: native(mask), Xor: native(0)},
@@ -113,7 +118,8 @@ func direction(d byte) exprs {
 	return append(ct(expr.CtKeyDIRECTION), &expr.Cmp{Op: expr.CmpOpEq, Register: r0, Data: []byte{d}})
 }
 
-// open are the states of connections that were let through before, and of what belongs to them.
+// open matches the conntrack states of connections that were accepted earlier, and of related
+// packets such as ICMP errors.
 const open = expr.CtStateBitESTABLISHED | expr.CtStateBitRELATED
 
 const (
@@ -126,7 +132,8 @@ func setCtMark() exprs {
 	return exprs{&expr.Ct{Key: expr.CtKeyMARK, Register: r0, SourceRegister: true}}
 }
 
-// setZone gives the packets of one direction a zone of conntrack; batch.zone says which direction.
+// setZone sets the conntrack zone from r0. batch.zone restricts the expression to the original
+// direction.
 func setZone() exprs {
 	return exprs{&expr.Ct{Key: expr.CtKeyZONE, Register: r0, SourceRegister: true}}
 }
@@ -136,8 +143,8 @@ func setMark() exprs {
 }
 func number(v uint32) exprs { return exprs{&expr.Immediate{Register: r0, Data: native(v)}} }
 
-// constant loads a number that is part of a key, as `numgen random mod 1 offset v`. nft cannot parse
-// what it prints of a plain number in that place.
+// constant loads the constant v as part of a key, written as `numgen random mod 1 offset v`. A
+// plain number would work, but nft could not parse its own output for such a rule.
 func constant(register, v uint32) expr.Any {
 	return &expr.Numgen{Register: register, Modulus: 1, Offset: v, Type: unix.NFT_NG_RANDOM}
 }

@@ -12,21 +12,22 @@ import (
 	"warden/api"
 )
 
-// firewalld lets the packets of our devices through when the devices are in its zone trusted. Its
-// policies still apply to them. Rules of ours in its table are only a fallback: since version 2.0
-// each zone has a catch-all of its own, and since 2.2 firewalld owns the table.
+// firewalld asks the firewalld daemon to put Warden's devices into its zone "trusted", which lets
+// their packets through. The daemon's policies still apply to these packets. Inserting rules into
+// its table is only a fallback: since version 2.0 each zone has its own catch-all, and since 2.2
+// the daemon owns the table.
 //
-// The devices are also added to the permanent settings. Otherwise each reload of firewalld would
-// refuse connections until we have noticed it.
+// The devices are also added to the permanent settings. Otherwise connections would be refused
+// after each reload of firewalld, until Warden notices the reload.
 type firewalld struct {
-	isElsewhere bool // the Host has another namespace than the process, and the system bus is not its own
-	isWanted    bool // firewalld's table is there, and no zone has our devices
-	isBlocking  bool // our rules in firewalld's table are refused, or are not enough
+	isElsewhere bool // the Host manages another namespace, to which the system bus does not belong
+	isWanted    bool // firewalld's table exists, and no zone has Warden's devices
+	isBlocking  bool // inserting rules into firewalld's table failed or is not enough
 
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the last request has ended; nil before the first one
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	failed error      // the result of the last request
 	ended  time.Time
 }
@@ -36,17 +37,19 @@ const (
 	firewalldName  = "org.fedoraproject.FirewallD1"
 	firewalldPath  = "/org/fedoraproject/FirewallD1"
 	trustedZone    = "trusted"
-	oursWildcard   = "wd+" // ours, as firewalld and iptables spell it
+	oursWildcard   = "wd+" // the constant ours in the syntax of firewalld and iptables
 
-	firewalldPatience = 30 * time.Second // for an answer: firewalld gives none while it reloads
+	// timeout of a request; firewalld is silent during a reload
+	firewalldPatience = 30 * time.Second
 	firewalldWait     = 5 * time.Second  // how long the first task waits for the answer
-	firewalldPause    = 10 * time.Second // after a request that failed
+	firewalldPause    = 10 * time.Second // backoff after a failed request
 )
 
 func (t *foreignTable) isFirewalld() bool { return t.Name == firewalldTable }
 
-// see looks for firewalld among the host's tables, and asks it to trust our devices if no zone has
-// them. Only the first request is waited for, so that tasks do not start behind a closed firewall.
+// see looks for firewalld's table among tables. If no zone has Warden's devices, it asks firewalld
+// to trust them. It waits for the first request, so that tasks do not start behind a closed
+// firewall. Later requests run in the background.
 func (d *firewalld) see(tables []*foreignTable) {
 	i := slices.IndexFunc(tables, (*foreignTable).isFirewalld)
 	if d.isWanted = i >= 0 && !tables[i].namesOurs(); !d.isWanted {
@@ -88,7 +91,7 @@ func (d *firewalld) ask() {
 	}()
 }
 
-// stop ends the request that is under way.
+// stop cancels the running request and waits for it to end.
 func (d *firewalld) stop() {
 	if d.done != nil {
 		d.cancel()
@@ -96,8 +99,8 @@ func (d *firewalld) stop() {
 	}
 }
 
-// leave takes our devices out of the zone. If firewalld does not answer, the zone keeps a name that
-// no device has.
+// leave removes Warden's devices from the trusted zone. If firewalld does not answer, the zone
+// merely keeps a pattern that matches no device.
 func (d *firewalld) leave(tables []*foreignTable) {
 	d.stop()
 	d.isWanted = false
@@ -108,7 +111,8 @@ func (d *firewalld) leave(tables []*foreignTable) {
 	}
 }
 
-// findings names the commands for the operator if our request failed, and repeats the request.
+// findings retries the request if it is still needed. If the last request failed, it returns a
+// finding with the commands that the operator must run.
 func (d *firewalld) findings() []*api.NetworkFinding {
 	if !d.isWanted {
 		return nil
@@ -127,8 +131,8 @@ func (d *firewalld) findings() []*api.NetworkFinding {
 	}}
 }
 
-// setTrusted adds our devices to the zone or removes them, in the running and the permanent settings.
-// Where the operator has put them into another zone, they stay there.
+// setTrusted adds Warden's devices to the trusted zone or removes them, in both the running and the
+// permanent settings. If the operator has put the devices into another zone, they stay there.
 func (d *firewalld) setTrusted(ctx context.Context, isTrusted bool) error {
 	if d.isElsewhere {
 		return errors.New("the system bus belongs to another network namespace")

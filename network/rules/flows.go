@@ -8,6 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"warden/api"
+	"warden/internal/netdump"
 )
 
 // The kernel chooses the destination of a flow once, for its first packet. A TCP client that is
@@ -34,9 +35,9 @@ func (e *elements) redirects() bool {
 	return false
 }
 
-// hostAddresses returns the IPv4 addresses of the thread's network namespace.
+// hostAddresses returns the IPv4 addresses of the calling thread's network namespace.
 func hostAddresses() (map[uint32]bool, error) {
-	all, err := netlink.AddrList(nil, netlink.FAMILY_V4)
+	all, err := netdump.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
 	if err = ignore(err, netlink.ErrDumpInterrupted); err != nil {
 		return nil, fmt.Errorf("listing the host's addresses: %w", err)
 	}
@@ -65,10 +66,12 @@ func (h *Host) isStale(f connection, host map[uint32]bool) bool {
 	case h.answersHere(f, host) && c.answering[called] != nil:
 		return true // the flow began before the port led to a task
 	case f.called != f.to && h.inPools(f.to) && (h.inPools(f.from) || h.inPools(f.called)):
-		return has[setNodeGateways][key{f.called}] != value{f.to} // the virtual IP or the node is gone
+		// the virtual IP or the node is gone
+		return has[setNodeGateways][key{f.called}] != value{f.to}
 	}
-	// A program of the host may have sent from the port before a service got the port. The kernel
-	// then takes the datagrams of that program's peer for answers, and does not redirect them.
+	// A program on the host may have sent datagrams from the port before a service published it.
+	// The kernel then treats datagrams from that program's peer as replies, and does not redirect
+	// them.
 	back := key{unix.IPPROTO_UDP, f.seenPort}
 	return host[f.seenAs] && !host[f.to] && c.answering[back] != nil && !h.has(setTaken, back) && !c.mayKeep(back, f.from, f.fromPort)
 }
@@ -98,9 +101,10 @@ func (c *cluster) mayKeep(at key, address, target uint32) bool {
 	})
 }
 
-// hidesWrongly reports whether the sender of a flow to a published port has become a node, or has
-// ceased to be one. A node's datagrams travel under this node's address, and those of a client
-// under the client's own. The datagrams of a flow with the wrong address are dropped on their way.
+// hidesWrongly reports whether a flow to a published port has the wrong source NAT, because its
+// sender has become a node or has stopped being one. Datagrams from a node are forwarded with this
+// node's address as their source, while an outside client keeps its own address. Datagrams with the
+// wrong source are dropped on their way.
 func (h *Host) hidesWrongly(f connection, host map[uint32]bool) bool {
 	return !host[f.from] && !h.inPools(f.from) && h.has(setSources, key{f.from}) != (f.seenAs == h.own.address)
 }

@@ -33,12 +33,13 @@ func (l *lab) sender(from, to string) *sender {
 // sender cannot tell a refusal from silence.
 const nobody = "nobody"
 
-// gets sends datagrams until a server answers whose answer begins with this name.
+// gets sends datagrams until it receives an answer that begins with want. It fails the test on a
+// timeout.
 func (s *sender) gets(when, want string) {
 	s.l.Helper()
 	for b, end := make([]byte, 64), time.Now().Add(patience); ; {
 		_, err := s.conn.Write([]byte("?"))
-		if errors.Is(err, unix.ECONNREFUSED) { // that was the error of an earlier datagram
+		if errors.Is(err, unix.ECONNREFUSED) { // the error belongs to an earlier datagram
 			continue
 		}
 		_ = s.conn.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
@@ -55,7 +56,8 @@ func (s *sender) gets(when, want string) {
 	}
 }
 
-// publish has all nodes know a service with these ports, and no tasks in it but those given.
+// publish gives all nodes a service with exactly these ports and tasks. If ports is nil, it removes
+// the service.
 func (l *lab) publish(service string, ports []*api.PortConfig, tasks ...*api.TaskEndpoint) {
 	l.Helper()
 	for node := range l.hosts {
@@ -63,7 +65,7 @@ func (l *lab) publish(service string, ports []*api.PortConfig, tasks ...*api.Tas
 	}
 }
 
-// publishAt is publish for one node.
+// publishAt is like publish for one node.
 func (l *lab) publishAt(node, service string, ports []*api.PortConfig, tasks ...*api.TaskEndpoint) {
 	l.Helper()
 	s := l.states[node]
@@ -107,8 +109,9 @@ const (
 	hostMode = api.PublishMode_PUBLISH_HOST
 )
 
-// TestSteadySenders: clients, nodes and tasks that keep their socket follow a published port through
-// all changes. The tasks stay in their network, so no flow ends because its task is gone.
+// TestSteadySenders checks that UDP clients that keep their socket follow every change of a
+// published port. The clients are outside hosts, nodes and tasks. The serving tasks stay in their
+// network, so no flow is deleted merely because its task is gone.
 func TestSteadySenders(t *testing.T) {
 	l := newLab(t, Config{})
 	const other = "other00000000000000000000"
@@ -147,7 +150,8 @@ func TestSteadySenders(t *testing.T) {
 	all("when the program has let the port go", "c1")
 }
 
-// TestSteadySenderToVirtualIP: a flow follows a virtual IP to the service that gets it next.
+// TestSteadySenderToVirtualIP checks that a UDP flow follows a virtual IP when the address moves to
+// another service.
 func TestSteadySenderToVirtualIP(t *testing.T) {
 	l := newLab(t, Config{})
 	s := l.sender("a1", "10.200.0.5:8080")
@@ -160,7 +164,8 @@ func TestSteadySenderToVirtualIP(t *testing.T) {
 	s.gets("when another service has the virtual IP", "c1")
 }
 
-// TestSteadySenderBecomesANode: the host of a sender joins the cluster, and is removed again.
+// TestSteadySenderBecomesANode checks that a UDP flow keeps working when the sender's host joins
+// the cluster, and when it is removed again.
 func TestSteadySenderBecomesANode(t *testing.T) {
 	l := newLab(t, Config{})
 	s := l.sender("client", "10.99.0.1:80")
@@ -172,8 +177,9 @@ func TestSteadySenderBecomesANode(t *testing.T) {
 	s.gets("as a client again", "b1 sees 10.99.0.100")
 }
 
-// TestSteadySenderAfterAFlush: a flow that begins while the rules are missing finds its task when
-// they are back. Another firewall keeps the kernel tracking connections meanwhile.
+// TestSteadySenderAfterAFlush checks that a UDP flow that begins while Warden's rules are missing
+// reaches its task once they are restored. Another firewall keeps connection tracking active in the
+// meantime.
 func TestSteadySenderAfterAFlush(t *testing.T) {
 	l := newLab(t, Config{unguarded: true})
 	h := l.hosts["a"]
@@ -194,7 +200,8 @@ func TestSteadySenderAfterAFlush(t *testing.T) {
 	s.gets("with the rules back", "b1")
 }
 
-// TestSteadyPeerOfAProgram: a program of the host has sent first from a port that a service gets later.
+// TestSteadyPeerOfAProgram checks that a UDP client reaches a newly published port, although a host
+// program has earlier sent to the client from that port.
 func TestSteadyPeerOfAProgram(t *testing.T) {
 	l := newLab(t, Config{})
 	s := l.sender("client", "10.99.0.1:5514")
@@ -212,8 +219,8 @@ func TestSteadyPeerOfAProgram(t *testing.T) {
 	s.gets("when the service has the port", "c1")
 }
 
-// TestGoodFlowsStay: a check finds nothing to cut among flows that agree with the rules, those of a
-// task that is about to stop included.
+// TestGoodFlowsStay checks that flows that agree with the rules are not stale, including the flows
+// of a task that is about to stop.
 func TestGoodFlowsStay(t *testing.T) {
 	l := newLab(t, Config{})
 	b3, c1 := l.serving("b3", syslog), l.serving("c1", syslog)

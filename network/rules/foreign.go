@@ -10,26 +10,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file reads the nftables of other firewalls. It skips what it does not know: a rule may have
-// any expression, also one that is newer than this program. github.com/google/nftables fails there.
+// This file parses the nftables rules of other firewalls. A rule may contain any expression, even
+// one that is newer than this program, so the parser tolerates unknown expressions. The library
+// github.com/google/nftables fails on them.
 
 // foreignTable is a table of another firewall that sees IPv4 packets.
 type foreignTable struct {
 	nftables.Table
-	isOwned bool // only the program that made it may change it
+	isOwned bool // only the program that created the table may change it
 	chains  foreignChains
 	placed  []placed
-	refusal error // why our rules in it could not be changed
+	refusal error // why Warden's rules in the table could not be changed
 }
 
-// placed is a rule that we have put into a foreign chain.
+// placed is a rule that Warden has inserted into a foreign chain.
 type placed struct {
 	spot
 	opening opening
 	handle  uint64
 }
 
-// commentText marks our rules in foreign chains.
+// commentText marks Warden's rules in foreign chains.
 const commentText = "warden"
 
 // foreignTables returns the tables of other programs that filter incoming or forwarded packets.
@@ -98,13 +99,13 @@ func (t *foreignTable) addRule(m []byte) {
 // comment is commentText as the user data of a rule.
 var comment = userdata.AppendString(nil, userdata.TypeComment, commentText)
 
-// ruleParser makes a foreignRule of expressions.
+// ruleParser builds a foreignRule from the expressions of a rule.
 type ruleParser struct {
 	foreignRule
-	loaded     field // what the last expression has put into a register
+	loaded     field // the field that the previous expression loaded into a register
 	conditions int
-	isMarked   bool    // it has our comment
-	opening    opening // which of the packet's devices it looks at, if namesOurs
+	isMarked   bool    // the rule has Warden's comment
+	opening    opening // if namesOurs is set: whether the rule matches the input or output device
 }
 
 // A field is a part of a packet that a rule compares with a value.
@@ -157,7 +158,7 @@ func (p *ruleParser) take(name string, data []byte) {
 		}
 	case "match":
 		name := textOf(data, unix.NFTA_MATCH_NAME)
-		// iptables-restore brings our comment back as a match.
+		// After iptables-save and iptables-restore, Warden's comment is a match expression.
 		p.isMarked = p.isMarked || name == "comment" && textOf(data, unix.NFTA_MATCH_INFO) == commentText
 		p.match(name)
 	case "target":
@@ -174,7 +175,8 @@ func (p *ruleParser) narrow(s scope) {
 
 func (p *ruleParser) compare(f field, isEqual bool, value []byte) {
 	switch {
-	case f == fieldFamily && isEqual && bytes.Equal(value, []byte{unix.NFPROTO_IPV4}): // all of our packets
+	// This condition matches all of Warden's packets, so it does not narrow the scope.
+	case f == fieldFamily && isEqual && bytes.Equal(value, []byte{unix.NFPROTO_IPV4}):
 	case f == fieldProtocol:
 		p.narrow(scopeGeneric)
 	case (f == fieldInDevice || f == fieldOutDevice) && isEqual && string(value) == ours[:2]:
@@ -187,7 +189,7 @@ func (p *ruleParser) compare(f field, isEqual bool, value []byte) {
 	}
 }
 
-// match takes a match of iptables, as in `-m limit`.
+// match handles an iptables match, as in `-m limit`.
 func (p *ruleParser) match(name string) {
 	switch name {
 	case "comment":
@@ -198,7 +200,7 @@ func (p *ruleParser) match(name string) {
 	}
 }
 
-// extension takes a target of iptables that is neither a verdict nor a chain, as in `-j LOG`.
+// extension handles an iptables target that is neither a verdict nor a chain, as in `-j LOG`.
 func (p *ruleParser) extension(name string) {
 	switch name {
 	case "REJECT":
@@ -210,7 +212,7 @@ func (p *ruleParser) extension(name string) {
 	}
 }
 
-// attribute returns the attribute of a kind, or nil.
+// attribute returns the content of the first attribute of this kind in m, or nil.
 func attribute(m []byte, kind uint16) []byte {
 	for k, data := range attributes(m) {
 		if k == kind {

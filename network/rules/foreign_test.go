@@ -13,8 +13,8 @@ import (
 	"warden/test/wire"
 )
 
-// TestOpenings loads each firewall without the lines that begin with +, and with those that begin
-// with -. Afterwards it has to be the other way round, as the same program lists it.
+// TestOpenings checks where Warden puts its rules in various firewalls. Each firewall is written
+// like a diff: Warden must add the lines that begin with +, and remove the lines that begin with -.
 func TestOpenings(t *testing.T) {
 	const (
 		in, out     = `iifname "wd*" counter accept comment "warden"`, `oifname "wd*" counter accept comment "warden"`
@@ -48,13 +48,15 @@ func TestOpenings(t *testing.T) {
 		"a dormant table":                  "flags dormant;\n" + drops + "}",
 	} {
 		t.Run(name, func(t *testing.T) {
-			// The name is that of our own table, in another family.
+			// The table has the same name as Warden's, but another family, so it must count as
+			// foreign.
 			arranged(t, "table inet warden {\n"+chains+"\n}\n", []string{"nft", "-f"}, []string{"nft", "-s", "list", "table", "inet", "warden"})
 		})
 	}
 }
 
-// ufwAndDocker is the forward path of a host with both, after `ufw default reject routed`.
+// ufwAndDocker holds the forward rules of a host with ufw and Docker, after `ufw default reject
+// routed`.
 const ufwAndDocker = `*filter
 :FORWARD DROP [0:0]
 :DOCKER-USER - [0:0]
@@ -85,8 +87,9 @@ func TestOpeningsInIptables(t *testing.T) {
 	arranged(t, ufwAndDocker, []string{"iptables-nft-restore"}, []string{"iptables-nft", "-S"})
 }
 
-// loadRules loads the lines of a text but those with the mark without, and returns the namespace.
-// The marks are + and -, and the - of an option of iptables is none.
+// loadRules loads text into a new namespace with the command load, and returns the namespace. Rules
+// may be marked with a leading + or -. It skips the rules whose mark is without, and strips the
+// mark from the others. The dash of the iptables option -A is not a mark.
 func loadRules(t *testing.T, text, without string, load []string) string {
 	t.Helper()
 	text = regexp.MustCompile(`(?m)^([+-])(-A|[io]ifname).*\n`).ReplaceAllStringFunc(text, func(line string) string {
@@ -118,7 +121,7 @@ func arranged(t *testing.T, text string, load, list []string) {
 	}
 }
 
-// TestLegacyHint runs the commands of the hint.
+// TestLegacyHint checks that running the commands in the hint resolves the finding.
 func TestLegacyHint(t *testing.T) {
 	wire.NeedRoot(t)
 	if _, err := os.Stat("/proc/net/ip_tables_names"); err != nil {
@@ -140,7 +143,8 @@ func TestLegacyHint(t *testing.T) {
 	}
 }
 
-// TestOperatorsRulesHold blocks a destination and a client while the tasks run.
+// TestOperatorsRulesHold checks that rules that the operator adds later, to block a destination and
+// a client, also apply to tasks.
 func TestOperatorsRulesHold(t *testing.T) {
 	l := newLab(t, Config{unguarded: true}, func(l *lab) { program(t, l.at["b"], "nft", strictFirewall) })
 	l.try("b1", both, "10.99.0.100:7000", "client sees 10.99.0.2")
@@ -153,8 +157,8 @@ func TestOperatorsRulesHold(t *testing.T) {
 	l.try("a1", both, "10.200.0.5:8080", "b1 sees 10.192.1.2")
 }
 
-// TestOwnedTables: a table that we may not change keeps neither our table from loading nor our rules
-// out of other tables, and the operator is told what to do.
+// TestOwnedTables checks that a table owned by another program affects neither Warden's own table
+// nor its rules in other tables. The finding must tell the operator what to do.
 func TestOwnedTables(t *testing.T) {
 	for name, hint := range map[string]string{
 		"firewalld": "`firewall-cmd --zone=trusted --add-interface=wd+`",
@@ -191,7 +195,8 @@ func TestOwnedTables(t *testing.T) {
 	}
 }
 
-// TestOvertakenBatch: a change that rests on rules which have been replaced is not carried out.
+// TestOvertakenBatch checks that the kernel rejects a batch if the ruleset has changed since the
+// batch's generation.
 func TestOvertakenBatch(t *testing.T) {
 	f := loadable(t)
 	generation, err := f.now()

@@ -7,12 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loosen lets a chain of a node accept everything, as one that was taken over would do. It returns what undoes that.
+// loosen makes a chain of a node accept everything, as a compromised node would. It returns a
+// function that restores the chain.
 func (l *lab) loosen(node, chain string) (tighten func()) {
 	l.Helper()
 	h := l.hosts[node]
 	t := newBatch()
-	t.message(unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE, table, func() { // without APPEND: the first one
+	// Without NLM_F_APPEND, the rule becomes the first of the chain.
+	t.message(unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE, table, func() {
 		t.text(unix.NFTA_RULE_TABLE, table.Name)
 		t.text(unix.NFTA_RULE_CHAIN, chain)
 		t.nest(unix.NFTA_RULE_EXPRESSIONS|nested, func() {
@@ -29,7 +31,9 @@ func (l *lab) loosen(node, chain string) (tighten func()) {
 	}
 }
 
-// drops sends a datagram with a forged source, then a true one. Only that may arrive.
+// drops checks that a forged datagram did not reach a task. send is the result of sending it. drops
+// first sends a genuine datagram and waits for its answer, so that the forged one has had time to
+// arrive.
 func (l *lab) drops(what, source, task, to string, send error) {
 	l.Helper()
 	if send != nil && send != unix.EPERM {
@@ -69,7 +73,7 @@ func TestForgedSources(t *testing.T) {
 	}
 	tighten()
 
-	// The receiver checks, too.
+	// The receiving node enforces the separation of networks too.
 	tighten = l.loosen("c", "sender")
 	l.try("c1", both, b2, silence)
 	tighten()

@@ -9,21 +9,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// guard puts back at once what others often take away: policy rules, which systemd-networkd deletes when it starts, and rules of the packet
-// filter, which a firewall replaces when it is loaded again. Until the next Mend no packet of a task would find its way.
+// guard quickly restores two things that other programs often delete: policy rules, which
+// systemd-networkd removes when it starts, and packet filter rules, which a firewall replaces when
+// it reloads. Without the guard, tasks would have no connectivity until the next Mend.
 //
-// It asks for the packet filter's generation again and again, which takes microseconds. To be told of changes would cost much more: as soon as
-// anybody listens, the kernel writes a message for each element of each set that anybody changes.
+// The guard polls the generation number of the packet filter, which takes microseconds. Subscribing
+// to changes would cost much more: once there is a subscriber, the kernel writes a message for
+// every changed element of every set.
 type guard struct {
 	socket *nl.NetlinkSocket
 	stop   chan struct{}
 	all    sync.WaitGroup
 }
 
-// glance is the time between two questions for the generation.
+// glance is the interval at which the guard polls the generation number.
 const glance = 200 * time.Millisecond
 
-// watch starts the guard if there is none.
+// watch starts the guard unless it is already running.
 func (h *Host) watch() error {
 	if h.guard != nil || h.cfg.unguarded {
 		return nil
@@ -36,7 +38,7 @@ func (h *Host) watch() error {
 		return err
 	}
 	h.guard = g
-	g.all.Go(func() { // ends with stop
+	g.all.Go(func() { // ends when g.stop is closed
 		tick := time.NewTicker(glance)
 		defer tick.Stop()
 		for seen := uint32(0); ; {
@@ -64,8 +66,12 @@ func (h *Host) watch() error {
 	return nil
 }
 
-// glance mends the packet filter if it has another generation than it should, and than was seen before. It returns the one that it saw before
-// it mended: a firewall that is loaded again makes many changes, and one may have come meanwhile. What failed is tried again.
+// glance repairs the packet filter if its generation is neither the expected one nor seen, the
+// result of the previous call.
+//
+// It returns the generation from before the repair, because a reloading firewall makes many
+// changes, and one may have happened during the repair. After an error it returns seen, so that the
+// next call retries.
 func (h *Host) glance(seen uint32) uint32 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -82,7 +88,7 @@ func (h *Host) glance(seen uint32) uint32 {
 	return now
 }
 
-// restore is the guard's part of Mend. What it cannot do, Mend reports.
+// restore recreates missing policy rules. It ignores errors, which the next Mend reports.
 func (h *Host) restore() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -91,7 +97,7 @@ func (h *Host) restore() {
 	}
 }
 
-// end returns when the guard has ended. The caller must not hold the lock that restore takes.
+// end stops the guard and waits for its goroutines. The caller must not hold Host.mu.
 func (g *guard) end() {
 	if g != nil {
 		close(g.stop)

@@ -6,20 +6,21 @@ import (
 	"strings"
 )
 
-// HostIPsMax is how many addresses of itself a node tells at most.
+// HostIPsMax is the maximum number of addresses that a node reports for itself.
 const HostIPsMax = 16
 
-// HostIPs returns the IPv4 addresses that programs of this host may call others from. The lowest come first.
+// HostIPs returns the IPv4 addresses that this host may use as the source of connections, sorted as
+// strings.
 func HostIPs() (ips []string) {
 	devices, err := net.Interfaces()
 	if err != nil {
-		return nil // managers know the address that matters most
+		return nil // managers already know the node's main address
 	}
 	for _, d := range devices {
 		if strings.HasPrefix(d.Name, ours[:2]) || d.Flags&net.FlagUp == 0 {
 			continue
 		}
-		all, _ := d.Addrs() // none of a device that has just gone
+		all, _ := d.Addrs() // fails if the device has just been deleted
 		for _, a := range all {
 			if n, ok := a.(*net.IPNet); ok && n.IP.To4() != nil && n.IP.IsGlobalUnicast() {
 				ips = append(ips, n.IP.String())

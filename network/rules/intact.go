@@ -11,16 +11,19 @@ import (
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+	"warden/internal/netdump"
 )
 
-// Large sets take long to read. So they are compared with what they should be only for this part of the time.
+// Reading large sets from the kernel is slow, so verifying them may take only a fraction of the
+// time.
 const (
-	large = 5_000 // elements
-	part  = 100   // 1 %
+	large = 5_000 // a set with more elements is large
+	part  = 100   // slow checks take at most 1/part of the time
 )
 
-// mend loads the ruleset again with load if the kernel has another one, and sees to others' rules. Where nobody changed any rule on the
-// host since all was right, it is one short question.
+// mend calls load if the kernel's ruleset differs from the expected one. Otherwise it updates
+// Warden's rules in other firewalls. If no rule on the host has changed since the last successful
+// check, mend costs one short netlink request.
 func (f *filter) mend(e *elements, load func() error) error {
 	if f.hasWrongOwner() {
 		return load()
@@ -30,8 +33,10 @@ func (f *filter) mend(e *elements, load func() error) error {
 		return err
 	}
 	all := time.Now().After(f.nextLarge)
-	same, err := f.isIntact(e, all)
-	if err != nil {
+	same, err := netdump.Whole(func() (bool, error) { return f.isIntact(e, all) })
+	// If another program keeps changing its rules, the kernel may interrupt every dump. mend then
+	// treats the ruleset as changed and reloads it, which is safe even if the ruleset was intact.
+	if err = ignore(err, nl.ErrDumpInterrupted); err != nil {
 		return err
 	}
 	if !same {
@@ -43,7 +48,8 @@ func (f *filter) mend(e *elements, load func() error) error {
 	return nil
 }
 
-// isIntact tells whether the kernel has the ruleset as it was loaded, and the elements that it should have: all, or those of small sets.
+// isIntact reports whether the kernel still has the loaded ruleset and the expected elements. It
+// skips large sets unless all is true.
 func (f *filter) isIntact(e *elements, all bool) (bool, error) {
 	sum, _, err := f.digest()
 	if err != nil || sum != f.sum {
@@ -64,18 +70,23 @@ func (f *filter) isIntact(e *elements, all bool) (bool, error) {
 	return true, nil
 }
 
-// remember notes the digest of what was loaded. Where somebody took rules away at the same moment there is none, and the next isIntact
-// is false.
+// remember stores the digest of the ruleset that was just loaded. If another program has deleted
+// rules in the meantime, it stores a zero digest, so that the next isIntact returns false.
 func (f *filter) remember() error {
-	sum, rules, err := f.digest()
+	rules := 0
+	sum, err := netdump.Whole(func() (sum [sha256.Size]byte, err error) {
+		sum, rules, err = f.digest()
+		return sum, err
+	})
 	if err != nil || rules != f.rules {
 		sum = [sha256.Size]byte{}
 	}
 	f.sum, f.generation, f.nextLarge = sum, 0, time.Time{}
-	return ignore(err, nl.ErrDumpInterrupted) // somebody changed a rule, perhaps of another table
+	// An interrupted dump means that another program changed a rule, maybe in another table.
+	return ignore(err, nl.ErrDumpInterrupted)
 }
 
-// hasElements tells whether a set in the kernel has the elements that it should have.
+// hasElements reports whether the kernel's set s holds exactly the elements in want.
 func (f *filter) hasElements(s *set, want map[key]value) (bool, error) {
 	found, wrong := 0, 0
 	err := f.read(s, func(k key, v value) {
@@ -87,7 +98,7 @@ func (f *filter) hasElements(s *set, want map[key]value) (bool, error) {
 	return err == nil && wrong == 0 && found == len(want), err
 }
 
-// read gives take each element of a set in the kernel.
+// read calls take for each element of the kernel's set s.
 func (f *filter) read(s *set, take func(key, value)) error {
 	ask := append(textAttribute(unix.NFTA_SET_ELEM_LIST_TABLE, table.Name), textAttribute(unix.NFTA_SET_ELEM_LIST_SET, s.name)...)
 	return f.dump(unix.NFT_MSG_GETSETELEM, byte(table.Family), ask, func(m []byte) {
@@ -101,7 +112,7 @@ func (f *filter) read(s *set, take func(key, value)) error {
 	})
 }
 
-// decode is the opposite of element. Of a verdict it does not read the chain.
+// decode is the inverse of batch.element. It does not decode the chain of a verdict.
 func (s *set) decode(el []byte) (k key, v value) {
 	for kind, data := range attributes(el) {
 		switch kind {
@@ -124,7 +135,7 @@ func (s *set) decode(el []byte) (k key, v value) {
 	return k, v
 }
 
-// decode is the opposite of encode.
+// decode is the inverse of encode.
 func decode(kinds []kind, b []byte, parts []uint32) {
 	for i, k := range kinds {
 		size := 4
@@ -152,7 +163,8 @@ func decode(kinds []kind, b []byte, parts []uint32) {
 	}
 }
 
-// now returns a number that the kernel raises with each transaction of anybody.
+// now returns the generation of the ruleset, which the kernel increments with every nftables
+// transaction of any program.
 func (f *filter) now() (generation uint32, err error) {
 	err = f.ask(unix.NFT_MSG_GETGEN, 0, unix.AF_UNSPEC, nil, func(m []byte) {
 		for kind, data := range attributes(m) {
@@ -162,23 +174,23 @@ func (f *filter) now() (generation uint32, err error) {
 		}
 	})
 	if err == nil && generation == 0 {
-		err = errors.New("the kernel does not tell the generation of its rules")
+		err = errors.New("the kernel did not report the generation of its ruleset")
 	}
 	return generation, err
 }
 
-// digest returns a digest of our table, chains and rules, and how many rules there are. Nothing in them counts packets, so that it
-// changes only if somebody changes them.
+// digest returns a hash of Warden's table, chains and rules, and the number of rules. The rules
+// have no packet counters, so the hash changes only if a program modifies them.
 func (f *filter) digest() (sum [sha256.Size]byte, rules int, err error) {
 	all := sha256.New()
-	// How often a table or a chain is used changes with the elements of maps.
+	// Leave out the use counts of tables and chains, because they change with the elements of maps.
 	for _, ask := range []struct{ kind, use uint16 }{
 		{unix.NFT_MSG_GETTABLE, unix.NFTA_TABLE_USE}, {unix.NFT_MSG_GETCHAIN, unix.NFTA_CHAIN_USE}, {unix.NFT_MSG_GETRULE, 0},
 	} {
 		err := f.dump(ask.kind, byte(table.Family), nil, func(m []byte) {
 			isOurs := false
 			for kind, data := range attributes(m) {
-				if kind == 1 { // the name of the table, in all three
+				if kind == 1 { // attribute 1 is the table's name in all three message types
 					isOurs = strings.TrimRight(string(data), "\x00") == table.Name
 				}
 				if isOurs && kind != ask.use {
@@ -196,8 +208,9 @@ func (f *filter) digest() (sum [sha256.Size]byte, rules int, err error) {
 	return [sha256.Size]byte(all.Sum(nil)), rules, nil
 }
 
-// dump asks the kernel's packet filter for all objects of a kind, of one family of protocols or of all, and gives f each message with
-// some of them. Its answers come in pieces of 32 KiB: for each the kernel goes through a set from its beginning.
+// dump requests all nftables objects of one kind and protocol family, and calls take for each
+// message of the reply. The reply arrives in pieces of 32 KiB. Dumping a large set is slow, because
+// the kernel walks the set from its start for each piece.
 func (f *filter) dump(kind uint16, family byte, attributes []byte, take func(m []byte)) error {
 	return f.ask(kind, unix.NLM_F_DUMP, family, attributes, take)
 }

@@ -18,9 +18,11 @@ import (
 	"warden/test/wire"
 )
 
-// lab is three nodes, their tasks, and a client outside. Each is a network namespace.
+// lab is a test cluster of three nodes, their tasks, and an outside client. Each of them is a
+// network namespace.
 //
-// Networks red: a1, b1, b3, c1. Blue, internal: a1, b2. Service web: b1, with a virtual IP in red, and port 80 of all nodes.
+// The network red has the tasks a1, b1, b3 and c1. The internal network blue has a1 and b2. The
+// service web has the task b1, a virtual IP in red, and port 80 published on all nodes.
 type lab struct {
 	*testing.T
 	at      map[string]string // namespaces by name
@@ -54,7 +56,7 @@ var labTasks = []struct {
 	{"c", Local{"c1", "10.192.3.2", []string{red}, ""}},
 }
 
-// newLab builds it. before changes what is there before Warden comes.
+// newLab builds a lab. The functions in before run before Warden sets up the nodes.
 func newLab(t *testing.T, cfg Config, before ...func(*lab)) *lab {
 	wire.NeedRoot(t)
 	l := &lab{T: t, at: map[string]string{}, servers: map[string]*server{}, hosts: map[string]*Host{}, states: map[string]*network.State{}}
@@ -72,8 +74,9 @@ func newLab(t *testing.T, cfg Config, before ...func(*lab)) *lab {
 	for _, n := range labNodes {
 		name := n.GetNodeId()
 		plug(name, n.GetIps()[0])
-		gate(t, l.at[name], "10.99.0.100")   // the client stands for all that is outside
-		within(t, l.at[name], func() error { // strict, the hardest case
+		gate(t, l.at[name], "10.99.0.100") // the client stands in for the outside world
+		// Strict reverse-path filtering is the hardest case.
+		within(t, l.at[name], func() error {
 			return setAll(sysctl{"ipv4/conf/all/rp_filter", 1}, sysctl{"ipv4/conf/default/rp_filter", 1})
 		})
 		l.tunnels.join(t, name, l.at[name], "wdf0", n.GetBlocks()...)
@@ -127,7 +130,7 @@ func labScopes() []*api.NetworkScope {
 	}
 }
 
-// take has a node know a set.
+// take applies a set to one node.
 func (l *lab) take(node string, set *api.NetworkSet) {
 	l.Helper()
 	d, err := l.states[node].Take(set)
@@ -146,7 +149,8 @@ func (l *lab) takeAll(scopes ...*api.NetworkScope) {
 	}
 }
 
-// try asks from one place another, over the protocols.
+// try connects from the namespace from to the address to, over each of the comma-separated
+// protocols. It checks that the answer is want.
 func (l *lab) try(from, protocols, to, want string) {
 	l.Helper()
 	for p := range strings.SplitSeq(protocols, ",") {
@@ -168,22 +172,24 @@ func TestPaths(t *testing.T) {
 }
 
 func paths(l *lab) {
-	// Same network.
+	// Tasks in the same network reach each other.
 	l.try("a1", both, "10.192.2.2:8080", "b1 sees 10.192.1.2")
 	l.try("a1", both, "172.30.5.3:8080", "b2 sees 10.192.1.2")
 	l.try("b3", both, "10.192.2.2:8080", "b1 sees 10.192.2.4")
 
-	// Another network: on the same node, and on another.
+	// Tasks in different networks are refused, on the same node and across nodes.
 	l.try("b1", both, "172.30.5.3:8080", refused)
 	l.try("c1", both, "172.30.5.3:8080", refused)
 
-	// Virtual IP: backend on another node, on the same, the task itself, no member of the network.
+	// A virtual IP works for a backend on another node, on the same node, and for the backend
+	// itself. It refuses a task outside the network.
 	l.try("a1", both, "10.200.0.5:8080", "b1 sees 10.192.1.2")
 	l.try("b3", both, "10.200.0.5:8080", "b1 sees 10.192.2.4")
 	l.try("b1", both, "10.200.0.5:8080", "b1 sees 169.254.1.1")
 	l.try("b2", both, "10.200.0.5:8080", refused)
 
-	// Process of a node: virtual IP, published port on its own address, on loopback, on another node; a task's own address.
+	// A process on a node reaches virtual IPs, and published ports on its own address, on loopback
+	// and on other nodes. It reaches a task's own address only on the task's node.
 	l.try("a", both, "10.200.0.5:8080", "b1 sees 10.192.1.1")
 	l.try("b", both, "10.200.0.5:8080", "b1 sees 10.192.2.1")
 	l.try("a", both, "10.99.0.1:80", "b1 sees 10.192.1.1")
@@ -196,22 +202,23 @@ func paths(l *lab) {
 	l.try("b", both, "172.30.5.3:8080", "b2 sees 10.192.2.1")
 	l.try("a", both, "172.30.5.3:8080", silence)
 
-	// Client outside: the published port of each node, with the client's address kept; nothing else.
+	// An outside client reaches the published port on every node, and keeps its address.
 	for i := range 3 {
 		l.try("client", both, fmt.Sprintf("10.99.0.%d:80", i+1), "b1 sees 10.99.0.100")
 	}
 
-	// Task: published port of its own node and of another; not from an internal network.
+	// A task reaches published ports on its own node and on other nodes, unless its networks are
+	// all internal.
 	l.try("a1", both, "10.99.0.1:80", "b1 sees 10.192.1.1")
 	l.try("a1", both, "10.99.0.2:80", "b1 sees 10.192.1.1")
 	l.try("b1", both, "10.99.0.1:80", "b1 sees 169.254.1.1")
 	l.try("b2", both, "10.99.0.1:80", refused)
 
-	// Task to the outside; not from an internal network.
+	// A task reaches the outside, unless its networks are all internal.
 	l.try("b1", both, "10.99.0.100:7000", "client sees 10.99.0.2")
 	l.try("b2", both, "10.99.0.100:7000", refused)
 
-	// Service of a host: open to a client, closed to tasks.
+	// A server on a host is open to outside clients, but closed to tasks.
 	l.try("client", "tcp", "10.99.0.2:9999", "host-b sees 10.99.0.100")
 	for _, host := range []string{"10.99.0.2", "10.192.2.1", "169.254.1.1"} {
 		l.try("b1", both, host+":9999", refused)
@@ -220,7 +227,8 @@ func paths(l *lab) {
 	l.try("a1", both, "10.192.2.1:9999", refused)
 }
 
-// TestPassedOnceInTheTable: a call that a node passes on takes one place in each node's table of connections, and none for the packets around it.
+// TestPassedOnceInTheTable checks that a passed-on connection uses one conntrack entry on each
+// node, and that the VXLAN packets around it use none.
 func TestPassedOnceInTheTable(t *testing.T) {
 	l := newLab(t, Config{})
 	l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
@@ -243,10 +251,11 @@ func TestPassedOnceInTheTable(t *testing.T) {
 	}
 }
 
-// TestWithoutEgress is how kernels before 5.16 do it: clients keep their address all the same.
+// TestWithoutEgress checks all paths without the BPF program, as on a kernel that cannot run it.
+// Clients must still keep their address.
 func TestWithoutEgress(t *testing.T) { paths(newLab(t, Config{NoEgress: true})) }
 
-// TestMendLeavesWhatIsRight sees that nothing is loaded again without a reason.
+// TestMendLeavesWhatIsRight checks that Mend does not reload an intact ruleset.
 func TestMendLeavesWhatIsRight(t *testing.T) {
 	h := newLab(t, Config{}).hosts["b"]
 	before, err := h.filter.now()
@@ -261,7 +270,7 @@ func TestMendLeavesWhatIsRight(t *testing.T) {
 	}
 }
 
-// TestRemove sees that nothing of ours is left.
+// TestRemove checks that Remove leaves none of Warden's tables, devices or policy rules behind.
 func TestRemove(t *testing.T) {
 	l := newLab(t, Config{})
 	if err := l.hosts["b"].Remove(); err != nil {
@@ -293,7 +302,7 @@ func TestRemove(t *testing.T) {
 	})
 }
 
-// TestServiceMoves has a service go from one task to another, then to both, then to none.
+// TestServiceMoves moves a service from one task to another, then to both, then to none.
 func TestServiceMoves(t *testing.T) {
 	l := newLab(t, Config{})
 	b1 := func(ready bool) *api.TaskEndpoint {
@@ -303,7 +312,7 @@ func TestServiceMoves(t *testing.T) {
 	put := func(tasks ...*api.TaskEndpoint) {
 		l.takeAll(&api.NetworkScope{Id: red, PutTasks: tasks}, &api.NetworkScope{Id: network.PortsScope("default"), PutTasks: tasks})
 	}
-	// c1 is one of the service's tasks: its node has to let callers from outside in.
+	// Attach c1 as a task of the service, so that its node admits outside clients.
 	if err := l.hosts["c"].Attach(Local{"c1", "10.192.3.2", []string{red}, web}, l.at["c1"]); err != nil {
 		t.Fatal(err)
 	}
@@ -311,7 +320,8 @@ func TestServiceMoves(t *testing.T) {
 	l.try("a1", both, "10.200.0.5:8080", "c1 sees 10.192.1.2")
 	l.try("client", both, "10.99.0.1:80", "c1 sees 10.99.0.100")
 	l.try("client", both, "10.99.0.3:80", "c1 sees 10.99.0.100")
-	l.try("a1", both, "10.192.2.2:8080", "b1 sees 10.192.1.2") // by its own address it answers until it ends
+	// A task that is not ready still answers at its own address.
+	l.try("a1", both, "10.192.2.2:8080", "b1 sees 10.192.1.2")
 
 	put(b1(true))
 	seen := map[string]int{}
@@ -330,7 +340,7 @@ func TestServiceMoves(t *testing.T) {
 	l.try("a", both, "127.0.0.1:80", refused)
 }
 
-// TestPeerGoes has a node no longer know another one.
+// TestPeerGoes removes a peer from one node's state, and adds it again.
 func TestPeerGoes(t *testing.T) {
 	l := newLab(t, Config{})
 	l.take("a", &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: network.PeersScope("default"), RemovePeers: []string{"b"}}}})
@@ -341,7 +351,7 @@ func TestPeerGoes(t *testing.T) {
 	l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
 }
 
-// TestPoolOverlaps has a node in a local network whose addresses are in the pool, too.
+// TestPoolOverlaps connects a node to a LAN whose addresses lie inside the address pool.
 func TestPoolOverlaps(t *testing.T) {
 	l := newLab(t, Config{})
 	l.at["lan"] = namespace(t)
@@ -362,7 +372,7 @@ func TestPoolOverlaps(t *testing.T) {
 	paths(l)
 }
 
-// TestPortsOfTheirOwn tries ports that only the node of a task answers, and services of nodes that tasks may call.
+// TestPortsOfTheirOwn checks host-mode ports, and the host ports that a zone opens to its tasks.
 func TestPortsOfTheirOwn(t *testing.T) {
 	l := newLab(t, Config{})
 	const agent = "agent00000000000000000000"
@@ -398,7 +408,8 @@ func TestPortsOfTheirOwn(t *testing.T) {
 	l.try("a1", "tcp", "10.99.0.2:9999", refused)
 }
 
-// TestNodeMovesToAnotherTunnel is a change of keys: for a while one direction goes by another device than the other.
+// TestNodeMovesToAnotherTunnel simulates a key rotation, during which the two directions of a
+// connection use different devices.
 func TestNodeMovesToAnotherTunnel(t *testing.T) {
 	l := newLab(t, Config{})
 	for _, n := range labNodes {
@@ -418,7 +429,8 @@ func TestNodeMovesToAnotherTunnel(t *testing.T) {
 	}
 }
 
-// TestFlowsAreCut sees that a client who goes on with the same UDP port gets another task when its first one is gone.
+// TestFlowsAreCut checks that a UDP client that keeps its source port reaches another task once its
+// first task is gone.
 func TestFlowsAreCut(t *testing.T) {
 	l := newLab(t, Config{})
 	tasks := []*api.TaskEndpoint{{TaskId: "b1", ServiceId: web, Address: "10.192.2.2", Ready: true}, {TaskId: "c1", ServiceId: web, Address: "10.192.3.2"}}
@@ -445,21 +457,22 @@ func TestFlowsAreCut(t *testing.T) {
 	until("b1 sees 10.192.1.2")
 	tasks[0], tasks[1] = &api.TaskEndpoint{TaskId: "b1", ServiceId: web, Address: "10.192.2.2"}, &api.TaskEndpoint{TaskId: "c1", ServiceId: web, Address: "10.192.3.2", Ready: true}
 	l.take("a", &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: red, PutTasks: tasks}}})
-	until("b1 sees 10.192.1.2") // it has not ended
+	until("b1 sees 10.192.1.2") // b1 is not ready, but keeps its flow until it is gone
 	l.take("a", &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: red, RemoveTasks: []string{"b1"}}, {Id: network.PortsScope("default"), RemoveTasks: []string{"b1"}}}})
 	until("c1 sees 10.192.1.2")
 }
 
-// TestLostCallParts sees that a caller whose first packet to a task was lost gets another task, if the first one is to get no more connections meanwhile.
+// TestLostCallParts checks that a client whose first packet was lost reaches another task if the
+// first task stops being ready in the meantime.
 func TestLostCallParts(t *testing.T) {
 	l := newLab(t, Config{})
-	within(t, l.at["b"], func() error { // nothing comes to b1
+	within(t, l.at["b"], func() error { // drop all packets to b1
 		r := netlink.NewRule()
 		r.Priority, r.Table, r.Dst = 1, 9, &net.IPNet{IP: net.IPv4(10, 192, 2, 2).To4(), Mask: net.CIDRMask(32, 32)}
 		return errors.Join(netlink.RouteAdd(&netlink.Route{Dst: r.Dst, Type: unix.RTN_BLACKHOLE, Table: r.Table}), netlink.RuleAdd(r))
 	})
 	answer := make(chan string, 1)
-	go func() { answer <- ask(l.at["a1"], "tcp", "10.200.0.5:8080", 10*time.Second) }()
+	go func() { answer <- ask(l.at["a1"], "tcp", "10.200.0.5:8080", patience) }()
 	wire.Until(t, "the call is on its way", func() bool {
 		called := false
 		within(t, l.at["a"], func() error {
@@ -474,7 +487,8 @@ func TestLostCallParts(t *testing.T) {
 	}
 }
 
-// TestNoHostBecomesARouter sees that a host which forwarded nothing does so for tasks alone.
+// TestNoHostBecomesARouter checks that a host that had forwarding turned off forwards only the
+// traffic of tasks.
 func TestNoHostBecomesARouter(t *testing.T) {
 	l := newLab(t, Config{}, func(l *lab) {
 		l.at["lan"] = namespace(t)
@@ -504,7 +518,8 @@ func TestNoHostBecomesARouter(t *testing.T) {
 	})
 }
 
-// TestSmallerPackets has a real network that takes less than the usual 1500 bytes, of which the tunnel learned.
+// TestSmallerPackets checks that the MTU of task devices and of the VXLAN device follows a smaller
+// MTU of the tunnel.
 func TestSmallerPackets(t *testing.T) {
 	l := newLab(t, Config{})
 	within(t, l.at["b"], func() error {

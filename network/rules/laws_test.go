@@ -11,7 +11,8 @@ import (
 	"warden/network"
 )
 
-// summary is what elements and routes mean, without the numbers and places that depend on the order of changes.
+// summary describes the set elements and routes in a canonical form. It leaves out network numbers
+// and backend indexes, which depend on the order of changes.
 func (c *cluster) summary(t *rapid.T) map[string]bool {
 	all := map[string]bool{}
 	names := map[uint32]string{}
@@ -46,7 +47,7 @@ func (c *cluster) summary(t *rapid.T) map[string]bool {
 			if v[0] != uint32(sizeOf(int(n))) {
 				t.Fatalf("%s %v is of size %d for %d tasks", sets[i].name, k, v[0], n)
 			}
-			for place := range n { // without gaps
+			for place := range n { // the indexes must have no gaps
 				k := k
 				k[len(sets[i].key)] = place
 				if _, ok := c.e.has[tasks][k]; !ok {
@@ -61,8 +62,8 @@ func (c *cluster) summary(t *rapid.T) map[string]bool {
 	return all
 }
 
-// TestChangesAddUp is the law that a node which heard of all changes has what one has that hears of the result alone; and that the kernel,
-// told of the differences, has it too.
+// TestChangesAddUp checks that applying changes one by one gives the same result as applying the
+// final state at once. It also checks that the diffs bring a simulated kernel to that result.
 func TestChangesAddUp(t *testing.T) {
 	scopes := []string{red, blue, network.PortsScope("default")}
 	task := func(t *rapid.T) *api.TaskEndpoint {
@@ -98,7 +99,7 @@ func TestChangesAddUp(t *testing.T) {
 		here := map[int]bool{}
 		for range rapid.IntRange(1, 30).Draw(t, "changes") {
 			if n := rapid.IntRange(1, 12).Draw(t, "attached"); n <= 6 {
-				if here[n] { // again, as by the next network process
+				if here[n] { // attach it again, as a restarted network process does
 					known.detach(known.locals[fmt.Sprint("t", n)])
 				}
 				here[n] = true
@@ -109,7 +110,7 @@ func TestChangesAddUp(t *testing.T) {
 				PutTasks: rapid.SliceOfN(rapid.Custom(task), 0, 3).Draw(t, "tasks"), PutServices: rapid.SliceOfN(rapid.Custom(service), 0, 2).Draw(t, "services"),
 				RemoveTasks: rapid.SliceOfN(rapid.SampledFrom([]string{"t1", "t2", "t3"}), 0, 2).Draw(t, "gone"), RemoveServices: rapid.SliceOfN(rapid.Just("s1"), 0, 1).Draw(t, "gone services"),
 			}
-			for _, s := range in.GetPutServices() { // each network has addresses of its own
+			for _, s := range in.GetPutServices() { // give each network distinct virtual IPs
 				if a, _ := parse4(s.GetVirtualIp()); in.GetId() == blue {
 					s.VirtualIp = to4(a + 100).String()
 				}

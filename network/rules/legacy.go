@@ -13,18 +13,19 @@ import (
 	"warden/api"
 )
 
-// legacy returns a finding if legacy iptables rules refuse the packets of our devices. Docker and ufw
-// make such rules on hosts whose iptables program is of that kind. We leave the change to the
-// operator, since the kernel replaces these rules only all at once.
+// legacy returns a finding if legacy iptables rules refuse the packets of Warden's devices. Docker
+// and ufw create such rules on hosts that use iptables-legacy. Warden leaves the fix to the
+// operator, because the kernel can replace a legacy table only as a whole.
 func legacy(netns string) (*api.NetworkFinding, error) {
 	var chains foreignChains
 	err := inside(netns, func() error {
 		names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names")
-		if err != nil || !slices.Contains(strings.Fields(string(names)), "filter") { // asking for a table would make it
+		// Check first that the table exists, because querying it would create it.
+		if err != nil || !slices.Contains(strings.Fields(string(names)), "filter") {
 			return ignore(err, os.ErrNotExist)
 		}
 		chains, err = legacyChains()
-		return ignore(err, unix.EAGAIN) // somebody is changing the table
+		return ignore(err, unix.EAGAIN) // another program is changing the table
 	})
 	var commands []string
 	for _, base := range chains.bases() {
@@ -53,13 +54,14 @@ func legacy(netns string) (*api.NetworkFinding, error) {
 	}, nil
 }
 
-// The kernel's interface to legacy iptables: linux/netfilter_ipv4/ip_tables.h.
+// These constants describe the kernel's interface to legacy iptables; see
+// linux/netfilter_ipv4/ip_tables.h.
 const (
 	getInfo    = 64 // struct ipt_getinfo
 	getEntries = 65 // struct ipt_get_entries
 	nameSize   = 32
-	hookStarts = nameSize + 4     // in ipt_getinfo: where the chain of each hook begins
-	hookEnds   = hookStarts + 5*4 // and where its policy is
+	hookStarts = nameSize + 4     // in ipt_getinfo: the offsets of each hook's chain
+	hookEnds   = hookStarts + 5*4 // in ipt_getinfo: the offsets of each hook's policy
 	infoSize   = hookEnds + 5*4 + 4 + 4
 	entrySize  = 112 // struct ipt_entry, in front of the rule's matches
 	targetSize = 32  // struct xt_entry_target, in front of the verdict
@@ -68,7 +70,7 @@ const (
 
 var legacyVerdicts = map[int32]verdict{-1: verdictDrop, -2: verdictAccept, -5: verdictReturn}
 
-// legacyChains reads the table filter in the namespace of the thread.
+// legacyChains reads the legacy table "filter" in the calling thread's namespace.
 func legacyChains() (foreignChains, error) {
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
 	if err != nil {
@@ -90,7 +92,8 @@ func legacyChains() (foreignChains, error) {
 	return parseLegacy(info, all[nameSize+8:]), nil
 }
 
-// parseLegacy makes chains of the entries of a table. The kernel has checked their sizes.
+// parseLegacy groups the entries of a table into chains. The kernel has already validated their
+// sizes.
 func parseLegacy(info, entries []byte) foreignChains {
 	offset := func(list, hook int) int { return int(binary.NativeEndian.Uint32(info[list+4*hook:])) }
 	starts, policies := map[int]*foreignChain{}, map[int]bool{}
@@ -109,7 +112,8 @@ func parseLegacy(info, entries []byte) foreignChains {
 			at += size
 		}
 	}
-	// A chain of the operator begins behind an entry with the target ERROR, which holds its name.
+	// A user-defined chain begins after an entry with the target ERROR, which holds the chain's
+	// name.
 	isHead := func(target []byte) bool { return unix.ByteSliceToString(target[2:targetSize-1]) == "ERROR" }
 	each(func(_, next int, _, target []byte) {
 		if isHead(target) && next < len(entries) {
@@ -136,7 +140,8 @@ func parseLegacy(info, entries []byte) foreignChains {
 // legacyRule parses a struct ipt_entry with its matches, and its target.
 func legacyRule(entry, target []byte, starts map[int]*foreignChain) foreignRule {
 	var p ruleParser
-	// struct ipt_ip has two addresses and their masks, two devices and their masks, a protocol and flags.
+	// struct ipt_ip has two addresses and their masks, two devices and their masks, a protocol and
+	// flags.
 	in, out, flags := entry[16:32], entry[32:48], entry[82]
 	if flags&^legacyGoto != 0 || slices.ContainsFunc(entry[:80], func(b byte) bool { return b != 0 }) {
 		p.narrow(scopeSome)

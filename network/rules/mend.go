@@ -14,8 +14,9 @@ import (
 	"warden/api"
 )
 
-// Mend compares the host's network with its desired state and repairs the differences. It returns the problems that only an operator can solve. It
-// reads the elements of the packet filter only if somebody has changed the filter since the last call.
+// Mend compares the host's network with its desired state and repairs the differences. It returns
+// the problems that only an operator can solve. It reads the elements of the packet filter only if
+// somebody has changed the filter since the last call.
 func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -36,7 +37,7 @@ func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 	return h.findings()
 }
 
-// findings returns what is wrong and others have to put right.
+// findings returns the problems that only an operator can fix.
 func (h *Host) findings() ([]*api.NetworkFinding, error) {
 	all := slices.Concat(h.filter.blocked, h.filter.firewalld.findings())
 	if f, err := legacy(h.cfg.Netns); err != nil {
@@ -54,7 +55,8 @@ func (h *Host) findings() ([]*api.NetworkFinding, error) {
 	return all, nil
 }
 
-// mendDevices makes devices that are missing. A task whose namespace is gone has ended, and is left to Detach.
+// mendDevices recreates or reconfigures missing and broken devices. It skips a task whose namespace
+// is gone, because that task has ended and Detach will clean it up.
 func (h *Host) mendDevices(ctx context.Context) error {
 	if err := h.devices(); err != nil {
 		return err
@@ -82,7 +84,7 @@ func (h *Host) mendDevices(ctx context.Context) error {
 	return nil
 }
 
-// Remove removes all that a Host has set up, but not the tunnels.
+// Remove undoes everything that the Host has set up. It does not remove the tunnels.
 func (h *Host) Remove() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -90,7 +92,9 @@ func (h *Host) Remove() error {
 	h.clear()
 	h.own = settings{}
 	err := errors.Join(h.unforward(closed), h.filter.remove(), h.filter.closeNeighbours())
-	h.cutter.cut(sweep{udp: true}) // the NAT of another firewall would keep these flows on their way to tasks
+	// If another firewall keeps NAT active, existing UDP flows would still be sent to the tasks'
+	// addresses.
+	h.cutter.cut(sweep{udp: true})
 	all, listed := h.rt.LinkList()
 	err = errors.Join(err, listed)
 	for _, link := range all {

@@ -14,11 +14,13 @@ import (
 	"warden/api"
 )
 
-// This file keeps our openings in the nftables of other firewalls, at the spots that catchall.go
-// finds. The openings look at devices alone: the iptables program fails to list other rules.
+// This file maintains Warden's accept rules in the nftables of other firewalls, at the spots that
+// catchall.go finds. These rules match only on device names, because the iptables program fails to
+// list more complex nftables rules.
 
-// openNeighbours adds, moves and deletes our rules in foreign chains. It returns true if all rules
-// were in place already. It never fails: what it cannot do is left in f.blocked for the operator.
+// openNeighbours adds, moves and deletes Warden's rules in foreign chains. It returns true if all
+// rules were already in place. Instead of returning errors, it stores findings for the operator in
+// f.blocked.
 func (f *filter) openNeighbours() (isSettled bool) {
 	a, err := f.arrange((*foreignTable).wanted)
 	if isOvertaken(err) {
@@ -42,7 +44,8 @@ func (f *filter) openNeighbours() (isSettled bool) {
 	return !a.isChanged
 }
 
-// closeNeighbours takes our rules out of foreign chains, and our devices out of firewalld's zone.
+// closeNeighbours removes Warden's rules from foreign chains, and Warden's devices from firewalld's
+// zone.
 func (f *filter) closeNeighbours() error {
 	a, err := f.arrange(func(*foreignTable) []placed { return nil })
 	for _, t := range a.tables {
@@ -55,16 +58,16 @@ func (f *filter) closeNeighbours() error {
 	return err
 }
 
-// errOwned is why we do not try to change a table.
+// errOwned is the refusal recorded for an owned table, which Warden does not try to change.
 var errOwned = errors.New("another program owns the table")
 
-// isOvertaken reports whether somebody changed the ruleset while we read it, or since.
+// isOvertaken reports whether err means that another program changed the ruleset concurrently.
 func isOvertaken(err error) bool {
 	return errors.Is(err, unix.ERESTART) || errors.Is(err, nl.ErrDumpInterrupted)
 }
 
-// arrange gives each foreign table the rules of ours that want returns. Each table has a transaction
-// of its own, so that one refusal holds up no other table.
+// arrange makes Warden's rules in each foreign table equal to the result of want. It uses one
+// transaction per table, so that a failure in one table does not affect the others.
 func (f *filter) arrange(want func(*foreignTable) []placed) (a arrangement, err error) {
 	for range 5 {
 		if a, err = f.arrangeOnce(want); !isOvertaken(err) {
@@ -74,7 +77,7 @@ func (f *filter) arrange(want func(*foreignTable) []placed) (a arrangement, err 
 	return a, err
 }
 
-// arrangement is what arrange found and did.
+// arrangement is the result of arrange: the foreign tables, and whether any of them was changed.
 type arrangement struct {
 	tables    []*foreignTable
 	isChanged bool
@@ -89,8 +92,8 @@ func (f *filter) arrangeOnce(want func(*foreignTable) []placed) (a arrangement, 
 		return a, err
 	}
 	for _, t := range a.tables {
-		// A firewall that is loaded again uses its handles again. Without the generation, we might
-		// delete a rule of the operator.
+		// A reloaded firewall reuses its rule handles. Without the generation check, the batch
+		// might delete one of the operator's rules.
 		b := newBatchAt(generation)
 		if !t.change(b, want(t)) {
 			continue
@@ -109,10 +112,12 @@ func (f *filter) arrangeOnce(want func(*foreignTable) []placed) (a arrangement, 
 	return a, nil
 }
 
-// wanted returns the rules of ours that the table needs.
+// wanted returns the accept rules that Warden needs in the table.
 func (t *foreignTable) wanted() (all []placed) {
 	if t.isFirewalld() && t.namesOurs() || strings.HasPrefix(t.Name, firewalldTable+"_") {
-		return nil // a zone has our devices, or the table stops traffic while firewalld reloads
+		// Either a zone already has Warden's devices, or this is a temporary table that blocks
+		// traffic while firewalld reloads.
+		return nil
 	}
 	for _, base := range t.chains.bases() {
 		if at, refuses := t.chains.catchAll(base); refuses {
@@ -126,8 +131,8 @@ func (t *foreignTable) wanted() (all []placed) {
 	return all
 }
 
-// change adds to a batch what makes our rules in the table those that are wanted. It returns false
-// if they are already.
+// change adds to b the deletions and insertions that make Warden's rules in the table equal to
+// wanted. It returns false if no change is needed.
 func (t *foreignTable) change(b *batch, wanted []placed) (differs bool) {
 	for _, p := range t.placed {
 		if i := slices.Index(wanted, placed{spot: p.spot, opening: p.opening}); i >= 0 {
@@ -155,7 +160,7 @@ func (t *foreignTable) change(b *batch, wanted []placed) (differs bool) {
 	return differs || len(wanted) > 0
 }
 
-// findings tells the operator which rules to add to a table that refused ours.
+// findings tells the operator which rules to add to a table that Warden could not change.
 func (t *foreignTable) findings() (all []*api.NetworkFinding) {
 	for _, base := range t.chains.bases() {
 		at, refuses := t.chains.catchAll(base)
@@ -175,7 +180,7 @@ func (t *foreignTable) findings() (all []*api.NetworkFinding) {
 	return all
 }
 
-// String returns the table's name as the nft program takes it.
+// String returns the table's family and name in the syntax of nft.
 func (t *foreignTable) String() string {
 	if t.Family == nftables.TableFamilyINet {
 		return "inet " + t.Name
@@ -183,7 +188,7 @@ func (t *foreignTable) String() string {
 	return "ip " + t.Name
 }
 
-// namesOurs reports whether the table has rules of its own for our devices.
+// namesOurs reports whether the firewall has its own rules for Warden's devices in the table.
 func (t *foreignTable) namesOurs() bool {
 	return slices.ContainsFunc(t.chains.bases(), t.chains.nameOurs)
 }

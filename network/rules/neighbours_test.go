@@ -9,7 +9,8 @@ import (
 	"warden/test/wire"
 )
 
-// program runs a program in a namespace and returns what it printed; the test is skipped where there is none.
+// program runs a program in a namespace and returns its output. It skips the test if the program is
+// not installed.
 func program(t testing.TB, netns string, argv ...string) string {
 	t.Helper()
 	path, err := exec.LookPath(argv[0])
@@ -27,7 +28,8 @@ func program(t testing.TB, netns string, argv ...string) string {
 	return string(out)
 }
 
-// TestDocker is what dockerd makes of a host: forwarding is refused unless a rule allows it. Then it starts again.
+// TestDocker checks that tasks work behind the rules of dockerd, which drop forwarded packets by
+// default. It also simulates a restart of dockerd.
 func TestDocker(t *testing.T) {
 	l := newLab(t, Config{unguarded: true})
 	b := l.at["b"]
@@ -66,7 +68,8 @@ func TestDocker(t *testing.T) {
 	}
 }
 
-// TestNftCanList has the nft program print all rules: firewalls and operators use it on the whole ruleset.
+// TestNftCanList checks that nft can print Warden's rules, because firewalls and operators list the
+// whole ruleset.
 func TestNftCanList(t *testing.T) {
 	l := newLab(t, Config{})
 	out := program(t, l.at["b"], "nft", "list", "ruleset")
@@ -77,7 +80,8 @@ func TestNftCanList(t *testing.T) {
 	}
 }
 
-// TestLegacyIptables names rules that cannot be mended.
+// TestLegacyIptables checks that legacy iptables rules that block tasks are reported, since Warden
+// cannot repair them.
 func TestLegacyIptables(t *testing.T) {
 	wire.NeedRoot(t)
 	if _, err := os.Stat("/proc/net/ip_tables_names"); err != nil {
@@ -100,7 +104,7 @@ func TestLegacyIptables(t *testing.T) {
 	check("after the hint", false)
 }
 
-// TestFirewall is a host with rules of its own that refuse what they don't know.
+// TestFirewall checks all paths on hosts whose own firewall refuses unknown traffic.
 func TestFirewall(t *testing.T) {
 	l := newLab(t, Config{}, func(l *lab) {
 		for _, node := range []string{"a", "b"} {

@@ -7,19 +7,21 @@ import (
 	"warden/network"
 )
 
-// A task reaches the published ports of other nodes, and no other program there.
+// A task may reach the published ports of other nodes, but no other program on those nodes.
 //
-// All nodes of a zone give the same answer at an ingress port, so the task's own node answers in
-// place of another node of its zone. Every other call goes through the tunnel, to the called node's
-// address in the pools. That node hands the call to a task if it publishes the port, and refuses it
-// otherwise. The call cannot take the real network: there the called node could not tell a task
-// from any other client, so a program that has taken a published port would answer the task.
+// All nodes of a zone serve an ingress port in the same way, so the task's own node handles a
+// connection to an ingress port of another node in its zone. Every other connection goes through
+// the tunnel, to the other node's address in the pools. That node forwards the connection to a task
+// if it publishes the port, and refuses it otherwise.
+//
+// The connection must not use the physical network. There, the other node could not tell a task
+// from any other client, so a host program that occupies a published port would answer the task.
 
-// nodeCalls keeps the sets that say where the call of a task to the address of a node goes.
+// nodeCalls maintains the sets that route a task's connections to the addresses of nodes.
 type nodeCalls struct {
 	e       *elements
 	peers   map[string]*api.NetworkPeer   // by node ID
-	holders map[uint32][]*api.NetworkPeer // by address on the real network
+	holders map[uint32][]*api.NetworkPeer // the nodes that have each physical address
 }
 
 func newNodeCalls(e *elements) *nodeCalls {
@@ -50,7 +52,7 @@ func (n *nodeCalls) apply(s *network.State, changed []network.Entry) {
 	}
 }
 
-// write makes the elements of one address.
+// write updates the set elements for one physical address.
 func (n *nodeCalls) write(ip uint32, own *api.NetworkSettings) {
 	for _, set := range []int{setOwnIPs, setZoneNodes, setNodeGateways} {
 		n.e.del(set, key{ip})
@@ -75,9 +77,10 @@ func (n *nodeCalls) write(ip uint32, own *api.NetworkSettings) {
 	}
 }
 
-// calledAt returns the node that a call to an address means. A host that has joined again leaves an
-// older record with its address, so the newest node that has the address on a device counts. For the
-// address of a NAT with several nodes behind it, calledAt returns nil.
+// calledAt returns the node that a connection to ip should reach. A host that has rejoined the
+// cluster leaves an older record with the same address, so calledAt picks the newest node that has
+// the address on one of its devices. It returns nil for the address of a NAT with several nodes
+// behind it.
 func calledAt(ip uint32, holders []*api.NetworkPeer) (called *api.NetworkPeer) {
 	if len(holders) == 1 {
 		return holders[0]
@@ -90,7 +93,7 @@ func calledAt(ip uint32, holders []*api.NetworkPeer) (called *api.NetworkPeer) {
 	return called
 }
 
-// addresses4 reads the IPv4 addresses among texts.
+// addresses4 parses texts as IPv4 addresses, and skips all other strings.
 func addresses4(texts []string) (ips []uint32) {
 	for _, text := range texts {
 		if ip, ok := parse4(text); ok {

@@ -8,7 +8,8 @@ import (
 	"warden/network"
 )
 
-// TestTaskCallsHostModePort: the called node answers, and never with a program of its host.
+// TestTaskCallsHostModePort checks that a task's connection to a host-mode port reaches a task on
+// the addressed node, and never a program of that host.
 func TestTaskCallsHostModePort(t *testing.T) {
 	l := newLab(t, Config{})
 	b3, c1 := l.serving("b3", syslog), l.serving("c1", syslog)
@@ -18,7 +19,8 @@ func TestTaskCallsHostModePort(t *testing.T) {
 	l.try("a1", both, "10.99.0.2:9100", "b3 sees 10.192.2.1")
 	l.try("c1", both, "10.99.0.2:9100", "b3 sees 10.192.2.1")
 
-	// A task whose networks are all internal gets no answer, and no task calls a node's address in the pools.
+	// A task whose networks are all internal is refused, and no task may connect to a node's
+	// address in the pools.
 	l.try("b2", both, "10.99.0.3:9100", refused)
 	l.try("b1", both, "10.192.3.1:9100", refused)
 
@@ -31,7 +33,8 @@ func TestTaskCallsHostModePort(t *testing.T) {
 	}
 }
 
-// TestTaskCallsAnotherZone has node c in a zone of its own, which publishes port 80 for another service.
+// TestTaskCallsAnotherZone puts node c into its own zone, which publishes port 80 for a different
+// service.
 func TestTaskCallsAnotherZone(t *testing.T) {
 	l := newLab(t, Config{})
 	c1 := l.serving("c1", syslog)
@@ -60,14 +63,15 @@ func TestTaskCallsAnotherZone(t *testing.T) {
 	l.try("b2", both, "10.99.0.3:81", refused)
 	l.try("b1", both, "10.99.0.1:81", refused)
 
-	// The port is published, and open to the tasks of its zone, but a program of the host has it.
+	// Port 22 is published, and is open to the tasks of its zone, but a program of the host uses
+	// it.
 	l.try("client", both, "10.99.0.3:22", "sshd sees 10.99.0.100")
 	l.try("a1", both, "10.99.0.3:22", refused)
 	l.try("c1", both, "10.99.0.2:9999", refused)
 	l.try("a1", "udp", fmt.Sprint("10.99.0.3:", passPort), silence)
 }
 
-// TestSharedNodeAddress: which node a task calls at an address that several nodes have.
+// TestSharedNodeAddress checks which node a task reaches at an address that several nodes share.
 func TestSharedNodeAddress(t *testing.T) {
 	const shared = "192.0.2.1"
 	peer := func(number uint32, said ...string) *api.NetworkPeer {

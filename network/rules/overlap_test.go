@@ -16,8 +16,9 @@ import (
 	"warden/network"
 )
 
-// TestClientUsesAPortAgain: a client, for example a load balancer, calls several nodes from one port of its own, and reaches the same task by all
-// of them. To the task all would be one connection.
+// TestClientUsesAPortAgain lets a client, such as a load balancer, connect to several nodes from
+// the same source port. All connections reach the same task, where they would look like one
+// connection unless their ports are changed.
 func TestClientUsesAPortAgain(t *testing.T) {
 	l := newLab(t, Config{})
 	dialer := net.Dialer{Timeout: patience, LocalAddr: &net.TCPAddr{Port: 43210}, Control: func(_, _ string, c syscall.RawConn) (err error) {
@@ -52,15 +53,18 @@ func TestClientUsesAPortAgain(t *testing.T) {
 			t.Errorf("the connection by way of %s says %q, %v", c.RemoteAddr(), got, err)
 		}
 	}
-	within(t, l.at["client"], func() error { // its delayed acknowledgements stay away
+	// Disconnect the client, so that its delayed ACKs create no conntrack entries.
+	within(t, l.at["client"], func() error {
 		return netlink.LinkSetDown(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}})
 	})
-	within(t, l.at["b"], func() error { // they can be cut as all others
+	// These connections can be deleted like any others.
+	within(t, l.at["b"], func() error {
 		for _, want := range []int{len(open), 0} {
 			n, task := 0, binary.BigEndian.Uint32([]byte{10, 192, 2, 2})
 			cuts, _, err := sweep{gone: map[uint32]bool{task: true}}.read()
 			err = errors.Join(err, connections(func(c connection) {
-				if c.to == task && c.answered { // a late packet may begin another entry
+				// a late packet may create another, unanswered entry
+				if c.to == task && c.answered {
 					n++
 				}
 			}), send(cuts))
@@ -72,7 +76,8 @@ func TestClientUsesAPortAgain(t *testing.T) {
 	})
 }
 
-// TestNodeWithMoreAddresses: a program of a node calls a published port from an address that no manager has seen, and the task is on that node itself.
+// TestNodeWithMoreAddresses lets a program on a node connect to a published port from an address
+// that no manager has seen. The serving task is on that same node.
 func TestNodeWithMoreAddresses(t *testing.T) {
 	l := newLab(t, Config{})
 	address(t, l.at["b"], "eth0", "10.99.0.22/24")

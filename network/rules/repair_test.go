@@ -18,7 +18,7 @@ import (
 	"warden/network"
 )
 
-// talks are open connections on which something is said all the time.
+// talks is a group of open connections that exchange data continuously.
 type talks struct {
 	said   atomic.Int64
 	broken chan error
@@ -26,12 +26,12 @@ type talks struct {
 	all    sync.WaitGroup
 }
 
-// talk opens connections, each to a server that says everything back.
+// talk opens n connections to an echo server, and keeps them busy.
 func (l *lab) talk(n int, from, to string) *talks {
 	l.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	t := &talks{broken: make(chan error, n), stop: stop}
-	l.Cleanup(t.end)
+	l.Cleanup(func() { t.end(l) })
 	for range n {
 		var c net.Conn
 		within(l, l.at[from], func() (err error) {
@@ -45,7 +45,8 @@ func (l *lab) talk(n int, from, to string) *talks {
 		t.all.Go(func() { // ends when stop is called, or the connection breaks
 			defer c.Close()
 			for word := []byte("word"); ctx.Err() == nil; {
-				_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+				// TCP backs off exponentially while its packets are lost during repairs.
+				_ = c.SetDeadline(time.Now().Add(time.Minute))
 				_, err := c.Write(word)
 				if err == nil {
 					_, err = io.ReadFull(c, word)
@@ -57,7 +58,7 @@ func (l *lab) talk(n int, from, to string) *talks {
 				t.said.Add(1)
 				select {
 				case <-ctx.Done():
-				case <-time.After(2 * time.Millisecond): // the machine has more to do
+				case <-time.After(2 * time.Millisecond): // leave CPU time for other work
 				}
 			}
 		})
@@ -65,12 +66,16 @@ func (l *lab) talk(n int, from, to string) *talks {
 	return t
 }
 
-func (t *talks) end() {
+// end waits for the last exchange of each connection, and fails the test if a connection has hung.
+func (t *talks) end(l *lab) {
 	t.stop()
 	t.all.Wait()
+	for len(t.broken) > 0 {
+		l.Errorf("a connection broke in its last exchange: %v", <-t.broken)
+	}
 }
 
-// goOn sees that all still talk.
+// goOn fails the test if any of the connections breaks.
 func (t *talks) goOn(l *lab, what string) {
 	l.Helper()
 	for want, end := t.said.Load()+40, time.Now().Add(patience); t.said.Load() < want && time.Now().Before(end); {
@@ -88,7 +93,8 @@ func (t *talks) goOn(l *lab, what string) {
 	}
 }
 
-// TestOpenConnectionsSurvive breaks everything that a host can lose.
+// TestOpenConnectionsSurvive breaks each part of a host's network in turn, and checks that open
+// connections survive the repair.
 func TestOpenConnectionsSurvive(t *testing.T) {
 	l := newLab(t, Config{})
 	all := []*talks{
@@ -162,12 +168,14 @@ func TestOpenConnectionsSurvive(t *testing.T) {
 		}
 	}
 	for _, talks := range all {
-		talks.end()
+		talks.end(l)
 	}
 	paths(l)
 }
 
-// TestOpenConnectionsWaitForTheirRoute: routes come back one by one, and for a moment only that of the whole pool may be there. It refuses new calls alone.
+// TestOpenConnectionsWaitForTheirRoute deletes a route, so that only the route for the whole pool
+// remains, as happens briefly during a repair. New connections are refused, but open ones must
+// survive.
 func TestOpenConnectionsWaitForTheirRoute(t *testing.T) {
 	l := newLab(t, Config{})
 	for from, route := range map[string]struct{ node, prefix string }{"a1": {"a", labNodes[1].GetBlocks()[0]}, "b": {"b", "10.192.2.2/32"}} {
@@ -195,7 +203,8 @@ func TestOpenConnectionsWaitForTheirRoute(t *testing.T) {
 	}
 }
 
-// TestPolicyRulesComeBack deletes them as systemd-networkd does when it starts. Nobody calls Mend.
+// TestPolicyRulesComeBack deletes the policy rules, as systemd-networkd does when it starts. The
+// guard must restore them without a call of Mend.
 func TestPolicyRulesComeBack(t *testing.T) {
 	l := newLab(t, Config{})
 	within(t, l.at["b"], func() error {
@@ -211,7 +220,8 @@ func TestPolicyRulesComeBack(t *testing.T) {
 	l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
 }
 
-// TestFirewallRulesComeBack has a firewall loaded again. Nobody calls Mend.
+// TestFirewallRulesComeBack simulates the reload of a firewall. The guard must insert Warden's
+// rules without a call of Mend.
 func TestFirewallRulesComeBack(t *testing.T) {
 	l := newLab(t, Config{})
 	l.try("a1", both, "10.192.2.2:8080", "b1 sees 10.192.1.2")
@@ -219,7 +229,8 @@ func TestFirewallRulesComeBack(t *testing.T) {
 	l.try("a1", both, "10.192.2.2:8080", "b1 sees 10.192.1.2")
 }
 
-// TestGlanceTakesNothingForSeen: what a firewall changes while its last change is mended is looked at too.
+// TestGlanceTakesNothingForSeen checks that glance returns the generation from before its repair,
+// so that it does not miss a change that a firewall makes during the repair.
 func TestGlanceTakesNothingForSeen(t *testing.T) {
 	l := newLab(t, Config{unguarded: true})
 	h := l.hosts["b"]
@@ -234,7 +245,8 @@ func TestGlanceTakesNothingForSeen(t *testing.T) {
 	l.try("a1", both, "10.192.2.2:8080", "b1 sees 10.192.1.2")
 }
 
-// TestCallersOfATaskThatEnded: who still sends to its address leaves a neighbour behind that nobody can reach. It keeps nothing from being mended.
+// TestCallersOfATaskThatEnded checks that Mend copes with a failed neighbour entry. The kernel
+// creates such an entry when a client still sends to a task that has ended.
 func TestCallersOfATaskThatEnded(t *testing.T) {
 	l := newLab(t, Config{unguarded: true})
 	within(t, l.at["b"], func() error {
@@ -249,7 +261,8 @@ func TestCallersOfATaskThatEnded(t *testing.T) {
 	}
 }
 
-// TestAddressOfATaskThatEnded: when addresses are short, a task gets that of one that has just ended. The end of the old one takes nothing from it.
+// TestAddressOfATaskThatEnded gives a new task the address of a task that has just ended, as
+// happens when addresses are scarce. Detaching the old task must not affect the new one.
 func TestAddressOfATaskThatEnded(t *testing.T) {
 	l := newLab(t, Config{})
 	l.at["b9"] = namespace(t)
@@ -263,7 +276,8 @@ func TestAddressOfATaskThatEnded(t *testing.T) {
 	l.try("a1", both, "10.192.2.2:8080", "b9 sees 10.192.1.2")
 }
 
-// TestTaskIsAttachedAgain: a task that a new process attaches again goes on getting calls by way of its own node.
+// TestTaskIsAttachedAgain checks that a task still receives connections through its own node after
+// a new process has attached it again.
 func TestTaskIsAttachedAgain(t *testing.T) {
 	l := newLab(t, Config{})
 	must(t, l.hosts["b"].Attach(labTasks[1].Local, l.at["b1"]))

@@ -15,19 +15,23 @@ import (
 	"warden/network"
 )
 
-// Routing tables, and the policy rules that lead to them. All that is ours has a protocol number of its own, so that it can be found.
+// These are Warden's routing tables and the priorities of the policy rules that select them. All of
+// Warden's routes and rules have the protocol number protocolOurs, so that they can be found again.
 const (
 	protocolOurs = 119
-	tableNodes   = 7099       // tasks of this node, by their devices, and blocks of other nodes, by tunnels
-	tablePass    = 7100       // blocks of other nodes, by the device for passing
-	tableBack    = 7101       // everything, by the device for passing: back to the node that a client came in by
-	tableBackTo  = 0x77000000 // and a node's number: everything, back to that node. Only where no rule can see what leaves a device
+	tableNodes   = 7099 // routes to local tasks, and to other nodes' blocks through tunnels
+	tablePass    = 7100 // routes to other nodes' blocks through the VXLAN device
+	tableBack    = 7101 // a default route through VXLAN, for replies to passed-on clients
+	// tableBackTo plus a node's number is a table with a default route back to that node. These
+	// tables replace tableBack if the kernel cannot run egressProgram.
+	tableBackTo  = 0x77000000
 	priorityPass = 7090
 	priorityPool = 7091
 	priorityBack = 7092
 )
 
-// backAddress is the next hop of tableBack. A rule replaces its MAC address by that of the node whose number is in the packet's mark.
+// backAddress is the next hop of tableBack. egressProgram replaces its MAC address with that of the
+// node whose number is in the packet's mark.
 var backAddress = netip.AddrFrom4([4]byte{169, 254, 2, 1})
 
 var everywhere = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
@@ -38,18 +42,19 @@ type route struct {
 }
 
 type hop struct {
-	device string     // "": the tables of others decide
-	via    netip.Addr // if it is not on the device itself
+	device string     // empty for a throw route, which defers to the host's other tables
+	via    netip.Addr // the next hop, unless the destination is directly on the device
 }
 
-// routes is what the routing tables should hold, and what of it the kernel does not know.
+// routes holds the desired content of the routing tables, and the changes that the kernel has not
+// received yet.
 type routes struct {
 	pools   []netip.Prefix
-	own     []netip.Prefix // blocks of this node
+	own     []netip.Prefix // the address blocks of this node
 	has     map[route]hop
 	changed map[route]bool
-	passers map[uint32]uint32 // other nodes' own addresses and their numbers
-	moved   map[uint32]bool   // those that came, changed or went
+	passers map[uint32]uint32 // the number of each other node, by its address in the pools
+	moved   map[uint32]bool   // the keys of passers that were added, changed or removed
 }
 
 func newRoutes() *routes {
@@ -70,13 +75,13 @@ func (r *routes) del(at route) {
 	}
 }
 
-// peer is another node, or this one, as it was last applied.
+// peer is the last applied state of a node, which may be this node.
 type peer struct {
 	number  uint32
 	address uint32
 	blocks  []netip.Prefix
-	ips     []uint32 // where managers see it
-	said    []uint32 // … and where it calls from as well, as it says itself
+	ips     []uint32 // the node's addresses as managers know them
+	said    []uint32 // further source addresses that only the node itself reports
 	device  string
 }
 
@@ -89,12 +94,12 @@ func (h *Host) applyPeers(s *network.State, d network.Delta, ways Ways) {
 		if scope == nil || scope.Peers[e.ID] == nil {
 			continue
 		}
-		h.removePeer(e.ID) // it may be named twice
+		h.removePeer(e.ID) // the delta may list a peer twice
 		in := scope.Peers[e.ID]
 		p := peer{number: in.GetNumber(), blocks: prefixes(in.GetBlocks())}
 		p.address, _ = parse4(in.GetAddress())
 		for _, s := range in.GetIps() {
-			if ip, ok := parse4(s); ok { // over IPv6 only tunnels come
+			if ip, ok := parse4(s); ok { // only tunnel traffic uses IPv6
 				p.ips = append(p.ips, ip)
 			}
 		}
@@ -110,7 +115,9 @@ func (h *Host) applyPeers(s *network.State, d network.Delta, ways Ways) {
 	}
 }
 
-// places returns the node's addresses on the real network, by the set that they belong to. What a node says of itself alone refuses nobody anything.
+// places returns the node's physical addresses, keyed by the set to which they belong.
+// Self-reported addresses are left out of setNodes, so that a node cannot block the access of tasks
+// to arbitrary addresses.
 func (p peer) places() map[int][]uint32 {
 	return map[int][]uint32{setNodes: p.ips, setSources: slices.Concat(p.ips, p.said)}
 }
@@ -139,7 +146,7 @@ func (h *Host) addPeer(id string, p peer) {
 	}
 }
 
-// back makes the way back to one node, where no rule can choose it.
+// back adds the return route to one node, if the kernel cannot run egressProgram.
 func (h *Host) back(number, address uint32) {
 	if h.filter.isBlind {
 		h.routes.put(route{tableBackTo | int(number), everywhere}, hop{passing, to4(address)})
@@ -172,19 +179,20 @@ func (h *Host) removePeer(id string) {
 	}
 }
 
-// passMark is the mark of a connection that a node passed on. In the byte order of the machines that Warden runs on, its bytes are the
-// last four of that node's MAC address, so that rules can copy one to the other.
+// passMark returns the mark of a connection that the node with this number has passed on. On the
+// little-endian machines that Warden supports, the bytes of the mark equal the last four bytes of
+// that node's VXLAN MAC address. Rules can therefore copy one into the other.
 func passMark(number uint32) uint32 { return number<<8 | markPassed }
 
-// passMAC returns the MAC address of a node's device for passing.
+// passMAC returns the MAC address of a node's VXLAN device.
 func passMAC(number uint32) net.HardwareAddr {
 	return binary.LittleEndian.AppendUint32(net.HardwareAddr{passPrefix >> 8, passPrefix & 0xff}, passMark(number))
 }
 
-// passEnd returns its last four bytes.
+// passEnd returns the last four bytes of passMAC(number).
 func passEnd(number uint32) uint32 { return binary.BigEndian.Uint32(passMAC(number)[2:]) }
 
-// update tells the kernel which routes changed.
+// update writes the changed routes and neighbours to the kernel.
 func (h *Host) update() error {
 	r := h.routes
 	if len(r.changed) == 0 && len(r.moved) == 0 {
@@ -212,7 +220,7 @@ func (h *Host) update() error {
 	return errors.Join(errs...)
 }
 
-// links finds devices, each once.
+// links caches the lookups of devices by name.
 type links struct {
 	h     *Host
 	found map[string]netlink.Link
@@ -238,12 +246,12 @@ func (l *links) index(name string) (int, error) {
 	return link.Attrs().Index, nil
 }
 
-// write makes a route what it should be.
+// write adds, replaces or deletes one route in the kernel, according to h.routes.
 func (h *Host) write(links *links, at route) error {
 	r := &netlink.Route{Table: at.table, Dst: ipNet(at.prefix), Protocol: protocolOurs}
 	want, ok := h.routes.has[at]
 	if !ok {
-		r.Scope = netlink.SCOPE_NOWHERE // stands for any
+		r.Scope = netlink.SCOPE_NOWHERE // matches a route of any scope
 		if err := ignore(h.rt.RouteDel(r), unix.ESRCH); err != nil {
 			return fmt.Errorf("deleting the route to %s: %w", at.prefix, err)
 		}
@@ -252,7 +260,7 @@ func (h *Host) write(links *links, at route) error {
 	if want.device == "" {
 		r.Type = unix.RTN_THROW
 		if err := h.rt.RouteReplace(r); err != nil {
-			return fmt.Errorf("leaving the route to %s to others: %w", at.prefix, err)
+			return fmt.Errorf("setting the throw route for %s: %w", at.prefix, err)
 		}
 		return nil
 	}
@@ -270,7 +278,7 @@ func (h *Host) write(links *links, at route) error {
 	return nil
 }
 
-// neighbour makes a node known to the device for passing, or unknown.
+// neighbour adds or removes the neighbour and forwarding entries of a node on the VXLAN device.
 func (h *Host) neighbour(links *links, address uint32) error {
 	index, err := links.index(passing)
 	if err != nil {
@@ -292,13 +300,15 @@ func (h *Host) neighbour(links *links, address uint32) error {
 	}
 	err = h.rt.NeighSet(&netlink.Neigh{LinkIndex: index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_SELF, State: netlink.NUD_PERMANENT | netlink.NUD_NOARP, IP: ip, HardwareAddr: passMAC(number)})
 	if err != nil {
-		return fmt.Errorf("setting the way to %s: %w", ip, err)
+		return fmt.Errorf("setting the VXLAN forwarding entry for %s: %w", ip, err)
 	}
 	return nil
 }
 
 func (h *Host) forget(index int, n netlink.Neigh) error {
-	if len(n.HardwareAddr) == 0 { // the kernel's own, of one who still sends to a task that has ended
+	// The kernel creates an entry without a MAC address when a client still sends to a task that
+	// has ended.
+	if len(n.HardwareAddr) == 0 {
 		return ignore(h.rt.NeighDel(&n), unix.ENOENT)
 	}
 	way := netlink.Neigh{LinkIndex: index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_SELF, IP: n.IP, HardwareAddr: n.HardwareAddr}
@@ -309,7 +319,8 @@ func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)}
 }
 
-// sync compares all routes, neighbours and policy rules with the kernel's, and writes what differs.
+// sync compares all routes, neighbours and policy rules with those in the kernel, and writes the
+// differences.
 func (h *Host) sync() error {
 	r := h.routes
 	if err := h.look(); err != nil {
@@ -326,7 +337,8 @@ func (h *Host) sync() error {
 	names := map[string]int{}
 	for _, want := range r.has {
 		if _, ok := names[want.device]; !ok && want.device != "" {
-			names[want.device], _ = links.index(want.device) // where there is none, writing the route says so
+			// If the device is missing, writing the route reports the error.
+			names[want.device], _ = links.index(want.device)
 		}
 	}
 	old, err := h.rt.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: protocolOurs, Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
@@ -372,14 +384,16 @@ func (h *Host) sync() error {
 			r.moved[address] = true
 		}
 	}
-	if !h.filter.isBlind { // else update does it
+	if !h.filter.isBlind { // otherwise update calls policy
 		err = h.policy()
 	}
 	return errors.Join(err, h.update())
 }
 
-// look finds routes of others for addresses of the pools, and leaves these addresses to them. So nothing that the host reached before is lost
-// but addresses that the cluster uses itself. A host may have very many routes: looking takes 1 % of the time at most.
+// look finds the host's own routes that overlap the address pools, and gives them precedence over
+// the routes for whole pools. The host thus still reaches everything that it reached before, except
+// addresses that the cluster actually uses. A host may have very many routes, so look limits itself
+// to 1 % of the time.
 func (h *Host) look() error {
 	begun := time.Now()
 	if begun.Before(h.nextLook) {
@@ -396,7 +410,8 @@ func (h *Host) look() error {
 	}
 	h.foreign = overlaps(all, h.routes.pools)
 	for _, pool := range h.routes.pools {
-		h.routes.put(route{tableNodes, pool}, hop{device: passing}) // see the match nowhere
+		// Packets for unused addresses take this route, and are refused; see the function nowhere.
+		h.routes.put(route{tableNodes, pool}, hop{device: passing})
 	}
 	for _, p := range h.foreign {
 		if _, used := h.routes.has[route{tableNodes, p}]; !used || slices.Contains(h.routes.pools, p) {
@@ -407,13 +422,13 @@ func (h *Host) look() error {
 	return nil
 }
 
-// isLeft tells whether a prefix is left to others' routes.
+// isLeft reports whether the prefix has a throw route, which defers to the host's own routes.
 func (r *routes) isLeft(p netip.Prefix) bool {
 	h, ok := r.has[route{tableNodes, p}]
 	return ok && h == hop{}
 }
 
-// overlaps returns what routes have of the pools: each a part of a pool, or a whole one.
+// overlaps returns the parts of the pools that the routes cover. It ignores default routes.
 func overlaps(routes []netlink.Route, pools []netip.Prefix) (found []netip.Prefix) {
 	for _, r := range routes {
 		if r.Dst == nil {
@@ -437,7 +452,8 @@ func overlaps(routes []netlink.Route, pools []netip.Prefix) (found []netip.Prefi
 	return found
 }
 
-// policy makes the rules that lead to our tables what they should be.
+// policy adds and deletes policy rules, so that the kernel has exactly the rules that select
+// Warden's routing tables.
 func (h *Host) policy() error {
 	var want []*netlink.Rule
 	if !h.filter.isBlind {
@@ -486,7 +502,7 @@ func rule4(priority, table int, mark, mask uint32, to *net.IPNet) *netlink.Rule 
 	return r
 }
 
-// removeRoutes takes away all routes and policy rules that are ours.
+// removeRoutes deletes all of Warden's routes and policy rules.
 func (h *Host) removeRoutes() error {
 	all, err := h.rt.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: protocolOurs, Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
 	for _, r := range all {

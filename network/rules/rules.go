@@ -1,16 +1,23 @@
-// Package rules sets up the network of one host: devices, addresses, routes and the packet filter. It makes them match a network.State and the
-// tasks of the node. Package tunnel makes the tunnels between nodes, and package names answers DNS queries. This package runs no other program.
+// Package rules sets up the network of one host: devices, addresses, routes and the packet filter.
+// It makes them match a network.State and the node's tasks. Package tunnel creates the tunnels
+// between nodes, and package names answers DNS queries. This package runs no external program.
 //
-// A task has one device and one address, and can be in any number of networks. Two tasks reach each other if they share a network; the nodes of
-// both tasks check this. The rules of the packet filter never change (see ruleset), only the elements of their sets. So the cost of an update depends on
-// what changed, and each update is one transaction.
+// A task has one device and one address, and can be in several networks. Two tasks reach each other
+// if they share a network; the nodes of both tasks check this. The rules of the packet filter never
+// change (see ruleset), only the elements of their sets do. So the cost of an update depends on the
+// size of the change, and each update is one transaction.
 //
-//	h, err := rules.New(rules.Config{})   // leaves in place what an earlier process set up
-//	h.Apply(state, delta, ways)           // after each set that network.State took, and when the device to a node changed
-//	h.Attach(local, "/proc/PID/ns/net")   // and Detach
-//	h.Mend(ctx)                           // regularly, and when others changed something
+// A node "passes on" an outside client when it forwards the client's connection from a published
+// port to a task on another node. Such packets travel in VXLAN inside the tunnel, so that they keep
+// the client's address.
 //
-// What must always hold: open connections survive changes of the filter, except those of tasks that are gone. The filter drops what it does not know.
+//	h, err := rules.New(rules.Config{}) // keeps the setup of an earlier process
+//	h.Apply(state, delta, ways)         // after State.Take, and when ways changes
+//	h.Attach(local, "/proc/PID/ns/net") // for each task; Detach undoes it
+//	h.Mend(ctx)                         // regularly, and when other programs change the network
+//
+// Invariants: open connections survive changes of the filter, except the connections of tasks that
+// are gone. The filter drops all task traffic that no rule allows.
 package rules
 
 import (
@@ -40,38 +47,41 @@ type Local struct {
 // Ways returns the device through which packets to a node leave, or "" if there is none yet.
 type Ways func(nodeID string) (device string)
 
-// Config has the settings of a Host. The zero value is right for a node.
+// Config holds the settings of a Host. A real node uses the zero value.
 type Config struct {
-	Netns    string // a path that opens the host's network namespace; empty: the process's own
-	NoEgress bool   // as where the kernel runs no BPF program on what leaves a device
+	Netns    string // the path of the host's network namespace; empty for the process's own
+	NoEgress bool   // behave as if the kernel could not run BPF programs on outgoing packets
 
-	unguarded bool // for tests that break rules and look what happens
+	unguarded bool // disables the guard, for tests that break rules on purpose
 }
 
-// Host manages the network of one host. A network namespace can have only one. Safe for concurrent use.
+// Host manages the network of one host. A network namespace can have only one. Safe for concurrent
+// use.
 type Host struct {
 	cfg Config
-	mu  sync.Mutex // guards what follows
+	mu  sync.Mutex // guards the fields below
 	own settings
-	// What the kernel should have. It has it but for what these note as changed, if isLoaded.
+	// elements, cluster and routes hold the desired state. If isLoaded is true, the kernel has this
+	// state, except for the entries that are marked as changed.
 	elements *elements
 	cluster  *cluster
 	routes   *routes
 	isLoaded bool
 
 	peers  map[string]peer
-	nodes  map[key]int // how many nodes have an address on the real network: the address, and in which set it is
-	rt     *netlink.Handle
+	nodes  map[key]int // reference counts of physical addresses, keyed by address and set
+	rt     routing
 	filter filter
 	cutter cutter
 	guard  *guard // nil until something is set up
-	mtu    int    // of the devices of tasks
+	mtu    int    // the MTU of task devices
 
-	foreign  []netip.Prefix // what routes of others have of the pools' addresses
-	nextLook time.Time      // when they are looked at again
+	foreign  []netip.Prefix // the parts of the pools that the host's own routes cover
+	nextLook time.Time      // when foreign is next refreshed
 }
 
-// settings are what the fixed part is made from. Where they change all is made anew.
+// settings are the inputs of the fixed part of the setup. If they change, the whole setup is
+// rebuilt.
 type settings struct {
 	address uint32
 	number  uint32
@@ -79,13 +89,14 @@ type settings struct {
 	pools   string
 }
 
-// New returns a Host for a namespace. It changes nothing there, and finds the tasks that an earlier process attached.
+// New returns a Host for a network namespace. It changes nothing in the namespace, and finds the
+// tasks that an earlier process attached.
 func New(cfg Config) (*Host, error) {
 	h := &Host{cfg: cfg, filter: newFilter(cfg.Netns, cfg.NoEgress)}
 	h.clear()
 	h.cutter.netns, h.cutter.isStale = cfg.Netns, h.isStale
 	err := inside(cfg.Netns, func() (err error) {
-		h.rt, err = netlink.NewHandle(unix.NETLINK_ROUTE)
+		h.rt.Handle, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		return err
 	})
 	if err == nil {
@@ -97,7 +108,7 @@ func New(cfg Config) (*Host, error) {
 	return h, nil
 }
 
-// Close frees what h uses in this process. The host's network keeps working.
+// Close releases the resources of h in this process. The host's network keeps working.
 func (h *Host) Close() error {
 	h.mu.Lock()
 	g := h.guard
@@ -109,13 +120,13 @@ func (h *Host) Close() error {
 	defer h.mu.Unlock()
 	h.filter.firewalld.stop()
 	h.filter.close()
-	if h.rt != nil {
+	if h.rt.Handle != nil {
 		h.rt.Close()
 	}
 	return nil
 }
 
-// Tasks returns the IDs of the tasks that are attached, also by an earlier process.
+// Tasks returns the IDs of the attached tasks, including those that an earlier process attached.
 func (h *Host) Tasks() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -126,7 +137,8 @@ func (h *Host) Tasks() []string {
 	return ids
 }
 
-// Apply updates from s what d names. It does nothing until the node has an address. After an error, the next call of Apply or Mend tries again.
+// Apply updates the host with the entries of s that d lists. It is a no-op until the node has an
+// address. After an error, the next call of Apply or Mend retries.
 func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -149,7 +161,8 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	return h.commit()
 }
 
-// begin forgets what is known but for the tasks of this node.
+// begin resets the desired state for new settings. It keeps the local tasks, setClosed and
+// setTaken.
 func (h *Host) begin(own settings, s *api.NetworkSettings) {
 	locals, closed, taken := h.cluster.locals, h.elements.has[setClosed], h.elements.has[setTaken]
 	h.clear()
@@ -167,13 +180,14 @@ func (h *Host) clear() {
 	h.peers, h.nodes = map[string]peer{}, map[key]int{}
 }
 
-// add has a task of this node in the filter and in the routes.
+// add adds a local task to the desired sets and routes.
 func (h *Host) add(l *local) {
 	h.cluster.attach(l)
 	h.routes.put(route{tableNodes, single(l.address)}, hop{device: taskDevice(l.address)})
 }
 
-// Taken says which ports programs of this host have: they go on getting what comes there, whatever services publish.
+// Taken sets the ports that other programs on this host use. These programs keep receiving their
+// traffic, even if a service publishes the same port.
 func (h *Host) Taken(ports []*api.HostPort) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -193,7 +207,8 @@ func (h *Host) setPorts(set int, ports []*api.HostPort) {
 	}
 }
 
-// blocks says from which blocks the tasks of this node have addresses. What goes to one that no task has is refused: see the match nowhere.
+// blocks sets the address blocks of this node's tasks. Packets for unused addresses in these blocks
+// are refused; see the function nowhere.
 func (h *Host) blocks(blocks []netip.Prefix) {
 	for _, b := range h.routes.own {
 		h.routes.del(route{tableNodes, b})
@@ -204,7 +219,7 @@ func (h *Host) blocks(blocks []netip.Prefix) {
 	}
 }
 
-// pools says which addresses belong to the cluster.
+// pools sets the cluster's address pools.
 func (h *Host) pools(pools []string) {
 	h.routes.pools = prefixes(pools)
 	for first, behind := range ranges(h.routes.pools) {
@@ -215,7 +230,8 @@ func (h *Host) pools(pools []string) {
 	}
 }
 
-// ranges yields the first address of each range that prefixes make together, and the one behind it; 0 behind the last address of all.
+// ranges merges the prefixes into contiguous ranges. For each range, it yields the first address
+// and the address after the last. The second value is 0 if the range ends at 255.255.255.255.
 func ranges(prefixes []netip.Prefix) iter.Seq2[uint32, uint32] {
 	return func(yield func(uint32, uint32) bool) {
 		sorted := slices.SortedFunc(slices.Values(prefixes), func(p, q netip.Prefix) int { return p.Addr().Compare(q.Addr()) })
@@ -231,7 +247,7 @@ func ranges(prefixes []netip.Prefix) iter.Seq2[uint32, uint32] {
 	}
 }
 
-// prefixes reads prefixes of IPv4 and leaves out others.
+// prefixes parses IPv4 prefixes, and skips all other strings.
 func prefixes(all []string) []netip.Prefix {
 	var ps []netip.Prefix
 	for _, s := range all {
@@ -242,14 +258,16 @@ func prefixes(all []string) []netip.Prefix {
 	return ps
 }
 
-// commit tells the kernel what changed: at first, and where it does not have what it should, all.
+// commit writes the pending changes to the kernel. It loads the whole state the first time, and
+// whenever the kernel's state turns out to be wrong.
 func (h *Host) commit() error {
 	var err error
 	redirects := h.elements.redirects()
 	if !h.isLoaded {
 		err = h.load()
 	} else {
-		if err = h.filter.update(h.elements); err != nil { // someone took the table away, or a part of it
+		// The update fails if another program has deleted the table or a part of it.
+		if err = h.filter.update(h.elements); err != nil {
 			err = h.loadFilter()
 		}
 		err = errors.Join(err, h.update())
@@ -263,7 +281,7 @@ func (h *Host) commit() error {
 	return err
 }
 
-// load gives the kernel all it should have.
+// load writes the whole desired state to the kernel.
 func (h *Host) load() error {
 	if err := h.devices(); err != nil {
 		return err
@@ -288,9 +306,10 @@ func (h *Host) loadFilter() error {
 	err := h.filter.load(h.own.bytes(), h.elements)
 	if err == nil {
 		h.filter.openNeighbours()
-		h.cutter.cut(sweep{udp: true}) // flows may have begun while the rules were missing or different
+		// UDP flows may have begun while the rules were missing or different.
+		h.cutter.cut(sweep{udp: true})
 	}
-	if h.filter.isBlind != wasBlind { // the way back to each node is another one
+	if h.filter.isBlind != wasBlind { // the return routes to other nodes depend on isBlind
 		h.routes.del(route{tableBack, everywhere})
 		for address, number := range h.routes.passers {
 			h.back(number, address)

@@ -11,16 +11,18 @@ import (
 // bootFiles are the files that nftables.service loads on common distributions.
 var bootFiles = []string{"/etc/nftables.conf", "/etc/sysconfig/nftables.conf", "/etc/nftables.nft", "/etc/nftables/*", "/etc/nftables.d/*"}
 
-// savedRules finds out whether the operator has saved our table with the host's firewall. The table
-// must then have no owner. The kernel refuses a whole file that names a table of another process, so
-// that a restart of nftables.service would leave the host without its firewall.
+// savedRules detects whether the operator has saved Warden's table in the host's firewall
+// configuration. The table must then have no owner, because the kernel rejects a whole file that
+// names a table owned by another process. A restart of nftables.service would otherwise leave the
+// host without its firewall.
 type savedRules struct {
-	patterns []string // of the files
-	stamp    string   // their names, sizes and times when they were last read
+	patterns []string // glob patterns of the configuration files
+	stamp    string   // the files' names, sizes and modification times at the last read
 	found    bool
 }
 
-// haveTable reports whether one of the files declares our table. It reads them only after a change.
+// haveTable reports whether one of the files declares Warden's table. It rereads the files only
+// after they have changed.
 func (s *savedRules) haveTable() bool {
 	var paths []string
 	var stamp []byte
@@ -43,15 +45,15 @@ func (s *savedRules) haveTable() bool {
 	return s.found
 }
 
-// HasTable reports whether the kernel has Warden's table. Before the first Apply, such a table comes
-// from an earlier process or from a saved ruleset, and has to be replaced or removed.
+// HasTable reports whether the kernel has Warden's table. Before the first Apply, such a table
+// comes from an earlier process or from a saved ruleset, and has to be replaced or removed.
 func (h *Host) HasTable() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.filter.find(table) == nil
 }
 
-// wantedFlags returns the flags that our table should have.
+// wantedFlags returns the flags that Warden's table should have.
 func (f *filter) wantedFlags() uint32 {
 	if f.flags == 0 || f.saved.haveTable() {
 		return 0
@@ -59,5 +61,5 @@ func (f *filter) wantedFlags() uint32 {
 	return f.flags
 }
 
-// hasWrongOwner reports whether the table has to be loaded again, with an owner or without one.
+// hasWrongOwner reports whether the table must be reloaded to gain or lose its owner flag.
 func (f *filter) hasWrongOwner() bool { return f.wantedFlags() != f.loadedFlags }

@@ -9,7 +9,7 @@ import (
 	"warden/network"
 )
 
-// strictFirewall refuses what it does not know, so it gets rules of ours.
+// strictFirewall drops unknown traffic, so Warden has to insert its rules.
 const strictFirewall = `table inet filter {
 	chain input { type filter hook input priority 0; policy drop; ct state established,related accept; iifname { "lo", "eth0" } accept; }
 	chain forward { type filter hook forward priority 0; policy drop; ct state established,related accept; }
@@ -23,14 +23,16 @@ func (l *lab) save(node string) (path, text string) {
 	return path, text
 }
 
-// TestSavedRulesetLoadsAtBoot loads the file where none of the devices exists, and starts a Host there.
+// TestSavedRulesetLoadsAtBoot loads a saved ruleset into a namespace that has none of Warden's
+// devices, and starts a Host there.
 func TestSavedRulesetLoadsAtBoot(t *testing.T) {
 	l := newLab(t, Config{unguarded: true}, func(l *lab) {
-		within(t, l.at["b"], sysctl{"ipv4/ip_forward", 0}.set) // so that the set closed has elements
+		// Turn forwarding off, so that setClosed gets elements.
+		within(t, l.at["b"], sysctl{"ipv4/ip_forward", 0}.set)
 		program(t, l.at["b"], "nft", strictFirewall)
 	})
 	path, text := l.save("b")
-	// A table with an owner would end with the nft program.
+	// Remove the owner flag, because an owned table would be deleted when nft exits.
 	text = strings.NewReplacer("flags owner,persist", "", "flags owner", "").Replace(text)
 	booted := namespace(t)
 	program(t, booted, "nft", "-f", path)
@@ -53,7 +55,7 @@ func TestSavedRulesetLoadsAtBoot(t *testing.T) {
 	}
 }
 
-// TestSavedRulesetLoadsAgain restarts nftables.service on a node that runs.
+// TestSavedRulesetLoadsAgain simulates a restart of nftables.service on a running node.
 func TestSavedRulesetLoadsAgain(t *testing.T) {
 	l := newLab(t, Config{unguarded: true}, func(l *lab) { program(t, l.at["b"], "nft", strictFirewall) })
 	h := l.hosts["b"]
@@ -64,7 +66,8 @@ func TestSavedRulesetLoadsAgain(t *testing.T) {
 	program(t, l.at["b"], "nft", "-f", path)
 	h.glance(seen)
 
-	// The copy of the table keeps networks apart and services up, until the Host replaces it.
+	// Until the Host replaces it, the saved copy of the table keeps networks apart and services
+	// reachable.
 	path, _ = l.save("b")
 	program(t, l.at["b"], "nft", "-f", path)
 	l.try("a1", both, "10.200.0.5:8080", "b1 sees 10.192.1.2")

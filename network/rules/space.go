@@ -11,7 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inside runs f in another network namespace. Sockets and netlink handles that f opens stay there.
+// inside runs f in the network namespace at the path netns, or in the current one if netns is
+// empty. Sockets and netlink handles that f opens stay in that namespace.
 func inside(netns string, f func() error) error {
 	if netns == "" {
 		return f()
@@ -40,7 +41,8 @@ func inside(netns string, f func() error) error {
 	return err
 }
 
-// sysctl is a setting below net/ipv4 or net/ipv6 of the namespace that the thread is in.
+// sysctl is a setting under /proc/sys/net in the calling thread's namespace, with its desired
+// value.
 type sysctl struct {
 	name  string
 	value int
@@ -48,7 +50,8 @@ type sysctl struct {
 
 func (s sysctl) path() string { return "/proc/sys/net/" + s.name }
 
-// isSet tells whether the setting has the value; or is not there, in a kernel without IPv6.
+// isSet reports whether the setting has the desired value. An IPv6 setting counts as set on a
+// kernel without IPv6.
 func (s sysctl) isSet() (bool, error) {
 	was, err := os.ReadFile(s.path())
 	if errors.Is(err, os.ErrNotExist) && strings.HasPrefix(s.name, "ipv6/") {
@@ -57,7 +60,7 @@ func (s sysctl) isSet() (bool, error) {
 	return strings.TrimSpace(string(was)) == strconv.Itoa(s.value), err
 }
 
-// set gives it the value if it has another.
+// set writes the desired value, unless the setting already has it.
 func (s sysctl) set() error {
 	if is, err := s.isSet(); err != nil || is {
 		return err

@@ -11,51 +11,53 @@ import (
 	"warden/network"
 )
 
-// cluster is what the elements are made from: the state as it was last applied, in the form that a change needs, and the tasks of this
-// node. A change costs what its entries cost.
+// cluster holds the last applied network state and the local tasks, and derives the set elements
+// from them. It is indexed so that the cost of an update depends only on the changed entries.
 type cluster struct {
 	e         *elements
 	routes    *routes
-	numbers   map[string]uint32           // by network: what stands for it in sets
-	last      uint32                      // the highest of them so far
-	internal  map[string]bool             // by network that is known
-	services  map[network.Entry]*backends // that are called in some way, or have ready tasks
+	numbers   map[string]uint32           // by network ID: the number that represents it in sets
+	last      uint32                      // the highest network number so far
+	internal  map[string]bool             // by network ID: whether the network is internal
+	services  map[network.Entry]*backends // services with a virtual IP, ports or ready tasks
 	tasks     map[string]map[string]task  // by scope and ID
 	known     map[uint32]knownTask        // by address
 	answering map[key]*port               // the published ports that lead to a task
 	virtuals  map[uint32]string           // the service of each virtual IP
 	nodes     *nodeCalls
-	gone      map[uint32]bool   // addresses that are in none any more, and may still have connections
-	parting   map[uint32]bool   // addresses of tasks that were ready, and are to get no new connections
+	gone      map[uint32]bool   // addresses of removed tasks, which may still have connections
+	parting   map[uint32]bool   // addresses of tasks that have stopped being ready
 	locals    map[string]*local // tasks of this node, by ID
-	ports     string            // the scope of published ports
+	ports     string            // the ID of the scope of published ports
 }
 
-// task is a task of any node, as one scope has it.
+// task is the entry of a local or remote task in one scope.
 type task struct {
 	service string
 	address uint32
 	ready   bool
-	silent  []key // protocols and ports to which no published port leads, because the task does not listen there
+	// silent lists the target ports on which the task does not listen. Published ports do not lead
+	// to them.
+	silent []key
 }
 
 func (t task) equal(o task) bool {
 	return t.service == o.service && t.address == o.address && t.ready == o.ready && slices.Equal(t.silent, o.silent)
 }
 
-// knownTask is a task as the scope has it that named it last.
+// knownTask is the most recent entry of a task in any scope.
 type knownTask struct {
 	service string
 	ready   bool
-	scopes  int // in how many scopes the task is
+	scopes  int // the number of scopes that list the task
 }
 
-// local is a task of this node, and which elements it has because of the state.
+// local is a task of this node, with the set elements that were derived for it.
 type local struct {
 	Local
-	netns     string // a path that opens its network namespace; "" if an earlier process attached it
+	netns     string // the path of its network namespace; empty if an earlier process attached it
 	address   uint32
-	networks  []uint32 // in setNetworks, by place
+	networks  []uint32 // its network numbers, in the order of their indexes in setNetworks
 	internal  bool
 	published []key
 }
@@ -68,7 +70,8 @@ func newCluster(e *elements, r *routes) *cluster {
 	}
 }
 
-// apply brings the elements in line with the entries that changed. What goes comes first, so that what comes may have its keys.
+// apply updates the set elements for the entries that d lists. It handles removals before
+// additions, so that a new entry can reuse the key of a removed one.
 func (c *cluster) apply(s *network.State, d network.Delta) {
 	c.nodes.apply(s, d.Peers)
 	for _, e := range d.Tasks {
@@ -118,7 +121,8 @@ func taskOf(s *network.State, e network.Entry) (task, bool) {
 	return t, ok
 }
 
-// callsOf returns how a service is called in a scope: by a virtual IP in a network, by published ports in the scope of these.
+// callsOf returns how clients reach a service in a scope: by its virtual IP if the scope is a
+// network, or by its published ports in the scope of ports.
 func callsOf(s *network.State, e network.Entry) (virtual uint32, ports []*api.PortConfig) {
 	scope := s.Scopes[e.Scope]
 	if scope == nil || scope.Services[e.ID] == nil {
@@ -131,7 +135,7 @@ func callsOf(s *network.State, e network.Entry) (virtual uint32, ports []*api.Po
 	return virtual, nil
 }
 
-// isNetwork tells the scope of a network from the two others, whose names have two parts.
+// isNetwork reports whether a scope is a network. The IDs of the other scopes contain a slash.
 func isNetwork(scope string) bool { return !strings.Contains(scope, "/") }
 
 func (c *cluster) backends(e network.Entry) *backends {
@@ -149,7 +153,7 @@ func (c *cluster) portsOf(service string) []*api.PortConfig {
 	return nil
 }
 
-// forget drops what is known of a service that has no ready task and is not called.
+// forget drops a service that has no virtual IP, no published port and no ready task.
 func (c *cluster) forget(e network.Entry, b *backends) {
 	if b.virtual == 0 && b.ports == nil && len(b.all.addresses) == 0 {
 		delete(c.services, e)
@@ -175,7 +179,7 @@ func (c *cluster) addTask(e network.Entry, t task) {
 	}
 }
 
-// learn completes a task that an earlier process attached with what the state says of it.
+// learn fills in the service and a network of a task that an earlier process attached.
 func (c *cluster) learn(l *local, scope, service string) {
 	l.Service = service
 	if isNetwork(scope) && !slices.Contains(l.Networks, scope) {
@@ -205,9 +209,10 @@ func (c *cluster) removeTask(e network.Entry, t task) {
 	}
 }
 
-// call changes how a service is called.
+// call changes the virtual IP and the published ports of a service.
 func (c *cluster) call(e network.Entry, b *backends, virtual uint32, ports []*api.PortConfig) {
-	for i, address := range slices.Backward(b.all.addresses) { // as if all tasks went, and came again
+	// Remove all backends here, and add them again below with the new virtual IP and ports.
+	for i, address := range slices.Backward(b.all.addresses) {
 		c.closePorts(b, address)
 		if b.virtual != 0 {
 			c.place(setVirtualTasks, setVirtual, key{b.virtual}, b.all.addresses[:i], nil, i)
@@ -217,7 +222,8 @@ func (c *cluster) call(e network.Entry, b *backends, virtual uint32, ports []*ap
 		c.routes.del(route{tableNodes, single(b.virtual)})
 		delete(c.virtuals, b.virtual)
 	}
-	if virtual != 0 { // for callers while no task is ready: see the match nowhere
+	// This route refuses clients while no task is ready; see the function nowhere.
+	if virtual != 0 {
 		c.routes.put(route{tableNodes, single(virtual)}, hop{device: passing})
 		c.virtuals[virtual] = e.ID
 	}
@@ -245,7 +251,8 @@ func protocolNumber(p api.Protocol) uint32 {
 	return unix.IPPROTO_TCP
 }
 
-// network gives a network that came a number, and takes it from one that went.
+// network assigns a number to a new network or drops the number of a removed one, and updates the
+// network's local tasks.
 func (c *cluster) network(s *network.State, id string) {
 	if !isNetwork(id) {
 		return
@@ -277,7 +284,7 @@ func (c *cluster) network(s *network.State, id string) {
 // attach adds a task of this node.
 func (c *cluster) attach(l *local) {
 	c.locals[l.TaskID] = l
-	delete(c.gone, l.address) // attached again
+	delete(c.gone, l.address) // the task may have been detached just before
 	c.e.put(setTasks, key{l.address, l.address}, value{})
 	c.e.put(setSelf, key{l.address, l.address}, value{})
 	c.join(l)
@@ -288,7 +295,8 @@ func (c *cluster) attach(l *local) {
 	}
 }
 
-// detach takes a task of this node away. Nothing new goes to it, also if the state still calls it ready.
+// detach removes a local task. The task gets no new connections, even if the state still lists it
+// as ready.
 func (c *cluster) detach(l *local) {
 	for scope, tasks := range c.tasks {
 		if t := tasks[l.TaskID]; t.ready {
@@ -311,10 +319,10 @@ func (c *cluster) detach(l *local) {
 	c.gone[l.address] = true
 }
 
-// join says which networks a task of this node is in.
+// join updates the set elements that record which networks a local task is in.
 func (c *cluster) join(l *local) {
 	var now []uint32
-	l.internal = len(l.Networks) > 0 // until it is known that one of them leads outside
+	l.internal = len(l.Networks) > 0 // until one of its networks is known not to be internal
 	for _, id := range l.Networks {
 		if n := c.numbers[id]; n != 0 {
 			now = append(now, n)
@@ -336,7 +344,7 @@ func (c *cluster) join(l *local) {
 	c.publish(l)
 }
 
-// publish says to which ports of a task of this node others may pass clients on.
+// publish updates the ports of a local task to which other nodes may pass clients on.
 func (c *cluster) publish(l *local) {
 	for _, k := range l.published {
 		c.e.del(setPublished, k)
@@ -354,7 +362,7 @@ func (c *cluster) publish(l *local) {
 	}
 }
 
-// parse4 reads an IPv4 address.
+// parse4 parses an IPv4 address.
 func parse4(s string) (uint32, bool) {
 	a, err := netip.ParseAddr(s)
 	if err != nil || !a.Unmap().Is4() {
@@ -370,5 +378,5 @@ func of4(a netip.Addr) uint32 {
 
 func to4(n uint32) netip.Addr { return netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, n))) }
 
-// single returns the prefix of one address.
+// single returns the /32 prefix of an address.
 func single(n uint32) netip.Prefix { return netip.PrefixFrom(to4(n), 32) }

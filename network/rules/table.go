@@ -12,30 +12,31 @@ import (
 	"warden/api"
 )
 
-// table is our table. Only neighbours.go changes the tables of other firewalls.
+// table is Warden's nftables table. Only neighbours.go changes the tables of other firewalls.
 var table = &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "warden"}
 
-// egressTable is the table with which older releases do the work of egressProgram. A load removes it.
+// egressTable is the table that older releases use instead of egressProgram. Loading the filter
+// removes it.
 var egressTable = &nftables.Table{Family: nftables.TableFamilyNetdev, Name: "warden"}
 
-// filter is the kernel's packet filter in a namespace.
+// filter manages the kernel's packet filter in one network namespace.
 type filter struct {
 	netns  string
-	socket int // that our table belongs to; 0: none is open
-	// What the kernel can do. The first load finds it out.
-	flags      uint32 // that our table may have
-	isBlind    bool   // it does not run egressProgram
+	socket int // the netlink socket that owns the table; 0 if none is open
+	// The next fields describe the kernel's features. The first load detects them.
+	flags      uint32 // the table flags that the kernel supports
+	isBlind    bool   // the kernel cannot run egressProgram
 	isZoneless bool   // conntrack has no zones
-	// What mend compares with.
+	// The next fields describe the expected state, which mend compares with the kernel's.
 	loadedFlags uint32
 	saved       savedRules
 	rules       int
-	sum         [sha256.Size]byte // of the ruleset as it was loaded
-	generation  uint32            // of all rules of the host, when ours were as they should be
-	nextLarge   time.Time         // when large sets are read again
-	// Other firewalls.
+	sum         [sha256.Size]byte // the digest of the ruleset as it was loaded
+	generation  uint32            // the ruleset's generation when the table was last correct
+	nextLarge   time.Time         // when large sets are next verified
+	// The next fields concern other firewalls.
 	firewalld *firewalld
-	blocked   []*api.NetworkFinding // where openNeighbours could not do its work
+	blocked   []*api.NetworkFinding // the problems that openNeighbours could not fix
 }
 
 func newFilter(netns string, isBlind bool) filter {
@@ -46,7 +47,7 @@ func newFilter(netns string, isBlind bool) filter {
 	return f
 }
 
-// send carries out a batch.
+// send commits a batch. It opens the socket if necessary.
 func (f *filter) send(t *batch) error {
 	if f.socket == 0 {
 		if err := inside(f.netns, func() (err error) {
@@ -64,7 +65,7 @@ func (f *filter) send(t *batch) error {
 	return err
 }
 
-// close leaves our table without an owner.
+// close closes the socket, which leaves the table without an owner.
 func (f *filter) close() {
 	if f.socket != 0 {
 		unix.Close(f.socket)
@@ -72,7 +73,8 @@ func (f *filter) close() {
 	}
 }
 
-// load replaces our table, whatever is in it.
+// load replaces Warden's table completely. If the kernel rejects it, load retries without the table
+// flags and without conntrack zones.
 func (f *filter) load(own [4]byte, e *elements) error {
 	if !f.isBlind {
 		if err := inside(f.netns, func() error {
@@ -99,7 +101,7 @@ func (f *filter) load(own [4]byte, e *elements) error {
 			f.flags, f.isZoneless = flags, true
 			continue
 		}
-		f.flags, f.isZoneless = flags, isZoneless // it is for another reason
+		f.flags, f.isZoneless = flags, isZoneless // these features were not the cause of the error
 		return fmt.Errorf("loading the packet filter: %w", err)
 	}
 }
@@ -124,7 +126,9 @@ func (f *filter) loadAs(own [4]byte, e *elements) error {
 			f.rules++
 		}
 	}
-	for i := range sets { // after the rules: for each rule with a map the kernel goes through all that is in it
+	// Add the elements after the rules, because the kernel walks all elements of a map for each new
+	// rule that uses the map.
+	for i := range sets {
 		t.all(&sets[i], e.has[i])
 	}
 	if err := f.delete(t, egressTable); err != nil {
@@ -137,7 +141,7 @@ func (f *filter) loadAs(own [4]byte, e *elements) error {
 	return nil
 }
 
-// find returns nil if the kernel has a table, and ENOENT if it does not.
+// find returns nil if the kernel has the table, and ENOENT if it does not.
 func (f *filter) find(of *nftables.Table) error {
 	return f.ask(unix.NFT_MSG_GETTABLE, 0, byte(of.Family), textAttribute(unix.NFTA_TABLE_NAME, of.Name), func([]byte) {})
 }
@@ -147,7 +151,8 @@ func (f *filter) delete(t *batch, of *nftables.Table) error {
 	name := func() { t.text(unix.NFTA_TABLE_NAME, of.Name) }
 	err := f.find(of)
 	if err == nil {
-		t.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, of, name) // somebody may delete it meanwhile
+		// Create the table first, in case another program deletes it before this batch runs.
+		t.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, of, name)
 		t.message(unix.NFT_MSG_DELTABLE, 0, of, name)
 	}
 	return ignore(err, unix.ENOENT)
@@ -162,13 +167,15 @@ func (t *batch) all(s *set, has map[key]value) {
 			part = part[:0]
 		}
 	}
-	if s.isRanges { // few, and the kernel wants each end behind its beginning
+	// The kernel requires the end of each range to follow its start. Ranges are few, so they all
+	// fit into this last part.
+	if s.isRanges {
 		slices.SortFunc(part, func(a, b element) int { return slices.Compare(a.key[:], b.key[:]) })
 	}
 	t.elements(unix.NFT_MSG_NEWSETELEM, s, part)
 }
 
-// update changes the elements that differ.
+// update writes the changed elements to the kernel in one transaction.
 func (f *filter) update(e *elements) error {
 	gone, come := e.diff()
 	if gone == nil && come == nil {
@@ -188,7 +195,7 @@ func (f *filter) update(e *elements) error {
 	return nil
 }
 
-// remove takes our tables away.
+// remove deletes Warden's tables.
 func (f *filter) remove() error {
 	t := newBatch()
 	err := errors.Join(f.delete(t, table), f.delete(t, egressTable))

@@ -8,11 +8,12 @@ import (
 )
 
 // Operators save the whole ruleset with `nft list ruleset`, and load that text when the host boots.
-// So nft has to accept what it prints of our table. A plain number has no type name in nft: a set
-// with one is declared by expressions, as in `typeof ip daddr . numgen random mod 1`. nft keeps that
-// declaration in the set's user data, which the kernel stores without reading it.
+// So nft must be able to parse its own listing of Warden's table. A plain number has no type name
+// in nft, so a set that contains one is declared by expressions, as in `typeof ip daddr . numgen
+// random mod 1`. nft keeps that declaration in the set's user data, which the kernel stores without
+// reading it.
 
-// These numbers are part of the format. See expression.h and proto.h of nftables.
+// These numbers are part of the format of the user data. See expression.h and proto.h of nftables.
 const (
 	nftPayload, nftMeta, nftConcat, nftNumgen = 7, 9, 13, 23 // kinds of expressions
 	nftTransport, nftIP                       = 11, 12       // headers
@@ -20,20 +21,23 @@ const (
 	nftHostOrder, nftNetworkOrder             = 1, 2
 )
 
-// samples has an expression for each kind of value: its kind, followed by its arguments.
+// samples holds an example expression for each kind of value. Each entry is the type of the
+// expression, followed by its arguments.
 var samples = map[kind][]uint32{
-	kindAddress:  {nftPayload, nftIP, nftDaddr},                                    // ip daddr
-	kindProtocol: {nftMeta, unix.NFT_META_L4PROTO},                                 // meta l4proto
-	kindPort:     {nftPayload, nftTransport, nftDport},                             // th dport
-	kindNumber:   {nftNumgen, unix.NFT_NG_RANDOM, 1, 0},                            // numgen random mod 1
-	kindNetwork:  {nftMeta, unix.NFT_META_PRIORITY},                                // meta priority
-	kindBytes:    {nftPayload, 0, 0, unix.NFT_PAYLOAD_TRANSPORT_HEADER + 1, 0, 32}, // @th,0,32
+	kindAddress:  {nftPayload, nftIP, nftDaddr},        // ip daddr
+	kindProtocol: {nftMeta, unix.NFT_META_L4PROTO},     // meta l4proto
+	kindPort:     {nftPayload, nftTransport, nftDport}, // th dport
+	// numgen random mod 1
+	kindNumber:  {nftNumgen, unix.NFT_NG_RANDOM, 1, 0},
+	kindNetwork: {nftMeta, unix.NFT_META_PRIORITY},                                // meta priority
+	kindBytes:   {nftPayload, 0, 0, unix.NFT_PAYLOAD_TRANSPORT_HEADER + 1, 0, 32}, // @th,0,32
 }
 
 // declaration returns the user data that tells nft how to print a set.
 func (s *set) declaration() []byte {
-	// The indexes of devices are in the host's order. Declared in the other one, they are printed as
-	// numbers and not as names: nft refuses the name of a device that does not exist yet.
+	// Device indexes are really in host byte order. Declaring network order makes nft print them as
+	// numbers instead of names. That is needed because nft refuses to load the name of a device
+	// that does not exist yet.
 	b := userdata.AppendUint32(nil, userdata.NFTNL_UDATA_SET_KEYBYTEORDER, nftNetworkOrder)
 	if slices.Equal(s.value, []kind{kindNetwork}) {
 		b = userdata.AppendUint32(b, userdata.NFTNL_UDATA_SET_DATABYTEORDER, nftHostOrder)

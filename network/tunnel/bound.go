@@ -18,14 +18,14 @@ import (
 	"warden/internal/systemd"
 )
 
-// groupMax is what the process of a device may take, in bytes, with what the kernel keeps for it. Above that the kernel ends it, and the next one goes on
-// with the same key.
+// groupMax is the memory limit of a tunnel's process in bytes, including kernel memory. Above the
+// limit the kernel kills the process, and its successor continues with the same key.
 const groupMax = 512 << 20
 
-// errOpen is why a process has no cgroup of its own where none can be made.
+// errOpen explains why a tunnel's process has no memory limit on a host without a usable cgroup.
 var errOpen = errors.New("this host has no memory cgroup that Warden may write to")
 
-// bound puts the process of a device into a memory cgroup of its own. One that is in it stays.
+// bound moves the process of a device into a memory cgroup of its own. It is idempotent.
 func bound(dir, name string, process int) error {
 	found, scoped, err := cgroups.Hierarchies()
 	if scoped {
@@ -46,7 +46,7 @@ func bound(dir, name string, process int) error {
 	return err
 }
 
-// groupOf returns the name of the cgroup of a device, whose sockets are in dir.
+// groupOf returns the name of a device's cgroup. dir is the folder of the device's socket.
 func groupOf(dir, name string) string {
 	sum := sha256.Sum256([]byte(dir))
 	return fmt.Sprintf("warden-%x-%s", sum[:6], name)
@@ -61,7 +61,8 @@ func unbound(dir, name string) error {
 	return cgroups.Remove(filepath.Join(found["memory"], groupOf(dir, name)))
 }
 
-// processAt returns the process of the device that listens at the other end.
+// processAt returns the PID at the other end of c. It fails unless that process is the tunnel
+// process of the named device.
 func processAt(c net.Conn, name string) (int, error) {
 	raw, err := c.(*net.UnixConn).SyscallConn()
 	if err != nil {
@@ -74,7 +75,7 @@ func processAt(c net.Conn, name string) (int, error) {
 	}
 	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", peer.Pid))
 	if argv := strings.Split(string(line), "\x00"); len(argv) < 3 || argv[1] != verb || argv[2] != name {
-		return 0, errors.New("a process of an older version goes on without one")
+		return 0, errors.New("the process belongs to an older version, and keeps running without a cgroup")
 	}
 	return int(peer.Pid), nil
 }

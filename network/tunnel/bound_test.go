@@ -14,7 +14,9 @@ import (
 	"warden/test/wire"
 )
 
-// TestGroup: the process of a device, and the one that follows it, are in a memory cgroup, which goes with the device. Where none can be made, the tunnel works, and says so.
+// TestGroup checks that a tunnel's process and its successor run in a memory cgroup, which is
+// removed with the device. If no cgroup can be created, the tunnel still works and Free reports the
+// reason.
 func TestGroup(t *testing.T) {
 	h := newHost(t, wire.Host{Number: 1, Netns: wire.Space(t)})
 	found, scoped, _ := cgroups.Hierarchies()
@@ -45,7 +47,8 @@ func TestGroup(t *testing.T) {
 	}
 
 	const all = "/sys/fs/cgroup"
-	if err := unix.Mount("none", all, "tmpfs", unix.MS_RDONLY, ""); err != nil { // for the tests alone
+	// Hide the cgroups. The mount affects only the tests' own mount namespace.
+	if err := unix.Mount("none", all, "tmpfs", unix.MS_RDONLY, ""); err != nil {
 		t.Fatal(err)
 	}
 	defer unix.Unmount(all, unix.MNT_DETACH)

@@ -9,14 +9,16 @@ import (
 	wireguard "golang.zx2c4.com/wireguard/device"
 )
 
-// buffersMax is how many packets wireguard-go may keep before it has to wait with reading more. Each takes 64 KiB.
+// buffersMax is how many packet buffers wireguard-go may hold before its reads are delayed. Each
+// buffer takes 64 KiB.
 const buffersMax = 1024
 
-// budget bounds what wireguard-go keeps of packets. It reads them as fast as they come, into queues with room for several GiB, whatever it has still to
-// encrypt and to write: thousands of connections that end at once would have it take more than it may have. What it does not read waits in the
-// queues of the kernel, which drop what is too much.
+// budget limits the memory that wireguard-go uses for packets. wireguard-go reads packets as fast
+// as they arrive, into queues that can hold several GiB, regardless of its backlog. Thousands of
+// connections that end at once would push it over its memory limit. With the budget, unread packets
+// wait in the kernel's queues, which drop the excess.
 type budget struct {
-	// device has the buffers. It is set once ready is closed.
+	// device owns the buffers. It is valid once ready is closed.
 	device *wireguard.Device
 	ready  chan struct{}
 
@@ -34,7 +36,8 @@ func (b *budget) begin(d *wireguard.Device) {
 	close(b.ready)
 }
 
-// note counts the buffers that were not there before, until they are collected, and returns how many exist.
+// note starts tracking the buffers in bufs that are new, and returns the number of tracked buffers.
+// A buffer is tracked until it is garbage collected.
 func (b *budget) note(bufs [][]byte) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -53,8 +56,11 @@ func (b *budget) forget(p weak.Pointer[byte]) {
 	delete(b.known, p)
 }
 
-// await returns when there is room for more packets, and reports whether there is. bufs are the buffers that wireguard-go has got for the next ones since the last call.
-// It waits for a moment at most: packets for a peer that does not answer keep their buffers for a while, and others must not wait for that.
+// await waits until there is room for more packets, and reports whether it found room. bufs are the
+// buffers that wireguard-go has obtained since the last call.
+//
+// await gives up after about 30 ms. Packets for an unresponsive peer hold their buffers for a
+// while, and must not stall the traffic to other peers.
 func (b *budget) await(bufs [][]byte) (hasRoom bool) {
 	<-b.ready
 	if b.note(bufs) < buffersMax {
@@ -71,7 +77,8 @@ func (b *budget) await(bufs [][]byte) (hasRoom bool) {
 	}
 }
 
-// hasFree reports whether wireguard-go has a buffer that it is done with. Otherwise it makes one, which is left to the collector.
+// hasFree reports whether wireguard-go's pool has a free buffer. If it has none, the test allocates
+// a new buffer, which is left to the garbage collector.
 func (b *budget) hasFree() bool {
 	free := b.device.GetMessageBuffer()
 	b.mu.Lock()

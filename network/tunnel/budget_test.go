@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// dataOf returns how much memory of its own a process has, in MiB, whether it has used it or not: what the kernel's limit counts.
+// dataOf returns the size of a process's data segment in MiB, including untouched pages. This is
+// the size that RLIMIT_DATA limits.
 func dataOf(t *testing.T, process int) (mib int) {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", process))
@@ -24,11 +25,14 @@ func dataOf(t *testing.T, process int) (mib int) {
 	return 0
 }
 
-// TestAllClose: when thousands of connections end at once, the processes that encrypt go on, and take little more memory.
+// TestAllClose checks that the tunnel processes survive, with little extra memory, when thousands
+// of connections end at once.
 func TestAllClose(t *testing.T) {
 	const (
 		crowd = 4500
-		more  = 350 // MiB; some 230 on a busy machine. With no bound it is 500 and more
+		// more is the allowed growth in MiB. A busy machine needs about 230. Without the budget,
+		// the growth is 500 or more.
+		more = 350
 	)
 	hosts := connected(t, 2)
 	from, to := hosts[0], hosts[1]
@@ -43,7 +47,7 @@ func TestAllClose(t *testing.T) {
 			if err != nil {
 				return
 			}
-			go func() { // ends with its caller
+			go func() { // ends when the client disconnects
 				defer open.Done()
 				defer c.Close()
 				_, _ = io.Copy(c, c)

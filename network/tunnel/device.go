@@ -19,12 +19,13 @@ import (
 	"warden"
 )
 
-// devices are the names of the two devices that a node can have. It needs both only while keys change.
+// devices are the names of the two tunnel devices that a node can have. A node needs both only
+// during a key rotation.
 var devices = [2]string{"wdf0", "wdf1"}
 
 const (
-	keepalive = 25 * time.Second // firewalls in between forget a UDP flow after 30 s
-	atOnce    = 256              // peers in one message to an engine
+	keepalive = 25 * time.Second // firewalls on the path forget a UDP flow after 30 s
+	atOnce    = 256              // the maximum number of peers in one message to an engine
 
 	// alias is the format of a device's alias. Older versions write and read only the epoch.
 	alias = "warden keys of epoch %d port %d"
@@ -35,7 +36,7 @@ type engine interface {
 	configure(wgtypes.Config) error
 	read() (*wgtypes.Device, error)
 	isDead() bool
-	close() // in this process alone
+	close() // releases resources in this process; the device keeps working
 }
 
 // kernel is the engine of a kernel that has WireGuard.
@@ -59,15 +60,17 @@ func (k *kernel) close()                           { k.client.Close() }
 
 // device is one of the node's devices, with the key of one epoch.
 type device struct {
-	slot   int    // in devices
-	port   uint32 // UDP
+	slot   int    // index in devices
+	port   uint32 // the UDP port
 	epoch  uint64
-	key    wgtypes.Key // private
-	engine engine      // nil: it is not on the host
-	made   time.Time   // when its key was made
-	opened time.Time   // when its engine began
+	key    wgtypes.Key // the private key
+	engine engine      // nil if the device is not running on the host
+	made   time.Time   // when the key was generated
+	opened time.Time   // when the engine started
 	has    map[wgtypes.Key]link
-	stale  map[wgtypes.Key]bool // peers that may have a session with a dead engine, until the next one has called them
+	// stale holds the peers that may still have a session with a dead engine. The next engine
+	// contacts them, and removes them from this map.
+	stale map[wgtypes.Key]bool
 
 	isPrepared bool // Config.Prepare has succeeded since the engine began
 	wasReady   bool // the device has been prepared at least once, so peers may know its key
@@ -78,10 +81,11 @@ type device struct {
 	quiet    time.Time                 // when the last packet arrived or the last peer left
 }
 
-// link is how a device reaches one peer. The zero value: not at all.
+// link is a device's configuration for one peer. The zero value means that the peer is not
+// configured.
 type link struct {
 	endpoint  netip.AddrPort
-	blocks    string // prefixes, with spaces between
+	blocks    string // the allowed prefixes, separated by spaces
 	keepalive bool
 }
 
@@ -96,7 +100,7 @@ func newDevice(slot int, epoch uint64, port uint32) (*device, error) {
 
 func (d *device) name() string { return devices[d.slot] }
 
-// since returns from when on a peer could have spoken by the device.
+// since returns the earliest time at which the peer could have sent a packet to the device.
 func (d *device) since(p *peer) time.Time {
 	if p.since.After(d.opened) {
 		return p.since
@@ -104,7 +108,8 @@ func (d *device) since(p *peer) time.Time {
 	return d.opened
 }
 
-// set makes peers as want says, those that go first. What they are already costs nothing.
+// set configures the peers in want, and removes those whose link is the zero value. It sends
+// removals first, and skips peers that are unchanged.
 func (d *device) set(want map[wgtypes.Key]link) error {
 	var gone, put []wgtypes.PeerConfig
 	for key, l := range want {
@@ -136,7 +141,8 @@ func (d *device) set(want map[wgtypes.Key]link) error {
 	return nil
 }
 
-// config returns what turns old into l. An endpoint that did not change is left out: the peer may have been heard from elsewhere since.
+// config returns the update that turns old into l. It omits an unchanged endpoint, because
+// WireGuard may since have learned a better one from the peer's packets.
 func (l link) config(key wgtypes.Key, old link) wgtypes.PeerConfig {
 	interval := time.Duration(0)
 	if l.keepalive {
@@ -157,7 +163,7 @@ func (l link) config(key wgtypes.Key, old link) wgtypes.PeerConfig {
 	return c
 }
 
-// look reads when peers were heard from.
+// look reads the handshake times and traffic counters of all peers from the engine.
 func (d *device) look() error {
 	if d.engine == nil {
 		return nil
@@ -169,10 +175,12 @@ func (d *device) look() error {
 	d.shook = make(map[wgtypes.Key]time.Time, len(state.Peers))
 	for _, p := range state.Peers {
 		d.shook[p.PublicKey] = p.LastHandshakeTime
-		// Each peer counts by itself: a sum would also change when a peer drops its old key.
+		// Compare the counters of each peer separately, because their sum would also change when a
+		// peer drops its old key.
 		if c := d.contact(p.PublicKey); c.update(p, time.Now()) {
 			d.quiet = time.Now()
-			if l, ok := d.has[p.PublicKey]; ok { // the engine answers where the packet came from
+			// Record that the engine has switched its endpoint to the packet's source address.
+			if l, ok := d.has[p.PublicKey]; ok {
 				l.endpoint = c.at
 				d.has[p.PublicKey] = l
 			}
@@ -185,23 +193,26 @@ func (d *device) look() error {
 	return nil
 }
 
-// maker makes and finds devices on the host.
+// maker creates and finds devices on the host.
 type maker struct {
 	dir    string
 	logger *slog.Logger
 	died   func()
-	// addLink asks the kernel for a device. A test answers for a kernel that has WireGuard.
+	// addLink asks the kernel to create a device. Tests replace it to simulate a kernel that has
+	// WireGuard.
 	addLink func(netlink.Link) error
 }
 
-// make puts the device on the host, or its process back, and sets the key. Peers are left to the caller.
+// make creates the device on the host or restarts its process, and sets its key. The caller must
+// configure the peers.
 func (m maker) make(d *device, mtu int) error {
 	e, err := m.engine(d, mtu)
 	if err != nil {
-		return fmt.Errorf("making the tunnel %s: %w", d.name(), err)
+		return fmt.Errorf("creating the tunnel %s: %w", d.name(), err)
 	}
 	c := wgtypes.Config{PrivateKey: &d.key, ReplacePeers: true}
-	if _, ok := e.(*kernel); ok { // a process starts with its device up and its port open
+	// Only the kernel's engine needs this. A process starts with its device up and its port open.
+	if _, ok := e.(*kernel); ok {
 		c.ListenPort = new(int(d.port))
 		err = d.setUp(mtu)
 	}
@@ -217,7 +228,7 @@ func (m maker) make(d *device, mtu int) error {
 	return nil
 }
 
-// setUp marks the device on the host with its epoch, and takes it up.
+// setUp records the epoch in the device's alias, sets the MTU, and brings the device up.
 func (d *device) setUp(mtu int) error {
 	rt, err := netlink.LinkByName(d.name())
 	if err != nil {
@@ -226,7 +237,7 @@ func (d *device) setUp(mtu int) error {
 	return errors.Join(d.mark(), setMTU(rt, mtu), netlink.LinkSetUp(rt))
 }
 
-// mark notes the epoch and the port on the host's device, for the next process.
+// mark records the epoch and the port in the device's alias, where the next process finds them.
 func (d *device) mark() error {
 	rt, err := netlink.LinkByName(d.name())
 	if err != nil {
@@ -235,7 +246,8 @@ func (d *device) mark() error {
 	return netlink.LinkSetAlias(rt, fmt.Sprintf(alias, d.epoch, d.port))
 }
 
-// explainPort returns err, in plain words if it says that the port is taken.
+// explainPort replaces EADDRINUSE with an error that names the port. It returns other errors
+// unchanged.
 func explainPort(err error, port uint32) error {
 	if errors.Is(err, unix.EADDRINUSE) {
 		return fmt.Errorf("another program on this host uses UDP port %d", port)
@@ -243,7 +255,8 @@ func explainPort(err error, port uint32) error {
 	return err
 }
 
-// engine makes the device: the kernel's where it has WireGuard, else one with a process. One that is there is used.
+// engine creates the device, or reuses an existing one, and returns its engine. It uses the
+// kernel's WireGuard if available, and starts a wireguard-go process otherwise.
 func (m maker) engine(d *device, mtu int) (engine, error) {
 	name := d.name()
 	attrs := netlink.NewLinkAttrs()
@@ -252,7 +265,7 @@ func (m maker) engine(d *device, mtu int) (engine, error) {
 	if err != nil {
 		err = m.addLink(&netlink.Wireguard{LinkAttrs: attrs})
 	} else if old.Type() != "wireguard" {
-		err = unix.EOPNOTSUPP // it was so when the device was made
+		err = unix.EOPNOTSUPP // the kernel had no WireGuard when the device was created
 	}
 	switch {
 	case err == nil:
@@ -263,8 +276,9 @@ func (m maker) engine(d *device, mtu int) (engine, error) {
 	return nil, err
 }
 
-// find returns the device of a slot that an earlier process made; nil: there is none. Where the engine has died with the key, it has
-// another key and no engine.
+// find returns the device that an earlier process created in a slot, or nil if there is none. If
+// the device's engine has died, its key is lost, so the returned device has a new key and no
+// engine.
 func (m maker) find(slot int) (*device, error) {
 	rt, err := netlink.LinkByName(devices[slot])
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
@@ -295,10 +309,12 @@ func (m maker) find(slot int) (*device, error) {
 	}
 	d.engine, d.key, d.opened = e, state.PrivateKey, time.Now()
 	addresses, err := netlink.AddrList(rt, netlink.FAMILY_V4)
-	d.wasReady = err != nil || len(addresses) > 0 // if in doubt, peers keep a key that they may use
+	// If in doubt, keep announcing the key, because peers may be using it.
+	d.wasReady = err != nil || len(addresses) > 0
 	for _, p := range state.Peers {
 		l := link{keepalive: p.PersistentKeepaliveInterval > 0, endpoint: endpointOf(p)}
-		if time.Since(p.LastHandshakeTime) < fresh { // the endpoint works, and may be a port of a NAT
+		// Keep an endpoint with a recent handshake: it works, and it may be a port on a NAT.
+		if time.Since(p.LastHandshakeTime) < fresh {
 			d.contact(p.PublicKey).update(p, time.Now())
 		}
 		var blocks []string
@@ -311,7 +327,8 @@ func (m maker) find(slot int) (*device, error) {
 	return d, nil
 }
 
-// isThere reports whether the device is on the host, and has it up.
+// isThere reports whether the device exists on the host. It also brings the device up if it is
+// down.
 func (m maker) isThere(d *device) bool {
 	rt, err := netlink.LinkByName(d.name())
 	if err == nil && rt.Attrs().Flags&net.FlagUp == 0 {
@@ -330,7 +347,7 @@ func (m maker) remove(d *device) error {
 		return fmt.Errorf("deleting the device %s: %w", d.name(), err)
 	}
 	if u, ok := d.engine.(*userspace); ok {
-		u.await() // until then it has the port, which the next device of this name needs
+		u.await() // the process holds the port that the next device of this name needs
 		<-u.bounded
 	}
 	if _, ok := d.engine.(*kernel); !ok {

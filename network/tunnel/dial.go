@@ -16,25 +16,29 @@ import (
 // file chooses the endpoint until such a packet arrives, and again when the packets stop.
 
 const (
-	dialTime = 5500 * time.Millisecond // for an address to answer; WireGuard repeats a handshake within 5.4 s
-	lostTime = 20 * time.Second        // for an address that has a session; a peer answers data within 10 s
+	// dialTime is how long an address has to answer before the next one is tried. WireGuard repeats
+	// a handshake within 5.4 s.
+	dialTime = 5500 * time.Millisecond
+	// lostTime replaces dialTime for an address that has a session. A peer answers data within 10
+	// s.
+	lostTime = 20 * time.Second
 
-	// handshakeBytes is the size of a handshake's first message. Fewer bytes between two looks are
-	// keepalives, which get no answer.
+	// handshakeBytes is the size of a handshake's first message. If fewer bytes were sent between
+	// two reads of the counters, they were keepalives, which get no answer.
 	handshakeBytes = 148
 )
 
 // contact records where a device dials one peer, and whether the peer answers.
 type contact struct {
-	at    netip.AddrPort // where the device sends to
-	heard netip.AddrPort // where the peer's last packet came from
-	named netip.AddrPort // where managers saw the peer when the endpoint was chosen
+	at    netip.AddrPort // the endpoint to which the device sends
+	heard netip.AddrPort // the source of the peer's last packet
+	named netip.AddrPort // the peer's address according to managers when at was chosen
 
 	added      time.Time // when the device learned the peer's key
-	unanswered time.Time // when the peer stopped answering there; zero if no answer is due
+	unanswered time.Time // when the peer stopped answering; zero if no answer is expected
 	hasSession bool
 
-	received, sent int64 // bytes, as last read
+	received, sent int64 // the byte counters at the last read
 }
 
 // contact returns the contact for a peer's key, and creates it if there is none.
@@ -64,8 +68,8 @@ func (c *contact) update(p wgtypes.Peer, now time.Time) (arrived bool) {
 	return arrived
 }
 
-// advance moves on to the next of the endpoints if the present one has had its time. The endpoint
-// that was heard last takes part: a peer behind a NAT is reachable only there.
+// advance switches to the next of the endpoints if the current one has timed out. It also tries the
+// source of the peer's last packet, because a peer behind a NAT is reachable only there.
 func (c *contact) advance(endpoints []netip.AddrPort, now time.Time) {
 	patience := dialTime
 	if c.hasSession && c.at == c.heard {
@@ -82,9 +86,9 @@ func (c *contact) advance(endpoints []netip.AddrPort, now time.Time) {
 	}
 }
 
-// redial has each device try the next address of the peers that do not answer. It reports whether
-// the next call of Mend should look at the peers again. A node with many peers does so only while
-// it is trying addresses, because reading all peers is slow.
+// redial makes each device try the next address of every peer that does not answer. It reports
+// whether the next call of Mend should check the peers again. A node with many peers requests that
+// only while it is trying addresses, because reading all peers is slow.
 func (t *Tunnels) redial() (again bool) {
 	for _, p := range t.peers {
 		for _, d := range t.devices {
@@ -101,7 +105,7 @@ func (t *Tunnels) redial() (again bool) {
 	return again
 }
 
-// endpoint returns where a device is to send the packets for a peer.
+// endpoint returns the address and port to which a device should send the packets for a peer.
 func (t *Tunnels) endpoint(d *device, p *peer) netip.AddrPort {
 	c, port := d.contact(keyOf(p, d.epoch)), portOf(p, d.epoch)
 	seen := parseAll(p.GetIps())
@@ -142,11 +146,12 @@ func (t *Tunnels) endpoints(d *device, p *peer) (all []netip.AddrPort) {
 	return all
 }
 
-// addresses returns where the node self may find a peer, the most likely address first. Pure.
+// addresses returns the addresses at which the node self may reach peer p, the most likely first.
 //
-// Two nodes that share an address are behind one NAT. The shared address then comes last, because
-// most NATs do not loop packets back. Only such a node dials addresses that nobody but the peer has
-// reported, so a peer cannot aim the handshakes of the whole cluster at a host of its choice.
+// Two nodes that share an address are behind the same NAT. The shared address then comes last,
+// because most NATs do not loop packets back. Only in this case does a node dial the peer's
+// self-reported addresses, so a peer cannot aim the handshakes of the whole cluster at a host of
+// its choice.
 func addresses(self, p *api.NetworkPeer, pools []string) (all []netip.Addr) {
 	own := parseAll(self.GetIps())
 	var shared []netip.Addr
@@ -160,7 +165,9 @@ func addresses(self, p *api.NetworkPeer, pools []string) (all []netip.Addr) {
 	if len(shared) == 0 {
 		return all
 	}
-	own = append(own, parseAll(self.GetSaidIps())...) // Docker's bridge has the same address on all hosts
+	// Skip addresses that this node has too, such as that of Docker's bridge, which is the same on
+	// all hosts.
+	own = append(own, parseAll(self.GetSaidIps())...)
 	for _, ip := range parseAll(p.GetSaidIps()) {
 		isTask := slices.ContainsFunc(pools, func(text string) bool {
 			pool, err := netip.ParsePrefix(text)
@@ -183,7 +190,7 @@ func parseAll(texts []string) (all []netip.Addr) {
 	return all
 }
 
-// endpointOf returns where an engine sends the packets for a peer; the zero value if nowhere.
+// endpointOf returns the peer's current endpoint, or the zero value if it has none.
 func endpointOf(p wgtypes.Peer) netip.AddrPort {
 	if p.Endpoint == nil {
 		return netip.AddrPort{}
@@ -192,7 +199,7 @@ func endpointOf(p wgtypes.Peer) netip.AddrPort {
 	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 }
 
-// list returns the first few items, with commas between them.
+// list formats the first five items, separated by commas, and the number of remaining items.
 func list[T any](items []T) string {
 	const shown = 5
 	var texts []string

@@ -14,7 +14,7 @@ import (
 	"warden/test/wire"
 )
 
-const natAddress = "10.99.0.200" // on the hosts' wire, but nothing answers there
+const natAddress = "10.99.0.200" // in the hosts' subnet, but unused
 
 func TestAddresses(t *testing.T) {
 	self := &api.NetworkPeer{Ips: []string{"192.0.2.1"}, SaidIps: []string{"10.0.0.1", "172.17.0.1"}}
@@ -33,7 +33,8 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// A contact stays with an endpoint that works, leaves one that has gone silent, and comes back to it.
+// TestContact checks that a contact keeps a working endpoint, leaves it when it goes silent, and
+// returns to it after trying the others.
 func TestContact(t *testing.T) {
 	first, second, mapped := netip.MustParseAddrPort("192.0.2.1:1"), netip.MustParseAddrPort("10.0.0.1:1"), netip.MustParseAddrPort("192.0.2.1:999")
 	now := time.Unix(1e9, 0)
@@ -77,7 +78,8 @@ func TestTwoNodesBehindOneNAT(t *testing.T) {
 	meet(hosts)
 }
 
-// Only the second address of each node works. A new process and a new key keep to that address.
+// TestAllAddressesAreTried gives each node two addresses, of which only the second works. The nodes
+// must find that address, and keep it after a restart and a key rotation.
 func TestAllAddressesAreTried(t *testing.T) {
 	t.Parallel()
 	hosts := newHosts(t, 2)

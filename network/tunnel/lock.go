@@ -2,10 +2,14 @@ package tunnel
 
 import "os"
 
-// lockDevice carries nothing and stays down.
+// lockDevice is the name of the TUN device that serves as a lock. It carries no traffic and stays
+// down.
 const lockDevice = "wdlock"
 
-// Lock makes the caller the one process that manages the tunnels of this network namespace, until it closes the file or ends. The lock is a device
-// that the kernel lets one process open, if it has CAP_NET_ADMIN. An owned table of nftables would do as well, but a ruleset that was saved with it
-// could not be loaded again. Errors: unix.EBUSY: another process has it.
+// Lock makes the caller the only process that manages the tunnels of this network namespace, until
+// it closes the file or exits. Lock fails with unix.EBUSY if another process holds the lock.
+//
+// The lock is a TUN device, which only one process can have open, and only with CAP_NET_ADMIN. An
+// owned nftables table would also work, but a saved ruleset that contains such a table could not be
+// loaded again.
 func Lock() (*os.File, error) { return attachTUN(lockDevice) }

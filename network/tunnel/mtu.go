@@ -13,11 +13,12 @@ import (
 )
 
 const (
-	mtuMax  = 1420           // with the usual 1500 around it
-	mtuCost = 80             // of WireGuard over IPv6
+	mtuMax  = 1420           // fits into a link with the usual MTU of 1500
+	mtuCost = 80             // the overhead of WireGuard over IPv6, in bytes
 	mtuMin  = 1280 - mtuCost // on a smaller link, the host fragments the tunnel's packets
 
-	routesAsked = 64 // how many routes to peers one measurement reads
+	// routesAsked limits how many routes the process looks up to measure the MTU.
+	routesAsked = 64
 )
 
 // followMTU gives the devices the MTU that fits the host's routes to its peers. Package rules
@@ -43,8 +44,8 @@ func (t *Tunnels) followMTU() error {
 	return failed
 }
 
-// setMTU sets the MTU of a device, and turns IPv6 off there. The order matters: a device that rises
-// to 1280 gets the default settings of IPv6.
+// setMTU sets the MTU of a device, and then turns IPv6 off on it. The order matters: when the MTU
+// rises to 1280 or more, the kernel resets the device's IPv6 settings to their defaults.
 func setMTU(link netlink.Link, mtu int) error {
 	err := netlink.LinkSetMTU(link, mtu)
 	// The file is missing below an MTU of 1280, and in a kernel without IPv6.
@@ -67,8 +68,8 @@ func (t *Tunnels) measure() int {
 	return min(max(least-mtuCost, mtuMin), mtuMax)
 }
 
-// samples returns one address of a peer for each subnet, and routesAsked at most. The same peers
-// give the same addresses, so the MTU does not change by chance.
+// samples returns one peer address per subnet, and at most routesAsked addresses. The choice is
+// deterministic, so that the MTU does not change by chance.
 func (t *Tunnels) samples() []netip.Addr {
 	lowest := map[netip.Prefix]netip.Addr{}
 	for _, p := range t.peers {
@@ -89,15 +90,17 @@ func (t *Tunnels) samples() []netip.Addr {
 	return all[:min(len(all), routesAsked)]
 }
 
-// routeMTU returns the MTU that the host has configured for the way to an address, on the device or
-// on the route; 0 without a route. What the kernel has learned from ICMP does not count: see steadyBind.
+// routeMTU returns the MTU that is configured on the route to an address or on that route's device,
+// or 0 if there is no route. It ignores path MTUs that the kernel has learned from ICMP; see
+// steadyBind.
 func routeMTU(to netip.Addr) int {
 	routes, err := netlink.RouteGet(to.AsSlice())
 	if err != nil || len(routes) == 0 {
 		return 0
 	}
 	link, err := netlink.LinkByIndex(routes[0].LinkIndex)
-	if err != nil || strings.HasPrefix(link.Attrs().Name, "wd") { // their MTU depends on this measurement
+	// Ignore Warden's own devices, because their MTU depends on this measurement.
+	if err != nil || strings.HasPrefix(link.Attrs().Name, "wd") {
 		return 0
 	}
 	mtu := link.Attrs().MTU

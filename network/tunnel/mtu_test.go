@@ -37,5 +37,5 @@ func TestTheMTUFollowsTheHost(t *testing.T) {
 	a.state = network.State{}
 	tell(hosts, 0)
 	after("ip link set eth0 mtu 1300", 1220)
-	after("ip link set eth0 down", 1220) // without a route nothing is known
+	after("ip link set eth0 down", 1220) // without a route, the MTU stays unchanged
 }

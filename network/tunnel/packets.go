@@ -11,16 +11,18 @@ import (
 	"warden"
 )
 
-// segmentsMax is how many packets a large segment of TCP may become. The kernel cuts larger ones itself.
+// segmentsMax is the maximum number of packets in one offloaded (GSO) TCP segment. The kernel
+// splits larger segments itself.
 const segmentsMax = 64
 
-// packets is the device, as wireguard-go sees it. The kernel gives large segments of TCP out whole, but cuts what is in VXLAN, by which nodes pass
-// clients on: each packet would go through all queues alone.
+// packets wraps the TUN device so that wireguard-go reads packets in batches. The kernel delivers
+// large TCP segments whole, but it splits the VXLAN traffic of outside clients into single packets.
+// Without batching, each of these would pass through all of wireguard-go's queues separately.
 type packets struct {
 	tun.Device
-	hasMore func() bool // a packet can be read at once
+	hasMore func() bool // reports whether a packet can be read without blocking
 	budget  *budget
-	last    int // how many packets were read last
+	last    int // the number of packets that the last Read returned
 }
 
 // isReadable reports whether a file has something to read.
@@ -29,7 +31,8 @@ func isReadable(fd int) bool {
 	return err == nil && n == 1
 }
 
-// Read reads all packets that are there, as long as the next segment surely fits and there is room for many.
+// Read reads all available packets. It stops early if bufs may be too short for the next segment,
+// or if the memory budget is used up.
 func (p *packets) Read(bufs [][]byte, sizes []int, offset int) (n int, err error) {
 	hasRoom := p.budget.await(bufs[:p.last])
 	defer func() { p.last = n }()
@@ -42,8 +45,10 @@ func (p *packets) Read(bufs [][]byte, sizes []int, offset int) (n int, err error
 	}
 }
 
-// Write writes packets of one peer. The device merges those of one flow, and the packet filter sees only the beginning of the first. There it checks
-// that a node passes clients on under its own name, so packets with two names are never written together.
+// Write writes packets from one peer. The device coalesces the packets of a flow, and the packet
+// filter then sees only the headers of the first packet. The filter checks that the inner source
+// MAC address of a VXLAN packet belongs to the sending node. So Write never puts packets with
+// different inner source addresses into one write.
 func (p *packets) Write(bufs [][]byte, offset int) (written int, err error) {
 	for len(bufs) > 0 {
 		var name []byte
@@ -61,7 +66,7 @@ func (p *packets) Write(bufs [][]byte, offset int) (written int, err error) {
 	return written, err
 }
 
-// passedBy returns the sender's MAC address inside a packet of VXLAN; nil: it is another packet.
+// passedBy returns the inner source MAC address of a VXLAN packet, or nil for any other packet.
 func passedBy(packet []byte) []byte {
 	const udp, vxlan, ethernet = 8, 8, 14
 	if len(packet) < 20 || packet[0]>>4 != 4 || packet[9] != unix.IPPROTO_UDP {

@@ -11,7 +11,8 @@ import (
 	"warden"
 )
 
-// recorder is a device that has packets to read, each as so many segments, and notes what is written together.
+// recorder is a fake TUN device. Each entry of waiting is the number of packets that one Read
+// returns. written records which packets were written together.
 type recorder struct {
 	tun.Device
 	waiting []int
@@ -39,7 +40,8 @@ func (r *recorder) Write(bufs [][]byte, offset int) (int, error) {
 	return len(bufs), nil
 }
 
-// TestReadTogether holds that all that waits is read at once, and that nothing is lost because it does not fit.
+// TestReadTogether checks that Read returns waiting packets in one batch, and loses none for lack
+// of space.
 func TestReadTogether(t *testing.T) {
 	r := &recorder{waiting: slices.Concat(slices.Repeat([]int{1}, 10), []int{48, 6, 64, 1})}
 	p := packets{Device: r, hasMore: func() bool { return len(r.waiting) > 0 }, budget: newBudget()}
@@ -61,7 +63,8 @@ func TestReadTogether(t *testing.T) {
 	}
 }
 
-// passing returns a packet that passes a client on, as the node says that the MAC address ends with. Its last byte is tag.
+// passing returns a VXLAN packet whose inner source MAC address ends with the byte node. The last
+// byte of the packet is tag.
 func passing(node, tag byte) []byte {
 	p := make([]byte, 16+20+8+8+14+20)
 	ip := p[16:]
@@ -72,10 +75,11 @@ func passing(node, tag byte) []byte {
 	return p
 }
 
-// TestNamesApart holds that the packet filter sees each name by which a node passes clients on: merged packets have one.
+// TestNamesApart checks that VXLAN packets with different inner source MAC addresses are never
+// written together, so that the packet filter sees each address.
 func TestNamesApart(t *testing.T) {
 	r := &recorder{}
-	other := make([]byte, 16+60) // of a connection between tasks
+	other := make([]byte, 16+60) // a TCP packet between tasks
 	other[16], other[16+9], other[len(other)-1] = 0x45, unix.IPPROTO_TCP, '-'
 	all := [][]byte{passing(1, 'a'), passing(1, 'b'), other, passing(2, 'c'), other, passing(2, 'd'), passing(1, 'e'), make([]byte, 17)}
 	n, err := (&packets{Device: r}).Write(all, 16)

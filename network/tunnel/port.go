@@ -12,15 +12,15 @@ import (
 	"warden/api"
 )
 
-// A device keeps its UDP port for life. So the cluster moves to other ports by a rotation of the
-// keys, and peers learn each port together with its key.
+// A device keeps its UDP port for life, and each new key gets a new device. The cluster therefore
+// moves to other ports by rotating the keys, and peers learn each port together with its key.
 
-// dataPath has the ports that the cluster wants new devices to use.
+// dataPath holds the UDP ports that the cluster has configured for new devices.
 type dataPath struct {
 	api.DataPath
-	isKnown bool      // a manager has named the ports; until then they are the default
+	isKnown bool      // a manager has sent the ports; until then they are the default
 	changed time.Time // when this process last saw the ports change
-	epoch   uint64    // of the cluster at that time
+	epoch   uint64    // the cluster's key epoch at the time of that change
 }
 
 const anotherPort = "`wardenctl swarm update --data-path-port PORT`"
@@ -45,8 +45,8 @@ func (t *Tunnels) ports() api.DataPath {
 	return t.path.DataPath
 }
 
-// portFor returns the port for the device of a slot: one of the cluster's that the other device
-// does not use.
+// portFor returns the port for the device in a slot. It picks one of the cluster's two ports that
+// the other device does not use.
 func (t *Tunnels) portFor(slot int) uint32 {
 	ports := t.path.Ports()
 	if slices.ContainsFunc(t.devices, func(d *device) bool { return d.slot != slot && d.port == ports[slot] }) {
@@ -56,8 +56,8 @@ func (t *Tunnels) portFor(slot int) uint32 {
 }
 
 // Conflict returns an error if another program uses the port of a device that does not exist yet.
-// Keys leaves out the key of such a device, so a node that cannot open its tunnels gets no tasks
-// that need them. Until a manager has named the cluster's ports, a conflict is no error.
+// Keys omits the key of such a device, so a node that cannot open its tunnels gets no tasks that
+// need them. Conflict returns nil until a manager has sent the cluster's ports.
 func (t *Tunnels) Conflict() (err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -79,7 +79,7 @@ func isTaken(port uint32) bool {
 	return errors.Is(err, unix.EADDRINUSE)
 }
 
-// Notes returns what an operator should know about the node's UDP ports, although the tunnels work.
+// Notes returns warnings about the node's UDP ports that do not keep the tunnels from working.
 func (t *Tunnels) Notes() []*api.NetworkFinding {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -130,9 +130,9 @@ func (t *Tunnels) usesOld(p *peer) bool {
 	return p.way == old && time.Since(old.shook[keyOf(p, old.epoch)]) < fresh
 }
 
-// needsOldPort reports whether the older of two devices must stay beyond oldTime, because a move to
-// other ports would cut traffic off. A later rotation of the keys ends the wait: its keys must
-// replace the old ones on time.
+// needsOldPort reports whether the older of two devices must stay beyond oldTime, because
+// completing a move to other ports would cut off traffic. A later key rotation overrides this,
+// because its keys must replace the old ones on time.
 func (t *Tunnels) needsOldPort() bool {
 	old, next := t.devices[0], t.devices[1]
 	if time.Since(t.path.changed) < oldTime {

@@ -25,7 +25,7 @@ func (h *host) run(argv ...string) {
 	})
 }
 
-// occupy opens a UDP port as another program of the host.
+// occupy opens a UDP port, as another program on the host would.
 func (h *host) occupy(port int) (c *net.UDPConn) {
 	h.t.Helper()
 	h.in(func() (err error) { c, err = net.ListenUDP("udp4", &net.UDPAddr{Port: port}); return err })
@@ -41,7 +41,7 @@ func (h *host) announced() (ports []uint32) {
 	return ports
 }
 
-// age moves all times that a rotation waits for into the past.
+// age moves all timestamps on which a rotation waits into the past.
 func (h *host) age(by time.Duration) {
 	h.path.changed, h.looked = h.path.changed.Add(-by), time.Time{}
 	for _, d := range h.devices {
@@ -57,8 +57,8 @@ func moveTo(hosts []*host, port uint32, epoch uint64) {
 	for _, h := range hosts {
 		h.dataPathPort = port
 	}
-	tell(hosts, epoch) // all make a key
-	tell(hosts, epoch) // all know it
+	tell(hosts, epoch) // every node creates a key
+	tell(hosts, epoch) // every node learns the new keys
 }
 
 // awaitWay waits until the traffic between two hosts takes a device in both directions.
@@ -74,7 +74,8 @@ func awaitWay(a, b *host, device string, epoch uint64) {
 
 func TestMoveToOtherPorts(t *testing.T) {
 	t.Parallel()
-	const port = warden.TunnelPort - 1 // the second of the new ports is the one in use
+	// The second of the new ports is the port that is currently in use.
+	const port = warden.TunnelPort - 1
 	hosts := connected(t, 2)
 	a, b := hosts[0], hosts[1]
 	end := flow(a, b)
@@ -100,7 +101,8 @@ func TestMoveToOtherPorts(t *testing.T) {
 	})
 }
 
-// A node whose port is taken announces no key, and so gets no tasks that would fail.
+// TestConflict checks that a node whose tunnel port is taken announces no key, and so gets no tasks
+// that would fail.
 func TestConflict(t *testing.T) {
 	t.Parallel()
 	hosts := newHosts(t, 1)
@@ -129,7 +131,8 @@ func TestConflict(t *testing.T) {
 	h.open()
 	holds("with a device", "", 4000)
 
-	// A rotation cannot get the second port. The tunnel works on, until the old key's time is over.
+	// A rotation cannot open the second port. The old tunnel keeps working until oldTime has
+	// passed.
 	h.occupy(4001)
 	h.state.Settings.Epoch = 2
 	h.in(func() error { _, _ = h.Apply(&h.state, network.Delta{Settings: true}); return h.Open() })
@@ -141,7 +144,8 @@ func TestConflict(t *testing.T) {
 	}
 }
 
-// A move to ports that a firewall closes cuts nothing off, and the operator can take it back.
+// TestMoveToClosedPorts checks that a move to ports that a firewall blocks interrupts no traffic,
+// and that the operator can undo the move.
 func TestMoveToClosedPorts(t *testing.T) {
 	t.Parallel()
 	hosts := connected(t, 2)

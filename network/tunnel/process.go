@@ -13,13 +13,11 @@ import (
 	"runtime/metrics"
 	"slices"
 	"strconv"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
-	"golang.zx2c4.com/wireguard/conn"
 	wireguard "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun"
 )
@@ -28,28 +26,40 @@ import (
 // device's name, MTU and UDP port.
 const verb = "internal-tunnel"
 
-// Files that the process is given.
+// The process inherits these file descriptors.
 const (
 	deviceFD = 3 // an open TUN device
-	socketFD = 4 // where it listens for its configuration
-	readyFD  = 5 // closed once it serves; what is written there before is why it does not
+	socketFD = 4 // the socket on which it receives its configuration
+	readyFD  = 5 // a pipe that it closes once it serves, or to which it writes an error
 )
 
 const (
-	memoryLimit = 96 << 20 // bytes; less slows it down, without a limit it takes several times as much for the same speed
-	memorySpare = 48 << 20 // … and as much more than what lives: 10,000 peers take 380 MB
-	memoryMax   = 2 << 30  // the kernel gives it no more, even where it has no cgroup (groupMax): it ends, and the next one goes on with the same key
-	priority    = -10      // of its threads (nice); see hasten
-	nobody      = 65534    // whom the process runs as, with the one capability that sizes of socket buffers need
-	queue       = 4096     // packets that wait for it. The kernel's 500 are less than one of each of some thousand connections, and it drops the others
-	startTime   = 10 * time.Second
-	endTime     = 2 * time.Second // for the kernel to end one
+	// memoryLimit is the process's soft memory limit in bytes. A lower limit slows it down. Without
+	// a limit, it uses several times as much memory for the same speed.
+	memoryLimit = 96 << 20
+	// memorySpare is the minimum headroom of the soft limit above live memory, which reaches 380 MB
+	// with 10,000 peers.
+	memorySpare = 48 << 20
+	// memoryMax is a hard limit that also applies without a cgroup (see groupMax). A process that
+	// reaches it exits, and its successor continues with the same key.
+	memoryMax = 2 << 30
+	// priority is the nice value of the process's threads; see hasten.
+	priority = -10
+	// nobody is the user and group of the process. It keeps only CAP_NET_ADMIN, which it needs to
+	// enlarge its socket buffers.
+	nobody = 65534
+	// queue is the length of the device's transmit queue. The default of 500 drops packets when a
+	// few thousand connections send one packet each.
+	queue     = 4096
+	startTime = 10 * time.Second
+	endTime   = 2 * time.Second // how long to wait for a process to exit
 )
 
-// canServe is whether this program calls Main.
+// canServe is true if this program has called Main.
 var canServe bool
 
-// Main runs the process of a device if args ask for one. In this case it does not return. A program that makes tunnels has to call Main first.
+// Main runs the process of a device if args ask for one. In this case it does not return. A program
+// that makes tunnels has to call Main first.
 func Main(args []string) (handled bool) {
 	canServe = true
 	if len(args) != 5 || args[1] != verb {
@@ -66,11 +76,13 @@ func Main(args []string) (handled bool) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	unix.Exit(0) // with the race detector, os.Exit sleeps for a second, and the node waits for this port
+	// Avoid os.Exit, which sleeps for a second under the race detector while the node waits for
+	// this UDP port.
+	unix.Exit(0)
 	return true
 }
 
-// serve encrypts until the device is deleted.
+// serve runs wireguard-go on the device until the device is deleted.
 func serve(name, size, number string, ready func()) error {
 	mtu, err := strconv.Atoi(size)
 	if err != nil {
@@ -86,31 +98,36 @@ func serve(name, size, number string, ready func()) error {
 	for _, fd := range []int{deviceFD, socketFD, readyFD} {
 		unix.CloseOnExec(fd)
 	}
-	if err := unix.Listen(socketFD, unix.SOMAXCONN); err != nil { // from here on it is known as this process's
+	// Listen again, so that SO_PEERCRED reports this process to clients instead of its parent.
+	if err := unix.Listen(socketFD, unix.SOMAXCONN); err != nil {
 		return fmt.Errorf("listening: %w", err)
 	}
 	l, err := net.FileListener(os.NewFile(socketFD, "socket"))
 	if err != nil {
-		return fmt.Errorf("taking the socket: %w", err)
+		return fmt.Errorf("opening the inherited socket: %w", err)
 	}
 	if err := unix.SetNonblock(deviceFD, true); err != nil {
 		return err
 	}
 	dev, err := tun.CreateTUNFromFile(os.NewFile(deviceFD, "/dev/net/tun"), mtu)
 	if err != nil {
-		return fmt.Errorf("taking the device %s: %w", name, err)
+		return fmt.Errorf("opening the inherited device %s: %w", name, err)
 	}
 	b := newBudget()
-	bind := steadyBind{Bind: conn.NewDefaultBind(), budget: b, port: uint16(port), unread: new(sync.WaitGroup)}
+	bind := newBind(b, uint16(port))
 	d := wireguard.NewDevice(&packets{Device: dev, hasMore: func() bool { return isReadable(deviceFD) }, budget: b}, bind,
 		wireguard.NewLogger(wireguard.LogLevelError, name+": "))
 	b.begin(d)
-	// wireguard-go comes up by itself, but takes peers meanwhile. A handshake that it begins before the port is open is lost, and costs 5 s.
+	// Bring the device up explicitly. wireguard-go would do so in the background, but it accepts
+	// peers in the meantime. A handshake that begins before the port is open is lost, which costs 5
+	// s.
 	if err := d.Up(); err != nil {
 		return explainPort(err, uint32(port))
 	}
-	bind.unread.Wait() // it makes its buffers first. Meanwhile its handshakes would cross those that wait in the socket
-	go func() {        // ends with the process
+	// Wait until wireguard-go has allocated its buffers and reads its sockets. Otherwise its
+	// handshakes would collide with handshakes from peers that are queued in the socket.
+	bind.unread.Wait()
+	go func() { // ends with the process
 		for {
 			c, err := l.Accept()
 			if err != nil {
@@ -127,29 +144,33 @@ func serve(name, size, number string, ready func()) error {
 	return nil
 }
 
-// limitMemory gives the peers that there are their memory: near its limit a program does little else than collect garbage.
+// limitMemory adjusts the soft memory limit to the memory that the current peers need. Close to its
+// limit, a Go program spends most of its time collecting garbage.
 func limitMemory() {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/objects:bytes"},
 		{Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(samples)
-	taken := int64(samples[0].Value.Uint64() + samples[1].Value.Uint64()) // what lives, stacks, and what the collector itself needs
+	// taken is the live heap, plus stacks and the runtime's own memory.
+	taken := int64(samples[0].Value.Uint64() + samples[1].Value.Uint64())
 	for _, s := range samples[2:] {
 		taken -= int64(s.Value.Uint64())
 	}
 	debug.SetMemoryLimit(max(memoryLimit, taken+memorySpare))
 }
 
-// userspace is a device whose packets a process encrypts. The device is the kernel's, and stays when the process dies.
+// userspace is the engine that runs wireguard-go in a separate process. Its TUN device is
+// persistent, and survives the death of the process.
 type userspace struct {
 	name, socket string
 	dead         chan struct{} // closed when the process has ended
-	held         net.Conn      // a connection to it, whose end tells that
+	held         net.Conn      // an idle connection to the process, used to detect its exit
 
-	bounded chan struct{} // closed when what follows is known
+	bounded chan struct{} // closed once free is set
 	free    error         // why the process has no memory cgroup of its own
 }
 
-// findUserspace returns a device whose process runs; fs.ErrNotExist or another error: it does not.
+// findUserspace connects to the running process of a device. It returns an error, such as
+// fs.ErrNotExist, if the process is not running.
 func (m maker) findUserspace(name string) (*userspace, error) {
 	u := &userspace{name: name, socket: filepath.Join(m.dir, name), dead: make(chan struct{}), bounded: make(chan struct{})}
 	var err error
@@ -165,51 +186,59 @@ func (m maker) findUserspace(name string) (*userspace, error) {
 	if err == nil {
 		hasten(process)
 	}
-	go func() { // ends soon. Traffic does not wait for it
+	go func() { // short-lived; traffic need not wait for the cgroup
 		defer close(u.bounded)
 		if u.free = err; err == nil {
 			u.free = bound(m.dir, name, process)
 		}
 		if u.free != nil && !u.isDead() {
-			m.logger.Warn("the memory of a tunnel's process has no limit but its own", "device", name, "error", u.free)
+			m.logger.Warn("a tunnel's process has no memory cgroup, so only its own limit applies", "device", name, "error", u.free)
 		}
 	}()
 	return u, nil
 }
 
-// hasten has the process of a device go before the programs of the host, as the kernel's own work with packets does. Each packet passes through several of its threads. On a host
-// with more to do than it has processors, each of them would have to wait for its turn: connections between nodes would stand still, and what they send again would make more
-// work for it. Where the daemon may not do that, as in some containers, the process stays as it is.
+// hasten raises the scheduling priority of a tunnel's process above that of other programs, like
+// the kernel's own packet processing. Each packet passes through several threads of the process. On
+// an overloaded host, each thread would wait for a CPU, connections between nodes would stall, and
+// their retransmissions would add more load.
+//
+// If the daemon lacks the permission, as in some containers, the priority stays unchanged.
 func hasten(process int) {
-	_ = unix.Setpriority(unix.PRIO_PGRP, process, priority) // it leads a session of its own, so these are all its threads
+	// The process leads its own session, so its process group covers exactly its threads.
+	_ = unix.Setpriority(unix.PRIO_PGRP, process, priority)
 }
 
-// startUserspace makes the device, where there is none, and starts its process.
+// startUserspace creates the TUN device if necessary, and starts its process.
 func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 	name := d.name()
 	if !canServe {
 		return nil, errors.New("this program does not call tunnel.Main")
 	}
 	dev, err := openTUN(name)
-	if errors.Is(err, unix.EBUSY) { // A process whose socket was deleted has the device. It ends with the device.
+	// EBUSY means that an old process whose socket was deleted still holds the device. Deleting the
+	// device ends that process.
+	if errors.Is(err, unix.EBUSY) {
 		if err = netlink.LinkDel(&netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}}); err == nil {
 			dev, err = openTUN(name)
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("making the device %s: %w", name, err)
+		return nil, fmt.Errorf("creating the device %s: %w", name, err)
 	}
 	defer dev.Close()
 	if link, err := netlink.LinkByName(name); err != nil {
 		return nil, err
 	} else if err := errors.Join(netlink.LinkSetGSOMaxSegs(link, segmentsMax), netlink.LinkSetTxQLen(link, queue)); err != nil {
-		return nil, fmt.Errorf("setting the segments and the queue of %s: %w", name, err)
+		return nil, fmt.Errorf("setting the segment limit and the queue length of %s: %w", name, err)
 	}
-	if err := d.setUp(mtu); err != nil { // wireguard-go closes its port when it finds the device down
-		return nil, fmt.Errorf("taking the device %s up: %w", name, err)
+	// Bring the device up first, because wireguard-go closes its port if the device is down.
+	if err := d.setUp(mtu); err != nil {
+		return nil, fmt.Errorf("bringing the device %s up: %w", name, err)
 	}
 	path := filepath.Join(m.dir, name)
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a process that was killed
+	// A process that was killed leaves its socket file behind.
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	short, done, err := shorten(path)
@@ -234,9 +263,10 @@ func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 	}
 	defer r.Close()
 	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", verb, name, strconv.Itoa(mtu), fmt.Sprint(d.port)}, Dir: "/", Stderr: os.Stderr,
-		Env: []string{fmt.Sprintf("GOMEMLIMIT=%d", memoryLimit)}, ExtraFiles: []*os.File{dev, socket, w},
+		Env: []string{fmt.Sprintf("GOMEMLIMIT=%d", memoryLimit), "GOMAXPROCS=" + os.Getenv("GOMAXPROCS")}, ExtraFiles: []*os.File{dev, socket, w},
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
-	if info, err := os.Stat("/proc/self/exe"); err == nil && info.Mode().Perm()&1 != 0 { // others may run it
+	// Run as nobody only if other users may execute the binary.
+	if info, err := os.Stat("/proc/self/exe"); err == nil && info.Mode().Perm()&1 != 0 {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
 		cmd.SysProcAttr.AmbientCaps = []uintptr{unix.CAP_NET_ADMIN}
 	}
@@ -245,7 +275,7 @@ func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 	if err != nil {
 		return nil, err
 	}
-	hasten(cmd.Process.Pid) // connections stand still while it starts
+	hasten(cmd.Process.Pid) // connections stall until the process has started
 	go cmd.Wait()           // ends with the process
 	_ = r.SetReadDeadline(time.Now().Add(startTime))
 	why := make([]byte, 1<<10)
@@ -255,7 +285,8 @@ func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 	return m.findUserspace(name)
 }
 
-// openTUN opens a TUN device that stays when nobody has it open. A process that was killed may still have it for a moment.
+// openTUN opens a persistent TUN device. It retries while the device is busy, because a killed
+// process may hold it for a moment.
 func openTUN(name string) (f *os.File, err error) {
 	for end := time.Now().Add(endTime); ; time.Sleep(time.Millisecond) {
 		if f, err = tryTUN(name); !errors.Is(err, unix.EBUSY) || time.Now().After(end) {
@@ -276,7 +307,8 @@ func tryTUN(name string) (*os.File, error) {
 	return f, nil
 }
 
-// attachTUN opens a TUN device, and makes it where there is none. One that it makes goes when the file is closed.
+// attachTUN opens a TUN device, and creates it if necessary. A newly created device disappears when
+// the file is closed.
 func attachTUN(name string) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -295,7 +327,8 @@ func attachTUN(name string) (*os.File, error) {
 	return f, nil
 }
 
-// shorten returns a path of a socket that is never too long, good until done is called.
+// shorten returns an equivalent of path that fits the length limit of socket addresses. The result
+// is valid until done is called.
 func shorten(path string) (short string, done func(), err error) {
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
@@ -322,7 +355,7 @@ func (u *userspace) isDead() bool {
 	}
 }
 
-// isBounded reports whether it is known if the process has a cgroup.
+// isBounded reports whether the attempt to put the process into a cgroup has finished.
 func (u *userspace) isBounded() bool {
 	select {
 	case <-u.bounded:
@@ -332,7 +365,7 @@ func (u *userspace) isBounded() bool {
 	}
 }
 
-// await returns when the process has ended, after endTime at the latest.
+// await waits for the process to exit, for at most endTime.
 func (u *userspace) await() {
 	select {
 	case <-u.dead:
@@ -340,5 +373,5 @@ func (u *userspace) await() {
 	}
 }
 
-// close leaves the process to itself.
+// close disconnects from the process, which keeps running.
 func (u *userspace) close() { u.held.Close() }

@@ -12,7 +12,7 @@ import (
 	"warden"
 )
 
-// TestGoesFirst: all threads of the process that encrypts go before the programs of the host.
+// TestGoesFirst checks that all threads of a tunnel's process have the raised priority.
 func TestGoesFirst(t *testing.T) {
 	h := newHosts(t, 1)[0]
 	tell([]*host{h}, 0)
@@ -24,17 +24,20 @@ func TestGoesFirst(t *testing.T) {
 	for _, path := range threads {
 		b, err := os.ReadFile(path)
 		if err != nil {
-			continue // it has ended
+			continue // the thread has exited
 		}
-		const nice = 19 - 3 // proc(5), after the name, which may have spaces
+		// The nice value is field 19 in proc(5). Count from field 3, after the name, which may
+		// contain spaces.
+		const nice = 19 - 3
 		if got := strings.Fields(string(b[strings.LastIndex(string(b), ")")+1:]))[nice]; got != strconv.Itoa(priority) {
 			t.Errorf("%s: nice %s, want %d", path, got, priority)
 		}
 	}
 }
 
-// TestPortComesFirst: a device has its port when Open returns, so that its first handshakes are not lost. If another program has the port, Open says so,
-// and works once the port is free.
+// TestPortComesFirst checks that a device listens on its port when Open returns, so that its first
+// handshakes are not lost. If another program uses the port, Open reports that, and succeeds once
+// the port is free.
 func TestPortComesFirst(t *testing.T) {
 	h := newHosts(t, 1)[0]
 	h.in(func() error {

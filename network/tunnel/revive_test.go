@@ -18,7 +18,7 @@ func (h *host) kill() {
 		h.t.Skip("needs a kernel without WireGuard")
 	}
 	process := processOf(h, u.name)
-	if process == 0 { // to kill(2), 0 is the whole process group
+	if process == 0 { // kill(2) with PID 0 would signal the whole process group
 		h.t.Fatal("no process encrypts")
 	}
 	if err := unix.Kill(process, unix.SIGKILL); err != nil {
@@ -27,8 +27,11 @@ func (h *host) kill() {
 	<-u.dead
 }
 
-// TestNextProcessCalls: peers keep their sessions with a dead process for 15 s, so the next process calls them, however late it learns of them.
+// TestNextProcessCalls checks that a restarted tunnel process contacts its peers, however late it
+// learns of them. Otherwise the peers would keep using their sessions with the dead process for 15
+// s.
 func TestNextProcessCalls(t *testing.T) {
+	const soon = 12 * time.Second // less than the 15 s for which a peer keeps a dead session
 	for what, die := range map[string]func(a *host, hosts []*host){
 		"it starts late": func(a *host, _ []*host) {
 			a.kill()
@@ -56,9 +59,10 @@ func TestNextProcessCalls(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			hosts := connected(t, 2)
-			a, b := hosts[0], hosts[1] // as a rule, a leaves the handshake to b
+			// normally b starts the handshake, because its number is higher
+			a, b := hosts[0], hosts[1]
 			die(a, hosts)
-			if !speaks(b, a, firstTime) {
+			if !speaks(b, a, soon) {
 				t.Error("the peer does not reach the next process")
 			}
 		})

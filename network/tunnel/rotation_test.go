@@ -8,7 +8,8 @@ import (
 	"warden/test/wire"
 )
 
-// A new key stays secret until its device is ready, also from the next process.
+// TestAKeyWaitsForItsDevice checks that a new key is not announced until its device is prepared,
+// even after a restart of the process.
 func TestAKeyWaitsForItsDevice(t *testing.T) {
 	hosts := connected(t, 2)
 	a := hosts[0]
@@ -35,13 +36,14 @@ func TestAKeyWaitsForItsDevice(t *testing.T) {
 	}
 }
 
-// A peer that drops its old key must not restart the wait of the other nodes. Otherwise the nodes
-// of a cluster drop their old keys one after the other, each quietTime later.
+// TestOldKeysLeaveTogether checks that a peer that drops its old key does not restart the wait of
+// the other nodes. Otherwise the nodes of a cluster would drop their old keys one after the other,
+// quietTime apart.
 func TestOldKeysLeaveTogether(t *testing.T) {
 	hosts := connected(t, 2)
 	a, b := hosts[0], hosts[1]
-	tell(hosts, 1) // both make a key
-	tell(hosts, 1) // both know it
+	tell(hosts, 1) // both nodes create a key
+	tell(hosts, 1) // both nodes learn the new keys
 	wire.Until(t, "both nodes use their new devices", func() bool {
 		a.mend()
 		b.mend()

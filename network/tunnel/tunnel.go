@@ -1,25 +1,27 @@
-// Package tunnel encrypts the traffic between nodes with WireGuard. It uses the kernel's WireGuard, or runs wireguard-go in a process of its own if
-// the kernel has none. It creates the node's keys, and exchanges packets only with the peers that a network.State names.
+// Package tunnel encrypts the traffic between nodes with WireGuard. It uses the kernel's WireGuard,
+// or runs wireguard-go in a process of its own if the kernel has none. It creates the node's keys,
+// and exchanges packets only with the peers that a network.State lists.
 //
-//	t, err := tunnel.New(tunnel.Config{Dir: dir})  // finds what an earlier process has made
-//	t.Conflict()                                   // finds a UDP port that another program uses
-//	t.Keys()                                       // for the node's report
-//	t.Apply(state, delta)                          // after each set that network.State took
-//	t.Open()                                       // when there is traffic to carry: creates the devices
-//	t.Way(nodeID)                                  // the device to a node, for routes
-//	t.Revive()                                     // when Config.Died was called
-//	t.Mend()                                       // every few seconds
+//	t, err := tunnel.New(tunnel.Config{Dir: dir}) // finds the devices of an earlier process
+//	t.Conflict()                                  // finds a UDP port that another program uses
+//	t.Keys()                                      // for the node's report
+//	t.Apply(state, delta)                         // after State.Take
+//	t.Open()                                      // creates the devices, once traffic needs them
+//	t.Way(nodeID)                                 // the device to a node, for routes
+//	t.Revive()                                    // when Config.Died was called
+//	t.Mend()                                      // every few seconds
 //
-// Each key rotation of the cluster begins a new epoch with new keys. During a rotation, a node has two devices. It moves its traffic for a peer to the
-// new device after both nodes have exchanged packets over it. So no packet is lost, even if a firewall closes the second UDP port.
-// A change of the cluster's UDP ports is such a rotation: each new device takes one of the new ports.
+// Each key rotation of the cluster begins a new epoch with new keys. During a rotation, a node has
+// two devices. It moves its traffic for a peer to the new device after both nodes have exchanged
+// packets over it. So no packet is lost, even if a firewall closes the second UDP port. A change of
+// the cluster's UDP ports is such a rotation: each new device takes one of the new ports.
 //
 // Package rules sets the addresses and routes of the devices. Keys returns a new key only after
 // Config.Prepare has given the key's device its address, so that no peer sends to a device that
 // would drop its packets.
 //
-// What must always hold: a private key exists only in memory and never leaves the host. As soon as Apply returns, no packet goes to or comes from a
-// node that the state does not name.
+// Invariants: a private key exists only in memory and never leaves the host. As soon as Apply
+// returns, no packet goes to or comes from a node that the state does not list.
 package tunnel
 
 import (
@@ -43,11 +45,13 @@ import (
 	"warden/network"
 )
 
-// Config has the settings of Tunnels.
+// Config holds the settings of Tunnels.
 type Config struct {
 	Dir    string // private folder, for the sockets of wireguard-go
 	Logger *slog.Logger
-	Died   func() // called when a process of wireguard-go has ended; it must not block, nor call
+	// Died is called when a wireguard-go process has exited. It must not block or call a method of
+	// Tunnels.
+	Died func()
 
 	// Prepare makes a device that was just created ready to receive packets. It must not call a
 	// method of Tunnels. After an error, Mend calls it again. It may be nil.
@@ -55,47 +59,58 @@ type Config struct {
 }
 
 const (
-	keptPeers  = 256               // with so many a node keeps the tunnels open; with more, traffic opens them
-	silence    = 10 * time.Second  // after it both ends keep the tunnel open: each may have a firewall that lets in nothing but answers
-	wakeTime   = 5 * time.Second   // for a peer to be told to forget a dead process's session
-	fresh      = 180 * time.Second // a session that is older carries nothing (WireGuard's Reject-After-Time)
-	oldTime    = 10 * time.Minute  // the longest that old keys are kept for peers that have no new ones
-	checkTime  = 6 * time.Second   // WireGuard tries again after 5 s
+	// keptPeers is the largest number of peers for which a node keeps all tunnels open with
+	// keepalives. With more peers, tunnels open on demand.
+	keptPeers = 256
+	// silence is the time after which both ends of a tunnel send keepalives, instead of only one.
+	// Either end may be behind a firewall that admits only replies.
+	silence = 10 * time.Second
+	// wakeTime is how long a restarted engine sends keepalives to a peer, so that the peer replaces
+	// its session with the dead engine.
+	wakeTime = 5 * time.Second
+	// fresh is the age after which a session carries no traffic (WireGuard's Reject-After-Time).
+	fresh = 180 * time.Second
+	// oldTime is the longest time for which an old key is kept for peers that have no new key.
+	oldTime = 10 * time.Minute
+	// checkTime is the timeout of Check. It allows for WireGuard's retry after 5 s.
+	checkTime  = 6 * time.Second
 	checkPause = 100 * time.Millisecond
 )
 
-// quietTime is how long an old device stays after the last packet came on it and the last peer moved away. Tests wait less.
+// quietTime is how long an old device is kept after its last packet arrived and its last peer left.
+// Tests shorten it.
 var quietTime = 30 * time.Second
 
-// Tunnels has the tunnels of a node to all other nodes. Safe for concurrent use.
+// Tunnels manages the tunnels from this node to all its peers. It is safe for concurrent use.
 type Tunnels struct {
 	cfg   Config
 	maker maker
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	devices []*device  // one or two, the older first
-	open    bool       // they are to be on the host
-	number  uint32     // the node's own
+	open    bool       // the devices should exist on the host
+	number  uint32     // this node's number
 	zone    string
-	epoch   uint64 // of the cluster
+	epoch   uint64 // the cluster's key epoch
 	path    dataPath
 	self    *api.NetworkPeer // this node, as the others see it
-	pools   []string         // prefixes of the addresses of tasks
+	pools   []string         // the prefixes of task addresses
 	mtu     int
 	peers   map[string]*peer
-	settled bool      // nothing changes by itself
-	looked  time.Time // when handshakes were read last
+	settled bool      // no timer or rotation is pending, so Mend can skip the peers
+	looked  time.Time // when the handshake times were last read
 }
 
 // peer is another node.
 type peer struct {
 	*api.NetworkPeer
-	way   *device   // that traffic to it takes; nil: none has keys of both
-	since time.Time // when the state named it
-	wake  time.Time // until then it is called even if it has to begin
+	way   *device   // the device for this peer's traffic; nil if the nodes share no key epoch
+	since time.Time // when the peer first appeared in the state
+	wake  time.Time // until this time, send keepalives even if the peer should initiate
 }
 
-// New returns the tunnels of this process's network namespace. It changes nothing there.
+// New returns the tunnels of this process's network namespace. It adopts the devices of an earlier
+// process, and changes nothing on the host.
 func New(cfg Config) (*Tunnels, error) {
 	t := &Tunnels{cfg: cfg, peers: map[string]*peer{}, mtu: mtuMax, path: dataPath{DataPath: warden.TunnelPort}}
 	t.maker = maker{dir: cfg.Dir, logger: cfg.Logger, died: cfg.Died, addLink: netlink.LinkAdd}
@@ -117,7 +132,8 @@ func New(cfg Config) (*Tunnels, error) {
 	}
 	slices.SortFunc(t.devices, byEpoch)
 	t.epoch = t.newest().epoch
-	if link, err := netlink.LinkByName(t.newest().name()); err == nil { // until the peers are known
+	// Keep the device's current MTU until the peers are known.
+	if link, err := netlink.LinkByName(t.newest().name()); err == nil {
 		t.mtu = min(link.Attrs().MTU, mtuMax)
 	}
 	return t, nil
@@ -146,7 +162,8 @@ func (t *Tunnels) isAnnounced(d *device) bool {
 	return d.wasReady || len(t.devices) == 1 && !d.isBlocked
 }
 
-// Kind returns what encrypts: "kernel" or "userspace"; "" before Open.
+// Kind returns the WireGuard implementation in use: "kernel" or "userspace". It returns "" before
+// Open.
 func (t *Tunnels) Kind() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -159,7 +176,8 @@ func (t *Tunnels) Kind() string {
 	return ""
 }
 
-// Free returns why the processes of this node's tunnels have no memory cgroup of their own; nil: they have, or there are none.
+// Free returns the reason why a tunnel process of this node has no memory cgroup of its own. It
+// returns nil if all processes have one, or if there are no processes.
 func (t *Tunnels) Free() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -171,7 +189,8 @@ func (t *Tunnels) Free() error {
 	return nil
 }
 
-// IsOpen reports whether the node has devices, including those that disappeared and have to be made again.
+// IsOpen reports whether the node has devices, including devices that disappeared and must be
+// recreated.
 func (t *Tunnels) IsOpen() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -204,14 +223,14 @@ func (t *Tunnels) Open() error {
 	return err
 }
 
-// Revive creates the devices again that have disappeared, or whose process has ended.
+// Revive recreates the devices that have disappeared, and restarts the processes that have exited.
 func (t *Tunnels) Revive() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.repair()
 }
 
-// repair makes devices that are to be there and are not, or whose process has died.
+// repair creates the missing devices and restarts dead engines. It is a no-op before Open.
 func (t *Tunnels) repair() error {
 	if !t.open {
 		return nil
@@ -226,7 +245,7 @@ func (t *Tunnels) repair() error {
 			d.engine.close()
 			d.engine = nil
 			t.cfg.Logger.Warn("a tunnel device disappeared; creating it again", "device", d.name())
-			for key := range d.has { // t.peers is empty until the state is known
+			for key := range d.has { // use d.has, because t.peers is empty until the state arrives
 				if len(d.has) <= keptPeers || time.Since(d.shook[key]) < fresh {
 					d.stale[key] = true
 				}
@@ -256,7 +275,8 @@ func (t *Tunnels) prepare(d *device) error {
 	return nil
 }
 
-// Apply updates the peers that d names from s. It returns other nodes whose device (see Way) changed. After an error, Mend tries again.
+// Apply updates the peers that d lists from s. It returns the IDs of the nodes that are not in d
+// but whose device (see Way) changed. After an error, Mend retries.
 func (t *Tunnels) Apply(s *network.State, d network.Delta) (moved []string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -281,7 +301,8 @@ func (t *Tunnels) Apply(s *network.State, d network.Delta) (moved []string, err 
 	}
 	gone := map[wgtypes.Key]link{}
 	if isFirst {
-		for _, d := range t.devices { // peers that an earlier process had
+		// Remove the peers that an earlier process configured, unless the state still lists them.
+		for _, d := range t.devices {
 			for key := range d.has {
 				gone[key] = link{}
 			}
@@ -322,10 +343,11 @@ func (t *Tunnels) Apply(s *network.State, d network.Delta) (moved []string, err 
 	return t.move(changed), err
 }
 
-// turn makes a second key if this node lacks one. A key that no peer can have used is taken for the cluster's epoch.
+// turn creates a second key if a rotation requires one. If no peer can have used the current key,
+// turn assigns that key to the cluster's epoch instead.
 func (t *Tunnels) turn() error {
 	d := t.newest()
-	if len(t.devices) == 2 { // the older one has to go first
+	if len(t.devices) == 2 { // the older device must be retired first
 		return nil
 	}
 	if d.engine == nil && (!t.open || d.isBlocked) {
@@ -349,8 +371,9 @@ func (t *Tunnels) turn() error {
 	return t.repair()
 }
 
-// setBack takes a key for the cluster's epoch after a recovery or a restored backup has lowered that. Otherwise the node would share no epoch with
-// nodes that start later. Its peers are back when they have done the same.
+// setBack assigns the device's key to the cluster's epoch, after a recovery or a restored backup
+// has lowered the epoch. Otherwise the node would share no epoch with nodes that start later. Each
+// peer becomes reachable again once it has done the same.
 func (t *Tunnels) setBack(d *device) error {
 	t.cfg.Logger.Warn("the cluster has lost a rotation of the tunnel keys", "epoch", t.epoch, "key_epoch", d.epoch)
 	d.epoch = t.epoch
@@ -363,9 +386,14 @@ func (t *Tunnels) setBack(d *device) error {
 
 func byEpoch(a, b *device) int { return cmp.Compare(a.epoch, b.epoch) }
 
-// lacks returns the epoch of the key that a node with one key lacks; that of the key itself: none. Two nodes can speak if both have keys of one epoch, and each
-// has two keys at most. So when the cluster's epoch rises several times in a row, all nodes have to go through the same epochs, whatever they heard of first: the next one
-// is what most peers have. A node that has just joined is ahead of peers that are on their way, and makes a key for them.
+// lacks returns the epoch for which a node with one key should create a second key. It returns the
+// epoch of the existing key if no second key is needed.
+//
+// Two nodes can communicate only if they have keys of the same epoch, and each node has at most two
+// keys. When the cluster's epoch rises several times in a row, all nodes must therefore pass
+// through the same epochs, whichever epoch they heard of first. So lacks picks the epoch that most
+// peers have. A node that has just joined may be ahead of peers that are still rotating, and
+// creates a key of their older epoch.
 func (t *Tunnels) lacks() uint64 {
 	own := t.newest()
 	if own.epoch >= t.epoch && time.Since(own.made) > oldTime {
@@ -384,7 +412,8 @@ func (t *Tunnels) lacks() uint64 {
 		newest := keys[len(keys)-1].GetEpoch()
 		switch {
 		case own.epoch >= t.epoch:
-			if len(keys) > 1 && newest < own.epoch { // one with a single key makes another itself
+			// Skip a peer with a single key, because it creates a matching key itself.
+			if len(keys) > 1 && newest < own.epoch {
 				votes[newest]++
 			}
 		case keyOf(p, own.epoch) == wgtypes.Key{}:
@@ -401,7 +430,9 @@ func (t *Tunnels) lacks() uint64 {
 	return next
 }
 
-// choose returns the device for a peer: the newest by which the two have spoken, else the one that it has.
+// choose returns the device to use for a peer. It prefers the newest device that has a recent
+// handshake with the peer or is already in use. Otherwise it returns the oldest device for whose
+// epoch the peer has a key, or nil.
 func (t *Tunnels) choose(p *peer) *device {
 	var common *device
 	for _, d := range t.devices {
@@ -416,7 +447,8 @@ func (t *Tunnels) choose(p *peer) *device {
 	return common
 }
 
-// move has all peers take the way that is best, and returns those that changed and are not in known.
+// move switches every peer to its best device. It returns the IDs of the peers that switched,
+// except those in known.
 func (t *Tunnels) move(known map[string]bool) (moved []string) {
 	for id, p := range t.peers {
 		if way := t.choose(p); way != p.way {
@@ -429,7 +461,7 @@ func (t *Tunnels) move(known map[string]bool) (moved []string) {
 	return moved
 }
 
-// keyOf returns the peer's public key of an epoch; the zero value: it has none.
+// keyOf returns the peer's public key for an epoch, or the zero value if it has none.
 func keyOf(p *peer, epoch uint64) (key wgtypes.Key) {
 	for _, k := range p.GetKeys() {
 		if k.GetEpoch() == epoch && len(k.GetPublicKey()) == len(key) {
@@ -439,7 +471,8 @@ func keyOf(p *peer, epoch uint64) (key wgtypes.Key) {
 	return key
 }
 
-// set makes the peers of a device what they should be: those in changed, or all where it is nil. gone are keys that may have no peer any more.
+// set configures the peers in changed on a device, or all peers if changed is nil. It removes the
+// keys in gone from the device, unless one of these peers still has the key.
 func (t *Tunnels) set(d *device, gone map[wgtypes.Key]link, changed map[string]bool) error {
 	if d.engine == nil {
 		return nil
@@ -473,19 +506,23 @@ func (t *Tunnels) set(d *device, gone map[wgtypes.Key]link, changed map[string]b
 	return d.set(want)
 }
 
-// link returns how a device is to reach a peer. calls counts those that it calls though the node has too many peers for that.
+// link returns the desired configuration of a peer on a device. On a node with more than keptPeers
+// peers, *calls counts the peers that need keepalives for a rotation, so that their number stays
+// limited.
 func (t *Tunnels) link(d *device, p *peer, calls *int) link {
 	l := link{blocks: strings.Join(p.GetBlocks(), " "), endpoint: t.endpoint(d, p)}
-	// If both ends start the handshake at the same moment, both fail, and try again after 5 s. So the higher number starts.
+	// If both ends start a handshake at the same moment, both fail and retry after 5 s. So only the
+	// node with the higher number initiates.
 	begins := t.number > p.GetNumber()
 	now := time.Now()
 	switch isNew := d == t.newest(); {
 	case now.Before(p.wake):
 		l.keepalive = true
-	case !isNew && p.way != d: // it has moved away
+	case !isNew && p.way != d: // the peer has left this old device and needs no keepalive
 	case len(t.peers) <= keptPeers:
 		l.keepalive = begins || now.Sub(d.since(p)) > silence
-	case isNew && p.way != d && begins: // it cannot move before the two have spoken
+	case isNew && p.way != d && begins:
+		// The peer cannot move to the new device without a handshake, which keepalives trigger.
 		*calls++
 		l.keepalive = *calls <= keptPeers
 	}
@@ -502,7 +539,8 @@ func portOf(p *peer, epoch uint64) uint16 {
 }
 
 // Mend repairs devices and peers, follows the MTU of the host, tries other addresses of peers that
-// do not answer, and continues a rotation of the keys. It returns the nodes whose device (see Way) changed.
+// do not answer, and continues a rotation of the keys. It returns the nodes whose device (see Way)
+// changed.
 func (t *Tunnels) Mend() (moved []string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -514,7 +552,9 @@ func (t *Tunnels) Mend() (moved []string, err error) {
 	for _, d := range t.devices {
 		err = errors.Join(err, d.look())
 	}
-	err = errors.Join(err, t.retire(), t.abandon(), t.turn()) // before move: routes follow a move only after Mend has returned
+	// These steps run before move, because the routes follow a move only after Mend has returned.
+	// Until then the old device must still exist.
+	err = errors.Join(err, t.retire(), t.abandon(), t.turn())
 	moved = t.move(nil)
 	mayRedial := t.redial()
 	for _, d := range t.devices {
@@ -524,7 +564,7 @@ func (t *Tunnels) Mend() (moved []string, err error) {
 	return moved, err
 }
 
-// isWaiting reports whether what is wanted of a peer will change with time.
+// isWaiting reports whether a pending timer will change the keepalive setting of any peer.
 func (t *Tunnels) isWaiting() bool {
 	now := time.Now()
 	for _, p := range t.peers {
@@ -535,7 +575,7 @@ func (t *Tunnels) isWaiting() bool {
 	return false
 }
 
-// retire takes the older device away once nobody uses it.
+// retire removes the older device once it is unused, or after oldTime.
 func (t *Tunnels) retire() error {
 	if len(t.devices) < 2 {
 		return nil
@@ -564,8 +604,8 @@ func (t *Tunnels) retire() error {
 	return nil
 }
 
-// Check finds out why no packets come through the tunnel to a node; nil: the tunnel works. It starts a new handshake, so call it only for a node that
-// does not answer.
+// Check diagnoses the tunnel to a node, and returns nil if the tunnel works. It forces a new
+// handshake, so call it only for a node that does not answer.
 func (t *Tunnels) Check(ctx context.Context, nodeID string) *api.NetworkFinding {
 	finding, began := t.begin(nodeID), time.Now()
 	if finding != nil {
@@ -588,10 +628,12 @@ func (t *Tunnels) Check(ctx context.Context, nodeID string) *api.NetworkFinding 
 	return finding
 }
 
-// noRoute is the class of a finding that is gone when the node answers: it may know a better way than this one.
+// noRoute is the class of the finding that this node has no route to a peer. Check drops the
+// finding if the peer answers anyway, because the peer may know a working address of this node.
 const noRoute = "no-route"
 
-// begin forgets the session with a node and calls it. It returns what is wrong if it does not answer.
+// begin discards the session with a node and starts a new handshake. It returns the finding that
+// applies if the node does not answer.
 func (t *Tunnels) begin(nodeID string) *api.NetworkFinding {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -624,7 +666,7 @@ func (t *Tunnels) begin(nodeID string) *api.NetworkFinding {
 		Hint: fmt.Sprintf("if the node is up, open UDP ports %s in the firewalls of both nodes and between them", t.path)}
 }
 
-// speaks reports whether a node has answered since begin.
+// speaks reports whether a handshake with the node has succeeded since begin was called.
 func (t *Tunnels) speaks(nodeID string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -632,7 +674,8 @@ func (t *Tunnels) speaks(nodeID string) bool {
 	return p != nil && p.way != nil && p.way.look() == nil && !p.way.shook[keyOf(p, p.way.epoch)].IsZero()
 }
 
-// hears reports whether anything came from a node since begin, though no session came of it.
+// hears reports whether any packet has arrived from the node since begin was called, even without a
+// completed handshake.
 func (t *Tunnels) hears(nodeID string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -665,7 +708,7 @@ func (t *Tunnels) Remove() error {
 	return err
 }
 
-// Close frees what t uses in this process. The tunnels keep working.
+// Close releases the resources of t in this process. The tunnels keep working.
 func (t *Tunnels) Close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -27,11 +27,11 @@ type host struct {
 	t     *testing.T
 	dir   string
 	died  chan struct{}
-	isSix bool // the others reach it by IPv6
+	isSix bool // the other hosts reach this one over IPv6
 
-	dataPathPort uint32   // of the cluster, as this host is told
-	seenAt       []string // where managers see the host; nil: at its own address
-	said         []string // the addresses that it reports itself
+	dataPathPort uint32   // the cluster's port, as sent to this host
+	seenAt       []string // the host's addresses according to managers; nil for its real address
+	said         []string // the addresses that the host reports for itself
 
 	*Tunnels
 	state network.State
@@ -64,7 +64,7 @@ func newHost(t *testing.T, w wire.Host) *host {
 	return h
 }
 
-// begin starts the host's tunnels, as a process does that finds what another has left.
+// begin creates the host's Tunnels, as a newly started network process does.
 func (h *host) begin() {
 	h.in(func() (err error) {
 		h.Tunnels, err = New(Config{Dir: h.dir, Logger: slog.New(slog.NewTextHandler(h.t.Output(), nil)), Died: func() {
@@ -77,10 +77,10 @@ func (h *host) begin() {
 	})
 }
 
-// tell has each host know the others as they are, as managers do.
+// tell sends every host the current addresses and keys of all hosts, as managers do.
 func tell(hosts []*host, epoch uint64) { tellSome(hosts, hosts, epoch) }
 
-// tellSome is tell for some of the hosts.
+// tellSome is like tell, but sends only to the hosts in some.
 func tellSome(some, hosts []*host, epoch uint64) {
 	for _, h := range some {
 		peers := &api.NetworkScope{Id: network.PeersScope("default"), Whole: true}
@@ -115,7 +115,7 @@ func (h *host) take(set *api.NetworkSet) {
 	})
 }
 
-// mend is what the node's loop does every few seconds.
+// mend calls Mend and updates the routes, as the network process does every few seconds.
 func (h *host) mend() {
 	h.t.Helper()
 	h.in(func() error {
@@ -126,7 +126,7 @@ func (h *host) mend() {
 	})
 }
 
-// route does what package rules does: addresses, and routes to other nodes.
+// route stands in for package rules. It sets the devices' addresses and the routes to other nodes.
 func (h *host) route() error {
 	for id, p := range h.state.Peers().Peers {
 		way := h.Way(id)
@@ -156,11 +156,13 @@ func (h *host) route() error {
 
 func (h *host) open() { h.in(func() error { return errors.Join(h.Open(), h.route()) }) }
 
-// firstTime is enough for two nodes that begin at the same moment, and so try again after 5 s.
-const firstTime = 12 * time.Second
+// firstTime is the timeout for a first packet. It allows for two nodes whose handshakes collide
+// several times, and are retried every 5 s.
+const firstTime = 40 * time.Second
 
-// meet returns when all hosts have sessions with one another. The first packet comes from the host that begins the handshake anyway. One from the
-// other host would begin a second handshake: both fail if they cross, and the tries that follow every 5 s may cross again.
+// meet waits until all hosts have sessions with one another. It sends the first packet from the
+// host that starts the handshake anyway. A packet from the other host would start a second
+// handshake. Colliding handshakes both fail, and their retries every 5 s may collide again.
 func meet(hosts []*host) {
 	for i, higher := range hosts {
 		higher.t.Helper()
@@ -172,7 +174,7 @@ func meet(hosts []*host) {
 	}
 }
 
-// connected returns hosts that have met.
+// connected returns hosts that have sessions with one another.
 func connected(t *testing.T, count int) []*host {
 	t.Helper()
 	hosts := newHosts(t, count)
@@ -184,7 +186,7 @@ func connected(t *testing.T, count int) []*host {
 	return hosts
 }
 
-// makeRoom lets a socket keep all that a test sends, however late its reader runs.
+// makeRoom enlarges a socket's receive buffer, so that no datagram is lost if the reader runs late.
 func makeRoom(c *net.UDPConn) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -193,13 +195,20 @@ func makeRoom(c *net.UDPConn) error {
 	return raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20) })
 }
 
-// rate is how many datagrams flow sends a second: few enough for the queues on the way to hold those of a second in which a busy machine runs
-// something else.
+// rate is the number of datagrams that flow sends per second. It is low enough for the queues on
+// the path to absorb a one-second stall of a busy machine.
 const rate = 200
 
-// flow sends datagrams from one host to another until end is called, which returns how many were sent and how many
-// came.
-func flow(from, to *host) (end func() (sent, came int)) {
+// flow sends datagrams from one host to another until end is called. end returns how many were sent
+// and how many arrived. end waits up to firstTime for missing datagrams, because a datagram on a
+// new device can overtake those that are queued on the old device.
+func flow(from, to *host) (end func() (sent, came int)) { return startFlow(from, to, false) }
+
+// lossyFlow is like flow for a path that is expected to lose datagrams and keeps its device. Its
+// end does not wait for the missing datagrams.
+func lossyFlow(from, to *host) (end func() (sent, came int)) { return startFlow(from, to, true) }
+
+func startFlow(from, to *host, isLossy bool) (end func() (sent, came int)) {
 	var in, out net.PacketConn
 	to.in(func() (err error) { in, err = net.ListenPacket("udp4", to.own()+":9000"); return err })
 	from.in(func() (err error) { out, err = net.ListenPacket("udp4", from.own()+":0"); return err })
@@ -226,7 +235,10 @@ func flow(from, to *host) (end func() (sent, came int)) {
 		defer out.Close()
 		stop()
 		sent = <-done
-		_, _ = out.WriteTo([]byte("last"), in.LocalAddr()) // a tunnel keeps the order
+		if isLossy {
+			// This marker arrives last, because one device preserves the order of packets.
+			_, _ = out.WriteTo([]byte("last"), in.LocalAddr())
+		}
 		_ = in.SetReadDeadline(time.Now().Add(firstTime))
 		for b := make([]byte, 10); came < sent; came++ {
 			if n, _, err := in.ReadFrom(b); err != nil || string(b[:n]) == "last" {
@@ -237,7 +249,7 @@ func flow(from, to *host) (end func() (sent, came int)) {
 	}
 }
 
-// speaks reports whether a datagram gets an answer within the time.
+// speaks reports whether a datagram from one host to another is answered within the timeout.
 func speaks(from, to *host, within time.Duration) bool {
 	var in, out net.PacketConn
 	to.in(func() (err error) { in, err = net.ListenPacket("udp4", to.own()+":9001"); return err })
@@ -264,7 +276,7 @@ func speaks(from, to *host, within time.Duration) bool {
 	return false
 }
 
-// processOf returns the process of a host's device; 0: none.
+// processOf returns the PID of the process of a host's device, or 0 if there is none.
 func processOf(h *host, device string) int {
 	all, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range all {
@@ -283,7 +295,8 @@ func processOf(h *host, device string) int {
 	return 0
 }
 
-// TestBurst: when thousands of connections send at once, and the process that encrypts is not running at this moment, all their packets wait for it.
+// TestBurst checks that no packet is lost when thousands of packets are sent while the tunnel's
+// process is not running.
 func TestBurst(t *testing.T) {
 	const burst = 3000
 	hosts := connected(t, 2)
@@ -342,7 +355,7 @@ func TestTunnels(t *testing.T) {
 		}
 	}
 
-	// A node that is gone from the state is cut off at once, whatever it does itself.
+	// A node that is removed from the state is cut off at once, even if it keeps sending.
 	a.take(&api.NetworkSet{Scopes: []*api.NetworkScope{{Id: network.PeersScope("default"), RemovePeers: []string{b.id()}}}})
 	if speaks(b, a, 500*time.Millisecond) {
 		t.Error("a node that was taken out still reaches another")
@@ -352,7 +365,8 @@ func TestTunnels(t *testing.T) {
 	}
 }
 
-// TestDeath holds that the death of a tunnel's process, and of the one that keeps the tunnels, is mended, and costs no key.
+// TestDeath checks that tunnels recover, with the same key, from the death of a tunnel's process
+// and from the death of the network process.
 func TestDeath(t *testing.T) {
 	hosts := connected(t, 2)
 	a, b := hosts[0], hosts[1]
@@ -362,7 +376,7 @@ func TestDeath(t *testing.T) {
 	}
 	key := a.Keys()[0].String()
 	for range 3 {
-		end := flow(b, a)
+		end := lossyFlow(b, a)
 		if err := unix.Kill(processOf(a, devices[0]), unix.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
@@ -378,7 +392,7 @@ func TestDeath(t *testing.T) {
 		t.Errorf("key after the process's death = %s, want %s", got, key)
 	}
 
-	a.Close() // as the death of the process that keeps them: its files are closed
+	a.Close() // simulates the death of the network process, which closes its files
 	end := flow(b, a)
 	a.begin()
 	if got := a.Keys()[0].String(); got != key {
@@ -392,7 +406,8 @@ func TestDeath(t *testing.T) {
 	}
 }
 
-// TestKeptOpen holds that both ends of a tunnel keep it open: firewalls of both hosts may let in nothing but answers, and forget a flow soon.
+// TestKeptOpen checks that both ends of a tunnel send keepalives. The firewall of either host may
+// admit only replies, and forget idle flows quickly.
 func TestKeptOpen(t *testing.T) {
 	hosts := connected(t, 2)
 	for _, h := range hosts {
@@ -416,7 +431,7 @@ func TestKeptOpen(t *testing.T) {
 	}
 }
 
-// TestRotation holds that a change of keys loses nothing, and that the old key goes.
+// TestRotation checks that a key rotation loses no packet, and that the old key is removed.
 func TestRotation(t *testing.T) {
 	defer func(d time.Duration) { quietTime = d }(quietTime)
 	quietTime = 3 * time.Second // a busy machine may send nothing for a second
@@ -429,8 +444,8 @@ func TestRotation(t *testing.T) {
 	meet(hosts)
 	ends := []func() (int, int){flow(a, b), flow(b, c), flow(c, a)}
 	old := a.Keys()[0].String()
-	tell(hosts, 1) // all make a key
-	tell(hosts, 1) // all know it
+	tell(hosts, 1) // every node creates a key
+	tell(hosts, 1) // every node learns the new keys
 	wire.Until(t, "the old keys go", func() bool {
 		done := true
 		for _, h := range hosts {
@@ -450,12 +465,14 @@ func TestRotation(t *testing.T) {
 	}
 }
 
-// TestRoutesMoveFirst: a node that only sends hears nothing on its old device. The device stays until the routes have left it, and what waits in it is sent.
+// TestRoutesMoveFirst checks that an old device stays until the routes have left it and its queued
+// packets are sent. A node that only sends receives nothing on its old device, so the device looks
+// idle.
 func TestRoutesMoveFirst(t *testing.T) {
 	hosts := connected(t, 2)
 	a, b := hosts[0], hosts[1]
-	tell(hosts, 1) // both make a key
-	tell(hosts, 1) // both know it
+	tell(hosts, 1) // both nodes create a key
+	tell(hosts, 1) // both nodes learn the new keys
 	old, next := a.devices[0], a.devices[1]
 	wire.Until(t, "the nodes have spoken by the new devices", func() bool {
 		a.in(func() error { return errors.Join(old.look(), next.look()) })
@@ -470,8 +487,9 @@ func TestRoutesMoveFirst(t *testing.T) {
 	}
 }
 
-// TestRotationsInARow: when keys change again before all nodes have made the last ones, a node that joins meanwhile reaches the others, a node that has heard of the last
-// change alone goes on, and all end with one key, without a loss.
+// TestRotationsInARow starts a second key rotation before all nodes have completed the first. A
+// node that joins in the meantime must reach the others, and a node that hears only of the second
+// rotation must keep working. All nodes must end with one key, and no packet may be lost.
 func TestRotationsInARow(t *testing.T) {
 	defer func(d time.Duration) { quietTime = d }(quietTime)
 	quietTime = 3 * time.Second
@@ -484,12 +502,12 @@ func TestRotationsInARow(t *testing.T) {
 	tell(old, 0)
 	meet(old)
 	ends := []func() (int, int){flow(a, b), flow(b, c), flow(c, a)}
-	tellSome(old[:1], old, 1) // the others hear of two changes at once
+	tellSome(old[:1], old, 1) // the other nodes skip epoch 1
 	tellSome(old[1:], old, 2)
 	tellSome(all[3:], all, 2)
 	joins.open()
-	tell(all, 2) // all make a key that they lack
-	tell(all, 2) // all know it
+	tell(all, 2) // every node creates the key that it lacks
+	tell(all, 2) // every node learns the new keys
 	for _, h := range old {
 		if !speaks(joins, h, firstTime) {
 			t.Errorf("the node that joined does not reach node %d: it has the keys %v, the other %v", h.Number, joins.Keys(), h.Keys())
@@ -519,12 +537,13 @@ func TestRotationsInARow(t *testing.T) {
 	}
 }
 
-// A restored backup sets the cluster's epoch back. Nodes that have a later one must reach a node that joins, and not one that the backup lacks.
+// TestEpochGoesBack simulates a restored backup, which lowers the cluster's epoch. A node with a
+// later epoch must reach a newly joined node, and must drop a peer that is missing from the backup.
 func TestEpochGoesBack(t *testing.T) {
 	all := newHosts(t, 3)
 	forgotten, stays, joins := all[0], all[1], all[2]
-	tell(all[:2], 3) // both take their first key for this epoch
-	tell(all[:2], 3) // both know it
+	tell(all[:2], 3) // both nodes assign their first key to epoch 3
+	tell(all[:2], 3) // both nodes learn the keys
 	forgotten.open()
 	stays.open()
 	meet(all[:2])
@@ -541,7 +560,8 @@ func TestEpochGoesBack(t *testing.T) {
 	}
 }
 
-// A process that knows no peers gives a new device the MTU that an earlier process has measured.
+// TestTheNextProcessKeepsTheMTU checks that a process that knows no peers gives a new device the
+// MTU that an earlier process has measured.
 func TestTheNextProcessKeepsTheMTU(t *testing.T) {
 	const measured = 1300
 	hosts := newHosts(t, 1)
@@ -560,13 +580,13 @@ func TestTheNextProcessKeepsTheMTU(t *testing.T) {
 	})
 }
 
-// TestIPv6 holds that nodes may reach each other by IPv6.
+// TestIPv6 checks that tunnels work between nodes that have only IPv6 addresses.
 func TestIPv6(t *testing.T) {
 	hosts := newHosts(t, 2)
 	for _, h := range hosts {
 		h.isSix = true
 		h.open()
-		h.in(func() error { // nothing but IPv6 passes
+		h.in(func() error { // remove the IPv4 address
 			link, err := netlink.LinkByName("eth0")
 			if err != nil {
 				return err
@@ -584,7 +604,8 @@ func TestIPv6(t *testing.T) {
 	}
 }
 
-// TestEngine holds that the kernel is asked for WireGuard first, and what follows from its answer.
+// TestEngine checks that the kernel's WireGuard is tried first, and that wireguard-go is the
+// fallback.
 func TestEngine(t *testing.T) {
 	h := newHosts(t, 1)[0]
 	h.in(func() error {
@@ -598,7 +619,7 @@ func TestEngine(t *testing.T) {
 		probe := netlink.NewLinkAttrs()
 		probe.Name = "probe"
 		if err := netlink.LinkAdd(&netlink.Wireguard{LinkAttrs: probe}); err == nil {
-			return nil // this kernel has it, and the other tests have run with it
+			return nil // this kernel has WireGuard, so the other tests have covered it
 		} else if !errors.Is(err, unix.EOPNOTSUPP) {
 			return fmt.Errorf("a kernel without WireGuard answers %v, want %v", err, unix.EOPNOTSUPP)
 		}
@@ -609,7 +630,8 @@ func TestEngine(t *testing.T) {
 	})
 }
 
-// TestCheck holds that a closed UDP port is found.
+// TestCheck checks that Check reports a peer whose UDP port is closed, and accepts a peer that
+// answers.
 func TestCheck(t *testing.T) {
 	hosts := newHosts(t, 3)
 	a, b, c := hosts[0], hosts[1], hosts[2]

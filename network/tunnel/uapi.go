@@ -15,8 +15,10 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// This file speaks WireGuard's configuration protocol, https://www.wireguard.com/xplatform/#configuration-protocol. wgctrl speaks it too, but
-// finds a device by its name in a folder of the whole machine, where hosts in network namespaces would take each other's.
+// This file implements WireGuard's configuration protocol,
+// https://www.wireguard.com/xplatform/#configuration-protocol. wgctrl also implements it, but looks
+// devices up by name in a machine-wide folder. Hosts in different network namespaces would find
+// each other's devices there.
 
 const answerTime = 10 * time.Second
 
@@ -27,16 +29,16 @@ func (u *userspace) configure(c wgtypes.Config) error {
 
 func (u *userspace) read() (*wgtypes.Device, error) { return u.ask([]byte("get=1\n")) }
 
-// ask sends one operation and returns what the answer says of the device.
+// ask sends one operation to the process, and returns the state of the device from its answer.
 func (u *userspace) ask(operation []byte) (*wgtypes.Device, error) {
 	c, err := u.dial()
 	if err != nil {
-		return nil, fmt.Errorf("asking the process of %s: %w", u.name, err)
+		return nil, fmt.Errorf("sending a request to the process of %s: %w", u.name, err)
 	}
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(answerTime))
 	if _, err := c.Write(append(operation, '\n')); err != nil {
-		return nil, fmt.Errorf("asking the process of %s: %w", u.name, err)
+		return nil, fmt.Errorf("sending a request to the process of %s: %w", u.name, err)
 	}
 	d := &wgtypes.Device{Name: u.name, Type: wgtypes.Userspace}
 	for lines := bufio.NewScanner(c); lines.Scan(); {
@@ -52,7 +54,7 @@ func (u *userspace) ask(operation []byte) (*wgtypes.Device, error) {
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("the process of %s gave half an answer", u.name)
+	return nil, fmt.Errorf("the process of %s sent an incomplete answer", u.name)
 }
 
 func format(c wgtypes.Config) []byte {
@@ -85,14 +87,15 @@ func format(c wgtypes.Config) []byte {
 		for _, ip := range p.AllowedIPs {
 			line("allowed_ip", ip.String())
 		}
-		if p.PersistentKeepaliveInterval != nil { // last: it sends the first packet
+		// This setting must come last, because it triggers the first packet.
+		if p.PersistentKeepaliveInterval != nil {
 			line("persistent_keepalive_interval", int(p.PersistentKeepaliveInterval.Seconds()))
 		}
 	}
 	return b.Bytes()
 }
 
-// parse takes one line of an answer into d. Lines that it does not know say what nobody here asks for.
+// parse stores one line of an answer in d. It ignores unknown keys.
 func parse(d *wgtypes.Device, key, value string) (err error) {
 	if key == "public_key" {
 		d.Peers = append(d.Peers, wgtypes.Peer{})
@@ -143,7 +146,7 @@ func parse(d *wgtypes.Device, key, value string) (err error) {
 func parseKey(k *wgtypes.Key, text string) error {
 	b, err := hex.DecodeString(text)
 	if err == nil && len(b) != len(k) {
-		err = fmt.Errorf("%d bytes", len(b))
+		err = fmt.Errorf("the key has the wrong length of %d bytes", len(b))
 	}
 	copy(k[:], b)
 	return err

@@ -10,14 +10,17 @@ import (
 	"warden"
 )
 
-// clockCall is all that comes on a connection of Clock: each such byte is answered by the time, in ns since 1970, 8 bytes, big-endian.
-// No kind of raft call has this number (raft v1.8, net_transport.go).
+// clockCall is the only byte that a Clock sends on its connection. The peer answers each such byte
+// with its time in Unix nanoseconds, as 8 big-endian bytes. No raft RPC type has this number (see
+// net_transport.go in raft v1.8).
 const clockCall = 0xc1
 
-// Clock asks one other manager for its time. Not safe for concurrent use, but for Close.
+// Clock asks one other manager for its time. Only Close may be called concurrently with other
+// methods.
 type Clock struct{ conn net.Conn }
 
-// Clock connects to the node, by DialClock. Close it; the transport's Close does, too. Errors: those of the dial.
+// Clock connects to the node with DialClock, and returns any error of the dial. The caller must
+// close the Clock. Closing the transport also closes it.
 func (t *Transport) Clock(ctx context.Context, nodeID string) (*Clock, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
@@ -30,8 +33,8 @@ func (t *Transport) Clock(ctx context.Context, nodeID string) (*Clock, error) {
 	return &Clock{conn}, nil
 }
 
-// Wall returns what the manager's clock says, in ns since 1970, at some moment during the call. After an error, or when ctx has ended, the
-// connection is of no more use. Errors: CodeUnavailable.
+// Wall returns the manager's wall clock time at some moment during the call, in Unix nanoseconds.
+// After an error, or once ctx has ended, the Clock is unusable. Errors: CodeUnavailable.
 func (c *Clock) Wall(ctx context.Context) (int64, error) {
 	stop := context.AfterFunc(ctx, func() { c.conn.Close() })
 	defer stop()
@@ -52,7 +55,8 @@ func (c *Clock) Wall(ctx context.Context) (int64, error) {
 // Close ends the connection.
 func (c *Clock) Close() error { return c.conn.Close() }
 
-// tellTime answers on a connection whose first byte was a clockCall, until it ends or something else comes.
+// tellTime serves a connection whose first byte was clockCall. It answers each clockCall until the
+// connection ends or another byte arrives.
 func (c *inConn) tellTime() error {
 	b := []byte{clockCall}
 	for b[0] == clockCall {

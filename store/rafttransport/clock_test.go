@@ -10,11 +10,13 @@ import (
 	"warden/store/rafttransport"
 )
 
-// TestClock: who asks gets the time of the manager that it asked, as often as it asks on one connection.
+// A Clock returns the time of the manager that it is connected to, and can ask repeatedly on one
+// connection.
 func TestClock(t *testing.T) {
 	s := serve(t, alice)
 	at := time.Unix(1e9, 7)
-	s.t.Now = func() time.Time { at = at.Add(time.Hour); return at } // one question after the other
+	// needs no lock, as requests are sequential
+	s.t.Now = func() time.Time { at = at.Add(time.Hour); return at }
 	clock, err := caller(t, s.conn).Clock(t.Context(), bob)
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +34,7 @@ func TestClock(t *testing.T) {
 	}
 }
 
-// TestClockEnds a question that is never answered, with its context and with the transport; a dial likewise.
+// An unanswered request for the time ends when its context ends or the transport is closed.
 func TestClockEnds(t *testing.T) {
 	for name, end := range map[string]func(cancel context.CancelFunc, tr *rafttransport.Transport){
 		"context":   func(cancel context.CancelFunc, _ *rafttransport.Transport) { cancel() },
@@ -47,7 +49,8 @@ func TestClockEnds(t *testing.T) {
 		}
 		failed := make(chan error, 1)
 		go func() { _, err := clock.Wall(ctx); failed <- err }()
-		if _, err := io.ReadFull(theirs, make([]byte, 1)); err != nil { // the question is there
+		// wait until the request arrives
+		if _, err := io.ReadFull(theirs, make([]byte, 1)); err != nil {
 			t.Fatal(err)
 		}
 		end(cancel, tr)
@@ -58,7 +61,7 @@ func TestClockEnds(t *testing.T) {
 	}
 }
 
-// TestClockConnectionCarriesNothingElse: another byte ends it, and so does a question among raft's calls.
+// Any other byte ends a clock connection, and a request for the time ends a raft connection.
 func TestClockConnectionCarriesNothingElse(t *testing.T) {
 	told := tell(t, func(w io.WriteCloser, _ *rafttransport.Transport) { io.WriteString(w, "\xc1\xc1\x00") })
 	if len(told) != 1 || told[0] != warden.CodeInvalid {

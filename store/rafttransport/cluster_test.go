@@ -23,14 +23,14 @@ import (
 
 const clusterID = "cluster000000000000000000"
 
-// sealer is what autolock's keyring is.
+// sealer stands in for the keyring of package autolock.
 type sealer struct{ a tink.AEAD }
 
 func (s sealer) Seal(plaintext, aad []byte) ([]byte, error) { return s.a.Encrypt(plaintext, aad) }
 func (s sealer) Open(sealed, aad []byte) ([]byte, error)    { return s.a.Decrypt(sealed, aad) }
 
-// list is a state machine that keeps all that was applied, a line each; a line that comes twice in a row counts once, as its
-// proposer tries again when an election came between.
+// list is a state machine that stores each applied entry as a line. It ignores an immediate
+// repetition, because the test proposes a line again if an election interrupts it.
 type list struct {
 	mu    sync.Mutex // guards lines
 	lines []byte
@@ -69,7 +69,7 @@ func (i image) Persist(s raft.SnapshotSink) error {
 }
 func (image) Release() {}
 
-// member is one manager of the test's cluster; its files and its port outlive a restart.
+// member is one manager of the test's cluster. Its files and its port survive a restart.
 type member struct {
 	id     string
 	dir    string
@@ -78,7 +78,7 @@ type member struct {
 	run    *running
 }
 
-// running is what a restart replaces.
+// running holds the parts of a member that a restart replaces.
 type running struct {
 	raft *raft.Raft
 	fsm  *list
@@ -120,7 +120,8 @@ func newCluster(t *testing.T, ids ...string) *cluster {
 	return c
 }
 
-// accept plays the door: the caller says who it is, where TLS would prove it. It ends when the listener is closed.
+// accept stands in for package door. Instead of proving its ID with TLS, the caller simply sends
+// it. accept returns when the listener is closed.
 func (c *cluster) accept(m *member) {
 	for {
 		conn, err := m.listen.Accept()
@@ -191,7 +192,7 @@ func (c *cluster) stop(m *member) {
 	}
 }
 
-// until asks for ok every few milliseconds, up to a deadline.
+// until polls ok every few milliseconds, and fails the test after a minute.
 func (c *cluster) until(what string, ok func() bool) {
 	c.t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -229,7 +230,7 @@ func (c *cluster) apply(from, n int) {
 		c.until("a commit", func() bool {
 			err := leader.run.raft.Apply(fmt.Appendf(nil, "line %d", from+i), 10*time.Second).Error()
 			if err != nil {
-				leader = c.leader() // a loaded machine may have made an election necessary
+				leader = c.leader() // an overloaded machine may have caused an election
 			}
 			return err == nil
 		})
@@ -263,7 +264,8 @@ func bootstrap(t *testing.T) *cluster {
 	return c
 }
 
-// TestThreeManagers elects, applies, hands leadership over, restarts all without a snapshot, and again with one.
+// TestThreeManagers elects a leader, applies entries and transfers leadership. It then restarts all
+// members twice, first without a snapshot and then with one.
 func TestThreeManagers(t *testing.T) {
 	c := bootstrap(t)
 	c.apply(0, 20)
@@ -285,7 +287,8 @@ func TestThreeManagers(t *testing.T) {
 	}
 }
 
-// TestALaggingFollowerGetsTheSnapshot: what it missed is not in the log any more. Its own log is emptied, and it survives a restart.
+// A follower whose missing entries were compacted away gets the snapshot. Its own log is emptied,
+// and its state survives a restart.
 func TestALaggingFollowerGetsTheSnapshot(t *testing.T) {
 	c := bootstrap(t)
 	c.apply(0, 3)
@@ -300,7 +303,7 @@ func TestALaggingFollowerGetsTheSnapshot(t *testing.T) {
 	c.stop(lagging)
 	c.apply(3, 100)
 	c.settled(103)
-	for id, m := range c.members { // of both: either may lead when the third comes back
+	for id, m := range c.members { // either member may be the leader when the third returns
 		if m == lagging {
 			continue
 		}
@@ -323,8 +326,8 @@ func TestALaggingFollowerGetsTheSnapshot(t *testing.T) {
 	c.settled(108)
 }
 
-// TestAMemberCannotSpeakForAnother: carol's connection carries a heartbeat and a vote request in alice's name, with a term that would
-// depose the leader; nothing happens but the end of the connection.
+// Another node's connection carries a heartbeat, an append and a vote request in alice's name, with
+// a term that would depose the leader. The only effect is that the connection ends.
 func TestAMemberCannotSpeakForAnother(t *testing.T) {
 	c := bootstrap(t)
 	c.apply(0, 3)

@@ -1,4 +1,4 @@
 package rafttransport
 
-// BoundCalls sets how many bytes a call may have, before the first Serve.
+// BoundCalls sets the maximum size of a call. It must be called before the first Serve.
 func (t *Transport) BoundCalls(bytes int64) { t.callMax = bytes }

@@ -2,7 +2,8 @@ package rafttransport_test
 
 import "testing"
 
-// TestHangUp ends the connections to one node, of which raft's transport keeps one idle, and no others.
+// HangUp closes the idle connection that raft's transport keeps to a removed node, and no other
+// connection.
 func TestHangUp(t *testing.T) {
 	s, other := serve(t, alice), serve(t, alice)
 	for _, d := range []served{s, other} {

@@ -9,15 +9,16 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// HCLog returns a logger for hashicorp's libraries that writes to logger, with the library's part as "part" and its own
-// messages and attributes. It logs nothing that logger is not enabled for.
+// HCLog returns a logger for HashiCorp's libraries that forwards their messages and attributes to
+// logger. It adds the name of the library's component as the attribute "part". The level of logger
+// decides which messages are logged.
 func HCLog(logger *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: io.Discard, Level: hclog.Off})
 	l.RegisterSink(sink{logger})
 	return l
 }
 
-// sink hands what hashicorp's libraries log to a slog.Logger.
+// sink forwards the log messages of HashiCorp's libraries to a slog.Logger.
 type sink struct{ logger *slog.Logger }
 
 // Accept implements hclog.SinkAdapter.

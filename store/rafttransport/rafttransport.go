@@ -1,23 +1,31 @@
-// Package rafttransport carries raft's calls between managers over connections that others have authenticated.
+// Package rafttransport carries raft's calls between managers, over connections that the caller has
+// authenticated.
 //
-// It neither listens nor knows of TLS: it is given a function that dials a node by ID, and accepted connections with the ID that
-// TLS proved. It does not judge whether a node may take part; the door does, and closes connections.
+// The package does not listen and knows nothing of TLS. The caller provides a function that dials a
+// node by ID, and passes in each accepted connection with the node ID that TLS proved. Package door
+// decides whether a node may take part, and closes its connections if not.
 //
 // Invariants:
 //   - A server's raft address is its node ID. An outbound call goes to the node whose ID it names.
-//   - A call that came in is handed to raft only if its header's ID and address, and the older field that names its
-//     sender, are the peer of the connection that it came on: on the consumer channel and on the heartbeat fast path, for every kind
-//     of call. Otherwise it gets an error, and the connection is closed.
-//   - What raft would end the process over (a configuration that does not decode, an empty entry, a kind of entry of old
-//     versions) is refused likewise, and so is a call that is longer than any of ours.
+//   - An inbound call reaches raft only if the ID and address in its header, and the deprecated
+//     sender field, all name the peer of the connection. This holds for every kind of call, both on
+//     the consumer channel and on the heartbeat fast path. Any other call gets an error, and its
+//     connection is closed.
+//   - Input that would make raft panic is refused in the same way: a configuration that does not
+//     decode, a nil entry, or an obsolete entry type. So is a call that is larger than any that
+//     Warden sends.
 //
-// Beside raft's calls it carries one of our own, on connections that carry nothing else: what time it is (clock.go). Only here may it be
-// asked, since managers whose leaves are all past their end enter by this door alone, and must agree on a time before they can be renewed.
+// The transport also carries one call of its own, on separate connections, which asks a manager for
+// its time (see clock.go). That call belongs here because raft's door is the only one that admits
+// managers whose leaves have all expired, and they must agree on the time before their leaves can
+// be renewed.
 //
-// Trust: an authenticated manager may say what it likes in raft's own terms, as raft trusts its members; it cannot say so in another's
-// name. Lengths within a call are bounded by what raft's decoder reads from the connection, and that by callBytesMax.
+// An authenticated manager may send any valid raft message, because raft trusts its members. It
+// cannot send one in another manager's name. Lengths within a call are bounded by the bytes that
+// raft's decoder can read from the connection, which callBytesMax limits.
 //
-// References: hashicorp/raft v1.8, net_transport.go (wire format, pooling, pipelining, of which all is reused here).
+// The wire format, connection pooling and pipelining are reused from net_transport.go in
+// hashicorp/raft v1.8.
 package rafttransport
 
 import (
@@ -36,42 +44,53 @@ import (
 )
 
 const (
-	// Timeout bounds dialling and each call; raft stretches it for a snapshot by its size.
+	// Timeout bounds each dial and each call. For a snapshot, raft extends it in proportion to the
+	// size.
 	Timeout = 5 * time.Second
-	// connsPerPeer is how many idle connections to one peer are kept: replication, heartbeats and votes.
+	// connsPerPeer is the number of idle connections that are kept to each peer: one each for
+	// replication, heartbeats and votes.
 	connsPerPeer = 3
-	// callBytesMax bounds a call, a snapshot's content aside: above the longest append, which is 128 entries (package store) of
-	// warden.CommandBytes. raft's decoder has no bound of its own.
+	// callBytesMax limits the size of a call, not counting the content of a snapshot. It exceeds
+	// the largest append, which package store limits to 128 entries of warden.CommandBytes each.
+	// raft's decoder has no limit of its own.
 	callBytesMax = 160 * warden.CommandBytes
 )
 
-// Transport is a raft.Transport, raft.WithPreVote and raft.WithClose. All methods are safe for concurrent use.
+// Transport is a raft.Transport, raft.WithPreVote and raft.WithClose. All methods are safe for
+// concurrent use.
 type Transport struct {
-	// Refused is told once of each connection that is ended for what came on it; nil: nobody is. Set it before the first Serve.
+	// Refused, if not nil, is called once for each connection that is closed because of what the
+	// peer sent. Set it before the first call of Serve.
 	Refused func(nodeID string, err error)
-	// Beside reports whether a heartbeat of that term may be handled beside raft's loop, as raft v1.8 would have it of each. There it may
-	// change the term under the loop's feet: a leader that is about to append an entry would give it the term of its successor. So it
-	// should be a follower's of that term; others take their turn. nil: all may. Set it before the first Serve.
+	// Beside reports whether a heartbeat with the given term may take the fast path, which runs
+	// concurrently with raft's main loop. raft v1.8 would send every heartbeat that way, but the
+	// fast path can change the term while the loop is using it. A leader that is about to append an
+	// entry would then give the entry its successor's term. Beside should therefore return true
+	// only if this node is a follower in that term. Other heartbeats queue for the main loop.
+	//
+	// If Beside is nil, all heartbeats take the fast path. Set it before the first call of Serve.
 	Beside func(term uint64) bool
-	// Now is what others are told who ask for the time, time.Now unless set. Set it before the first question.
+	// Now returns the time that this node reports to other managers. It defaults to time.Now. Set
+	// it before the first request for the time arrives.
 	Now func() time.Time
-	// DialClock dials for Clock, as New's dial unless set. Set it before the first Clock.
+	// DialClock dials the connections for Clock. It defaults to the dial function passed to New.
+	// Set it before the first call of Clock.
 	DialClock func(ctx context.Context, nodeID string) (net.Conn, error)
 
 	localID  string
-	callMax  int64 // callBytesMax, but in tests
+	callMax  int64 // callBytesMax, except in tests
 	logger   *slog.Logger
-	out      *raft.NetworkTransport // calls out; accepts nothing
-	fresh    *raft.NetworkTransport // as out, but keeps no connection for a later call
-	stream   *dialer                // of out
-	again    *dialer                // of fresh
+	out      *raft.NetworkTransport // makes outbound calls, and accepts no connections
+	fresh    *raft.NetworkTransport // like out, but uses a new connection for each call
+	stream   *dialer                // the dialer of out
+	again    *dialer                // the dialer of fresh
 	consumer chan raft.RPC
 	closed   chan struct{}
 
-	mu        sync.Mutex     // guards what follows; held for moments only
+	mu        sync.Mutex     // guards the fields below; held only briefly
 	heartbeat func(raft.RPC) // nil until raft sets it
 	isClosed  bool
-	serving   sync.WaitGroup // calls of Serve; added to under mu while not closed
+	serving   sync.WaitGroup // counts calls of Serve; Add is called under mu, before Close
 }
 
 var (
@@ -80,8 +99,8 @@ var (
 	_ raft.WithClose   = (*Transport)(nil)
 )
 
-// New returns a transport of the node localID. dial returns a connection that is authenticated as the node that it names, and heeds its
-// context. The goroutine that New starts ends with Close.
+// New returns a transport for the node localID. dial must return a connection whose peer is
+// authenticated as nodeID, and must respect its context. Close ends the goroutines that New starts.
 func New(localID string, dial func(ctx context.Context, nodeID string) (net.Conn, error), logger *slog.Logger) *Transport {
 	t := &Transport{
 		Now: time.Now, DialClock: dial,
@@ -97,14 +116,15 @@ func New(localID string, dial func(ctx context.Context, nodeID string) (net.Conn
 	return t
 }
 
-// network returns raft's transport over s, which keeps some idle connections to each peer.
+// network returns a raft transport over s that keeps up to idle unused connections to each peer.
 func network(s raft.StreamLayer, idle int, logger *slog.Logger) *raft.NetworkTransport {
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s, MaxPool: idle, Timeout: Timeout, Logger: HCLog(logger), MsgpackUseNewTimeFormat: true,
 	})
 }
 
-// Close ends all calls and connections, in and out, and returns when every Serve has. raft calls it when it is shut down.
+// Close ends all inbound and outbound calls and connections, and waits until every Serve has
+// returned. raft calls Close when it shuts down.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	if !t.isClosed {
@@ -120,14 +140,15 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// HangUp ends the connections that were dialled to nodes which gone names, with the calls on them: raft keeps some, idle, also to a server
-// that was removed. gone is called under a lock and must not call the transport.
+// HangUp closes the outbound connections to each node for which gone returns true, and aborts the
+// calls on them. raft would otherwise keep idle connections to a removed server. gone is called
+// under a lock and must not call the transport.
 func (t *Transport) HangUp(gone func(nodeID string) bool) {
 	t.stream.hangUp(gone)
 	t.again.hangUp(gone)
 }
 
-// Consumer returns the channel of calls that came in and passed the check.
+// Consumer returns the channel of inbound calls that have passed validation.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.consumer }
 
 // LocalAddr returns the node's ID.
@@ -139,14 +160,16 @@ func (t *Transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte 
 // DecodePeer is the inverse of EncodePeer.
 func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }
 
-// SetHeartbeatHandler sets what heartbeats that pass the check are handed to, past the consumer. raft calls it once, at its start.
+// SetHeartbeatHandler sets the function that receives validated heartbeats directly, bypassing the
+// consumer channel. raft calls it once at startup.
 func (t *Transport) SetHeartbeatHandler(f func(raft.RPC)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.heartbeat = f
 }
 
-// target refuses a server whose address is not its ID: the call would be answered by somebody else.
+// target refuses a server whose address differs from its ID, because another node would answer the
+// call.
 func target(id raft.ServerID, addr raft.ServerAddress) error {
 	if string(id) != string(addr) {
 		return warden.Errorf(warden.CodeInvalid, "calling manager "+string(id), "its raft address %.64q is not its ID", addr)
@@ -166,8 +189,9 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddr
 	return pipeline{p}, nil
 }
 
-// pipeline ends itself where a call waits for longer than Timeout to be let in: raft v1.8 takes no answers any more once one had a newer
-// term, and would wait for ever, also as it shuts down.
+// pipeline closes itself if a call blocks for longer than Timeout. raft v1.8 stops consuming
+// responses after one has a newer term, and the next call would then block forever, even during
+// shutdown.
 type pipeline struct{ raft.AppendPipeline }
 
 func (p pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
@@ -184,8 +208,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	return t.out.AppendEntries(id, addr, req, resp)
 }
 
-// twice makes a call, and makes it again on a new connection where its own broke: a server that was restarted has closed those that are
-// kept idle here, and raft gives up a vote, or a hand-over, whose call fails. The server may get it twice.
+// twice makes a call, and retries it once on a new connection if the connection was broken. The
+// pooled connections to a restarted server are dead, and raft does not retry a failed vote request
+// or leadership transfer. The server may receive the call twice.
 func (t *Transport) twice(call func(*raft.NetworkTransport) error) error {
 	err := call(t.out)
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
@@ -202,7 +227,7 @@ func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *
 	return t.twice(func(n *raft.NetworkTransport) error { return n.RequestVote(id, addr, req, resp) })
 }
 
-// RequestPreVote calls the server. That there is such a method is what turns pre-votes on in raft.
+// RequestPreVote calls the server. The presence of this method enables pre-votes in raft.
 func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if err := target(id, addr); err != nil {
 		return err

@@ -12,16 +12,19 @@ import (
 	"warden/store/rafttransport"
 )
 
-const callMax = 4 << 20 // bytes of a call here
+const callMax = 4 << 20 // maximum size of a call in these tests, in bytes
 
-// tell serves a connection of alice's and returns what Refused is told of it until it has ended.
+// tell serves a connection from alice, on which say writes. It returns the codes of the errors that
+// Refused received until the connection ended.
 func tell(t *testing.T, say func(w io.WriteCloser, call *rafttransport.Transport)) (told []warden.Code) {
 	t.Helper()
 	tr := rafttransport.New(bob, nobody, slog.New(slog.DiscardHandler))
 	t.Cleanup(func() { tr.Close() })
 	tr.BoundCalls(callMax)
-	tr.Refused = func(_ string, err error) { told = append(told, warden.CodeOf(err)) } // on Serve's goroutine, or while it waits
-	go func() {                                                                        // plays raft
+	// Refused runs on the goroutine of Serve or while Serve waits, so told needs no lock.
+	tr.Refused = func(_ string, err error) { told = append(told, warden.CodeOf(err)) }
+	// This goroutine stands in for raft.
+	go func() {
 		for {
 			select {
 			case rpc := <-tr.Consumer():
@@ -42,9 +45,11 @@ func tell(t *testing.T, say func(w io.WriteCloser, call *rafttransport.Transport
 	return told
 }
 
-// TestRefusedIsTold of what ends a connection, once; not of a peer that goes away.
+// Refused is called once for a connection that ends because of bad input, and not at all if the
+// peer just disconnects.
 func TestRefusedIsTold(t *testing.T) {
-	const giant = "\x00\x81\xa7Entries\xdd\x00\x00\x04\x00" // an append of 1,024 entries of 1 MiB, of which the first begins below
+	// giant is the start of an append with 1,024 entries. Each entry, defined below, has 1 MiB.
+	const giant = "\x00\x81\xa7Entries\xdd\x00\x00\x04\x00"
 	entry := "\x81\xa4Data\xc6\x00\x10\x00\x00" + strings.Repeat("x", 1<<20)
 	for name, c := range map[string]struct {
 		say  func(w io.WriteCloser, call *rafttransport.Transport)
@@ -74,7 +79,8 @@ func TestRefusedIsTold(t *testing.T) {
 	}
 }
 
-// TestLongCallsPass: calls that are together longer than one may be, and a snapshot that is.
+// The size limit applies to each call and not to their sum. It does not apply to the content of a
+// snapshot.
 func TestLongCallsPass(t *testing.T) {
 	told := tell(t, func(w io.WriteCloser, call *rafttransport.Transport) {
 		entry := &raft.Log{Index: 4, Term: 7, Data: make([]byte, callMax/2)}

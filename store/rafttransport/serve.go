@@ -10,8 +10,9 @@ import (
 	"warden"
 )
 
-// Serve handles the calls that come in on conn from the node peerID, which TLS has proved, and returns when the connection has ended:
-// by the peer, by a refusal, by Close, or because the caller closed it. It closes conn. Each connection has its own Serve.
+// Serve handles the inbound calls on conn. peerID is the node ID that TLS proved. Serve returns
+// when the peer or the caller closes the connection, a call is refused, or the transport is closed.
+// It always closes conn. Call Serve once for each connection.
 func (t *Transport) Serve(conn net.Conn, peerID string) {
 	t.mu.Lock()
 	if t.isClosed || peerID == "" || peerID == t.localID {
@@ -40,7 +41,7 @@ func (t *Transport) Serve(conn net.Conn, peerID string) {
 		case <-t.closed:
 			in.Close()
 			select {
-			case <-c.accept: // raft's transport never took it
+			case <-c.accept: // raft's transport never accepted the connection
 				c.Close()
 			default:
 			}
@@ -58,7 +59,7 @@ type session struct {
 	peerID string
 }
 
-// forward hands a call that passes the check to raft.
+// forward validates a call and passes it to raft.
 func (s *session) forward(rpc raft.RPC) {
 	if !s.checked(rpc) {
 		return
@@ -70,7 +71,9 @@ func (s *session) forward(rpc raft.RPC) {
 	}
 }
 
-// heartbeat is the fast path: raft's transport calls it on its own goroutine, past the consumer. Only what Beside lets through stays there.
+// heartbeat is the fast path for heartbeats. raft's transport calls it on the connection's
+// goroutine, bypassing the consumer channel. A heartbeat that Beside rejects goes to the consumer
+// channel instead.
 func (s *session) heartbeat(rpc raft.RPC) {
 	s.t.mu.Lock()
 	f := s.t.heartbeat
@@ -85,7 +88,8 @@ func (s *session) heartbeat(rpc raft.RPC) {
 	}
 }
 
-// checked reports whether rpc may reach raft. If not, it is answered and the connection ends.
+// checked reports whether rpc may reach raft. If not, it answers the call with an error and ends
+// the connection.
 func (s *session) checked(rpc raft.RPC) bool {
 	err := check(rpc.Command, s.peerID)
 	if err == nil && s.conn.isRefused() {
@@ -110,13 +114,14 @@ func (s *session) refused(err error) {
 	}
 }
 
-// check compares who sent the command, by its header and by the older field, with the peer of the connection, and refuses what
-// raft v1.8 ends the process over. Errors: CodeDenied, CodeInvalid.
+// check verifies that the sender in the command's header, and in the deprecated sender field, is
+// the peer of the connection. It also refuses input that would make raft v1.8 panic. Errors:
+// CodeDenied, CodeInvalid.
 func check(command any, peerID string) error {
 	const op = "checking raft call"
 	h, ok := command.(raft.WithRPCHeader)
 	if !ok {
-		return warden.Errorf(warden.CodeInvalid, op, "unknown kind %T", command)
+		return warden.Errorf(warden.CodeInvalid, op, "the call has the unknown type %T", command)
 	}
 	claims := [][]byte{h.GetRPCHeader().ID, h.GetRPCHeader().Addr}
 	older := func(b []byte) {
@@ -136,7 +141,7 @@ func check(command any, peerID string) error {
 			case e.Type == raft.LogConfiguration:
 				configurations = append(configurations, e.Data)
 			case e.Type != raft.LogCommand && e.Type != raft.LogNoop && e.Type != raft.LogBarrier:
-				return warden.Errorf(warden.CodeInvalid, op, "entry %d is of kind %d", e.Index, e.Type)
+				return warden.Errorf(warden.CodeInvalid, op, "entry %d has the unsupported type %d", e.Index, e.Type)
 			}
 		}
 	case *raft.RequestVoteRequest:
@@ -146,11 +151,11 @@ func check(command any, peerID string) error {
 		older(c.Leader)
 		configurations = append(configurations, c.Configuration)
 		if c.SnapshotVersion != raft.SnapshotVersionMax || c.Size < 0 {
-			return warden.Errorf(warden.CodeInvalid, op, "snapshot of version %d and %d bytes", c.SnapshotVersion, c.Size)
+			return warden.Errorf(warden.CodeInvalid, op, "the snapshot has an invalid version (%d) or size (%d bytes)", c.SnapshotVersion, c.Size)
 		}
 	case *raft.RequestPreVoteRequest, *raft.TimeoutNowRequest:
 	default:
-		return warden.Errorf(warden.CodeInvalid, op, "unknown kind %T", command)
+		return warden.Errorf(warden.CodeInvalid, op, "the call has the unknown type %T", command)
 	}
 	for _, claim := range claims {
 		if !bytes.Equal(claim, []byte(peerID)) {
@@ -165,7 +170,7 @@ func check(command any, peerID string) error {
 	return nil
 }
 
-// decodes reports whether raft can decode the configuration; it panics on one that it cannot.
+// decodes reports whether raft can decode the configuration. raft signals a failure by panicking.
 func decodes(configuration []byte) (ok bool) {
 	defer func() { ok = recover() == nil }()
 	raft.DecodeConfiguration(configuration)

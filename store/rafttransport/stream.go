@@ -19,14 +19,15 @@ type addr string
 func (addr) Network() string  { return "warden-raft" }
 func (a addr) String() string { return string(a) }
 
-// dialer is the raft.StreamLayer for calls out: it dials by node ID and accepts nothing.
+// dialer is the raft.StreamLayer for outbound calls. It dials by node ID and accepts no
+// connections.
 type dialer struct {
 	localID string
 	dial    func(ctx context.Context, nodeID string) (net.Conn, error)
-	ctx     context.Context // ends with Close
+	ctx     context.Context // cancelled by Close
 	cancel  context.CancelFunc
 
-	mu    sync.Mutex // guards conns; held for moments only
+	mu    sync.Mutex // guards conns; held only briefly
 	conns map[*outConn]bool
 }
 
@@ -43,7 +44,8 @@ func (d *dialer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	return d.connect(ctx, d.dial, string(address))
 }
 
-// connect dials the node. Close ends the connection, but not the dial.
+// connect dials the node and registers the connection, so that closing the transport closes it.
+// Only ctx can abort the dial itself.
 func (d *dialer) connect(ctx context.Context, dial func(ctx context.Context, nodeID string) (net.Conn, error), nodeID string) (net.Conn, error) {
 	conn, err := dial(ctx, nodeID)
 	if err != nil {
@@ -60,7 +62,7 @@ func (d *dialer) connect(ctx context.Context, dial func(ctx context.Context, nod
 	return c, nil
 }
 
-// Accept implements net.Listener: nothing ever comes in here.
+// Accept implements net.Listener. It blocks until Close, because a dialer accepts no connections.
 func (d *dialer) Accept() (net.Conn, error) {
 	<-d.ctx.Done()
 	return nil, net.ErrClosed
@@ -72,7 +74,8 @@ func (d *dialer) Close() error { d.cancel(); return nil }
 // Addr implements net.Listener.
 func (d *dialer) Addr() net.Addr { return addr(d.localID) }
 
-// closeAll closes every connection that was dialled, also those in use: a call that waits for an answer ends. After Close.
+// closeAll closes every dialled connection, including those in use, which aborts calls that wait
+// for an answer. Call it after Close.
 func (d *dialer) closeAll() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -81,19 +84,20 @@ func (d *dialer) closeAll() {
 	}
 }
 
-// hangUp closes every connection, also those in use, to the nodes that are gone.
+// hangUp closes every connection to the nodes for which gone returns true, including connections in
+// use.
 func (d *dialer) hangUp(gone func(nodeID string) bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for c := range d.conns {
 		if gone(c.to) {
 			delete(d.conns, c)
-			go c.Conn.Close() // it may wait a few seconds for a peer that does not read
+			go c.Conn.Close() // Close may block for seconds if the peer does not read
 		}
 	}
 }
 
-// outConn is a dialled connection; its dialer forgets it when it is closed.
+// outConn is a dialled connection that removes itself from its dialer when it is closed.
 type outConn struct {
 	net.Conn
 	d  *dialer
@@ -107,23 +111,24 @@ func (c *outConn) Close() error {
 	return c.Conn.Close()
 }
 
-// inConn is one accepted connection and, for raft's transport, the listener that accepts it and nothing else.
+// inConn is one accepted connection. It also holds the state of the inListener that hands this
+// connection to raft's transport.
 type inConn struct {
 	net.Conn
 	accept chan net.Conn // holds the connection until it is accepted
 	stop   chan struct{} // closed by the listener's Close
-	done   chan struct{} // closed when raft's transport is through with the connection
+	done   chan struct{} // closed when raft's transport has closed the connection
 
 	stopOnce, doneOnce sync.Once
 
-	callMax int64            // bytes of a call
-	now     func() time.Time // this node's, to tell
-	begun   bool             // the first byte was read; Read's alone
+	callMax int64            // maximum size of a call, in bytes
+	now     func() time.Time // returns the time to report to the peer
+	begun   bool             // whether the first byte was read; only Read uses it
 
-	mu      sync.Mutex // guards all below; held for moments only
+	mu      sync.Mutex // guards the fields below; held only briefly
 	refused bool
-	left    int64 // that may be read until the next call has passed the check
-	broken  bool  // the connection itself failed, or ended
+	left    int64 // bytes that may be read before the next call passes validation
+	broken  bool  // the underlying connection failed or ended
 }
 
 func newInConn(conn net.Conn, callMax int64, now func() time.Time) *inConn {
@@ -132,7 +137,8 @@ func newInConn(conn net.Conn, callMax int64, now func() time.Time) *inConn {
 	return c
 }
 
-// refuse makes the connection end: what raft's transport answers now is still written, then it reads the end.
+// refuse ends the connection after the current call. raft's transport can still write its answer,
+// but its next Read returns io.EOF.
 func (c *inConn) refuse() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,7 +151,8 @@ func (c *inConn) isRefused() bool {
 	return c.refused
 }
 
-// allow lets the next call be read, and before it the snapshot that follows a call to install one.
+// allow resets the read limit for the next call. After an InstallSnapshot request, the limit also
+// covers the snapshot that follows.
 func (c *inConn) allow(command any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -155,8 +162,9 @@ func (c *inConn) allow(command any) {
 	}
 }
 
-// ended says what was wrong with what came, where that is why raft's transport is through with the connection; nil where the connection failed,
-// or a call was refused.
+// ended returns an error if raft's transport closed the connection because a call was too large or
+// did not decode. It returns nil if the connection failed, the listener was closed, or a call was
+// already refused.
 func (c *inConn) ended() error {
 	const op = "reading raft call"
 	c.mu.Lock()
@@ -170,13 +178,13 @@ func (c *inConn) ended() error {
 	case c.refused || c.broken:
 		return nil
 	case c.left <= 0:
-		return warden.Errorf(warden.CodeTooLarge, op, "it is longer than %d bytes", c.callMax)
+		return warden.Errorf(warden.CodeTooLarge, op, "the call is longer than %d bytes", c.callMax)
 	}
-	return warden.Errorf(warden.CodeInvalid, op, "it does not decode")
+	return warden.Errorf(warden.CodeInvalid, op, "the call cannot be decoded")
 }
 
-// Read implements net.Conn. A connection on which the other asks for the time is served in here, and seems to raft's transport to have
-// nothing on it.
+// Read implements net.Conn. If the first byte is clockCall, Read serves the peer's requests for the
+// time itself, and raft's transport sees no data.
 func (c *inConn) Read(b []byte) (int, error) {
 	c.mu.Lock()
 	refused, left := c.refused, c.left
@@ -190,7 +198,7 @@ func (c *inConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(int64(len(b)), left)])
 	if !c.begun && n == 1 && b[0] == clockCall {
 		if n, err = 0, c.tellTime(); err == nil {
-			return 0, io.EOF // something else came
+			return 0, io.EOF // the peer sent a byte other than clockCall
 		}
 	}
 	c.begun = c.begun || n > 0
@@ -212,22 +220,23 @@ func (c *inConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Close implements net.Conn. raft's transport calls it last of all.
+// Close implements net.Conn. raft's transport calls it when it is done with the connection.
 func (c *inConn) Close() error {
 	err := c.Conn.Close()
 	c.doneOnce.Do(func() { close(c.done) })
 	return err
 }
 
-// inListener is an inConn as the raft.StreamLayer of its own transport.
+// inListener adapts an inConn to raft.StreamLayer. Each inbound connection has its own raft
+// transport.
 type inListener struct{ c *inConn }
 
-// Dial implements raft.StreamLayer: nobody calls out here.
+// Dial implements raft.StreamLayer. It always fails, because this layer makes no outbound calls.
 func (l inListener) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return nil, raft.ErrTransportShutdown
 }
 
-// Accept returns the connection once.
+// Accept returns the connection on the first call. Later calls block until Close.
 func (l inListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.c.accept:

@@ -26,7 +26,7 @@ const (
 	carol = "carol00000000000000000000"
 )
 
-// served is bob's transport with one connection from alice, or whoever a test makes it, on the other end of a pipe.
+// served is bob's transport, serving one connection from a peer that the test chooses.
 type served struct {
 	t     *rafttransport.Transport
 	conn  net.Conn      // the caller's end
@@ -63,7 +63,7 @@ func pair(t *testing.T) (a, b net.Conn) {
 	return a, b
 }
 
-// caller is a transport that calls over conn whatever ID it is asked for.
+// caller returns a transport that uses conn for every dial, regardless of the node ID.
 func caller(t *testing.T, conn net.Conn) *rafttransport.Transport {
 	tr := rafttransport.New(carol, func(context.Context, string) (net.Conn, error) { return conn, nil }, slog.New(slog.DiscardHandler))
 	t.Cleanup(func() { tr.Close() })
@@ -74,7 +74,8 @@ func header(id string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte(id)}
 }
 
-// heartbeat is what raft sends as one: only term and leader are set.
+// heartbeat returns a request in the form of raft's heartbeats, which set only the term and the
+// leader.
 func heartbeat(h raft.RPCHeader) *raft.AppendEntriesRequest {
 	//lint:ignore SA1019 the old field has to be checked as well
 	return &raft.AppendEntriesRequest{RPCHeader: h, Term: 7, Leader: h.Addr}
@@ -84,7 +85,7 @@ func configuration() []byte {
 	return raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: alice, Address: alice}}})
 }
 
-// calls lists a call of each kind with the given header.
+// calls returns one call of each kind with the given header, by name.
 func calls(h raft.RPCHeader) map[string]func(*rafttransport.Transport) error {
 	return map[string]func(*rafttransport.Transport) error{
 		"append": func(tr *rafttransport.Transport) error {
@@ -122,7 +123,8 @@ func calls(h raft.RPCHeader) map[string]func(*rafttransport.Transport) error {
 	}
 }
 
-// answer plays raft: it answers every call and counts those on each path.
+// answer stands in for raft. It answers every call, and counts the calls on the consumer channel
+// and on the fast path.
 type answer struct {
 	mu                    sync.Mutex // guards the counts
 	consumed, heartbeats_ int
@@ -204,7 +206,8 @@ func TestEveryKindOfCallFromItsOwnSenderPasses(t *testing.T) {
 	}
 }
 
-// TestAnotherNodesNameIsRefused covers the consumer, the heartbeat fast path, and the connection, which must end.
+// A call in another node's name reaches neither the consumer nor the heartbeat fast path, and ends
+// the connection.
 func TestAnotherNodesNameIsRefused(t *testing.T) {
 	headers := map[string]raft.RPCHeader{
 		"other":         header(carol),
@@ -237,9 +240,10 @@ func TestAnotherNodesNameIsRefused(t *testing.T) {
 
 func TestHeartbeatWithAnOlderFieldOfAnotherIsRefused(t *testing.T) {
 	for _, req := range []*raft.AppendEntriesRequest{
-		{RPCHeader: header(alice), Term: 7, Leader: []byte(carol)},                   // fast path
-		{RPCHeader: header(alice), Term: 7, Leader: []byte(carol), PrevLogEntry: 1},  // consumer
-		{Term: 7, Leader: []byte(carol)},                                             // fast path, nothing but the older field
+		{RPCHeader: header(alice), Term: 7, Leader: []byte(carol)},                  // fast path
+		{RPCHeader: header(alice), Term: 7, Leader: []byte(carol), PrevLogEntry: 1}, // consumer
+		// fast path, with only the deprecated field
+		{Term: 7, Leader: []byte(carol)},
 		{RPCHeader: raft.RPCHeader{Addr: []byte(carol)}, Term: 7, PrevLogEntry: 100}, // consumer
 	} {
 		s := serve(t, alice)
@@ -264,7 +268,7 @@ func TestRefusalIsAnswered(t *testing.T) {
 	}
 }
 
-// TestWhatRaftWouldEndTheProcessOver: raft v1.8 panics on each of these.
+// These requests must be refused, because raft v1.8 would panic on each of them.
 func TestWhatRaftWouldEndTheProcessOver(t *testing.T) {
 	entry := func(e *raft.Log) *raft.AppendEntriesRequest {
 		return &raft.AppendEntriesRequest{RPCHeader: header(alice), Term: 7, PrevLogEntry: 1, Entries: []*raft.Log{e}}
@@ -300,7 +304,8 @@ func TestWhatRaftWouldEndTheProcessOver(t *testing.T) {
 	}
 }
 
-// TestBytesThatAreNoCall: garbage, frames cut at every byte, and lengths that promise gigabytes end the connection and nothing else.
+// Garbage, frames truncated at any byte, and lengths that announce gigabytes only end their own
+// connection.
 func TestBytesThatAreNoCall(t *testing.T) {
 	rec := &recorder{}
 	caller(t, rec).RequestVote(bob, bob, &raft.RequestVoteRequest{RPCHeader: header(alice), Term: 7}, &raft.RequestVoteResponse{})
@@ -332,14 +337,14 @@ func TestBytesThatAreNoCall(t *testing.T) {
 		mine, theirs := pair(t)
 		ended := make(chan struct{})
 		go func() { defer close(ended); s.t.Serve(theirs, alice) }()
-		mine.Write(in) // fails where the other side has closed already
+		mine.Write(in) // fails if the other side has already closed
 		mine.(*net.TCPConn).CloseWrite()
 		wait(t, ended, "the end of the connection after "+name)
 		mine.Close()
 	}
 }
 
-// recorder is a connection that keeps what is written and answers nothing.
+// recorder is a connection that records all writes and never answers.
 type recorder struct {
 	net.Conn
 	sent bytes.Buffer
@@ -352,9 +357,10 @@ func (r *recorder) SetDeadline(time.Time) error      { return nil }
 func (r *recorder) SetReadDeadline(time.Time) error  { return nil }
 func (r *recorder) SetWriteDeadline(time.Time) error { return nil }
 
-// TestCloseEndsEverything: a Serve that waits for bytes, one that waits for raft, and a call that waits for an answer.
+// Close ends a Serve that waits for input, a Serve that waits for raft, and a call that waits for
+// an answer.
 func TestCloseEndsEverything(t *testing.T) {
-	s := serve(t, alice) // nobody consumes
+	s := serve(t, alice) // nobody reads the consumer channel
 	result := make(chan error, 1)
 	out := caller(t, s.conn)
 	go func() {
@@ -428,7 +434,8 @@ func TestServeRefusesItself(t *testing.T) {
 	}
 }
 
-// TestPipelineThatNobodyReads: calls fail where raft does not take their answers any more, as after one with a newer term.
+// Calls on a pipeline fail instead of blocking if raft stops consuming the responses, as it does
+// after a response with a newer term.
 func TestPipelineThatNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine, theirs := net.Pipe()
@@ -449,7 +456,8 @@ func TestPipelineThatNobodyReads(t *testing.T) {
 	})
 }
 
-// TestCallAfterARestart: a vote, and the call that hands leadership over, reach a manager that was restarted since the last one.
+// Votes, pre-votes and leadership transfers reach a manager that has restarted since the previous
+// call.
 func TestCallAfterARestart(t *testing.T) {
 	for _, kind := range []string{"vote", "pre-vote", "timeout now"} {
 		call := calls(header(alice))[kind]
@@ -477,7 +485,7 @@ func TestCallAfterARestart(t *testing.T) {
 		if err := call(tr); err != nil {
 			t.Fatalf("%s: %v", kind, err)
 		}
-		running[0].Close() // as its process ends
+		running[0].Close() // as if its process had ended
 		if err := call(tr); err != nil {
 			t.Errorf("%s to a manager that was restarted: %v", kind, err)
 		}
@@ -486,10 +494,11 @@ func TestCallAfterARestart(t *testing.T) {
 	}
 }
 
-// TestHeartbeatsThatTakeTheirTurn: one that may change the term does not reach raft beside its loop.
+// A heartbeat that could change the term goes through the consumer channel instead of the fast
+// path.
 func TestHeartbeatsThatTakeTheirTurn(t *testing.T) {
 	s := serve(t, alice)
-	s.t.Beside = func(term uint64) bool { return term == 6 } // the calls are of term 7
+	s.t.Beside = func(term uint64) bool { return term == 6 } // the other heartbeat has term 7
 	var a answer
 	a.start(t, s.t)
 	call := caller(t, s.conn)

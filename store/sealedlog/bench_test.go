@@ -17,7 +17,7 @@ import (
 	"warden/store/storetest"
 )
 
-// heard keeps the durations that a log says.
+// heard is a slog.Handler that records the durations in log messages, by attribute name.
 type heard struct {
 	slog.Handler
 	mu   sync.Mutex // guards took
@@ -41,8 +41,8 @@ func kib(i uint64) *raft.Log {
 	return &raft.Log{Index: i, Term: 1, Type: raft.LogCommand, Data: bytes.Repeat([]byte{byte(i)}, 1024), AppendedAt: time.Unix(1_800_000_000, 0).UTC()}
 }
 
-// BenchmarkReseal reseals a log of 16,384 entries of 1 KiB while one writer appends. exclusive-ms is how long nobody could read or
-// write; append-ms the slowest append meanwhile.
+// BenchmarkReseal reseals a log of 16,384 entries of 1 KiB while one writer appends. The metric
+// exclusive-ms is how long readers and writers were blocked, and append-ms is the slowest append.
 func BenchmarkReseal(b *testing.B) {
 	dir, h := b.TempDir(), storetest.NewKeyring(b)
 	ear := &heard{took: map[string]time.Duration{}}
@@ -117,7 +117,8 @@ func BenchmarkStoreLogs(b *testing.B) {
 	}
 }
 
-// BenchmarkOpen opens a log of as many entries as a manager keeps at most, about 1 KiB each.
+// BenchmarkOpen opens a log with the maximum number of entries that a manager keeps, each of about
+// 1 KiB.
 func BenchmarkOpen(b *testing.B) {
 	dir, h := b.TempDir(), storetest.NewKeyring(b)
 	l := openLog(b, dir, h)

@@ -13,7 +13,8 @@ import (
 	"warden"
 )
 
-// The page format of bbolt v1.5 (internal/common), on the little-endian machines that we run on.
+// These constants describe the page format of bbolt v1.5 (internal/common) on little-endian
+// machines, the only kind that Warden supports.
 const (
 	boltMagic       = 0xED0CDAED
 	boltVersion     = 2
@@ -28,9 +29,10 @@ const (
 	boltDepthMax    = 64
 )
 
-// openBoltFile opens the file for bbolt, locks it and checks its pages before bbolt maps them: bbolt believes what it reads,
-// and a wrong length or page number would end the process. Errors: CodeInUse if another process has the file, CodeCorrupt.
-// Cost: reads every page in use once.
+// openBoltFile opens and locks the file, and checks its pages before bbolt maps them. bbolt trusts
+// the file's content, so a wrong length or page number would crash the process. The check reads
+// every used page once. openBoltFile returns CodeInUse if another process has locked the file, and
+// CodeCorrupt if the file is damaged.
 func openBoltFile(path string, flag int, mode os.FileMode) (*os.File, error) {
 	f, err := os.OpenFile(path, flag&^os.O_CREATE|syscall.O_NOFOLLOW, mode)
 	if err != nil {
@@ -52,8 +54,8 @@ func openBoltFile(path string, flag int, mode os.FileMode) (*os.File, error) {
 	return f, nil
 }
 
-// sameFile refuses an open file that path does not name any more: another process may have put a resealed one there between our
-// open and our lock. Errors: CodeInUse.
+// sameFile returns CodeInUse if path does not refer to the open file f. Another process may have
+// renamed a resealed file into place between the open and the lock.
 func sameFile(f *os.File, path string) error {
 	is, err1 := f.Stat()
 	named, err2 := os.Lstat(path)
@@ -61,24 +63,25 @@ func sameFile(f *os.File, path string) error {
 		return warden.Recode(warden.CodeInternal, "opening "+path, err)
 	}
 	if !os.SameFile(is, named) {
-		return warden.Errorf(warden.CodeInUse, "opening "+path, "another process replaced it meanwhile")
+		return warden.Errorf(warden.CodeInUse, "opening "+path, "another process replaced the file while it was being opened")
 	}
 	return nil
 }
 
-// boltFile is a bbolt file under check.
+// boltFile holds the state of the check of one bbolt file.
 type boltFile struct {
 	r        io.ReaderAt
 	pageSize uint64
-	pages    uint64 // high-water mark: no page number in use reaches it
+	pages    uint64 // high-water mark: every used page number is lower
 	used     map[uint64]bool
 }
 
-// boltMeta is what the check needs of a meta page.
+// boltMeta holds the fields of a meta page that the check needs.
 type boltMeta struct{ pageSize, root, freelist, pages, txid uint64 }
 
-// checkBoltFile walks the pages that the newest valid meta page of f leads to and returns what is wrong with them, nil if
-// bbolt can use the file. A torn meta page is no error, as bbolt goes back to the other one.
+// checkBoltFile checks all pages that are reachable from the newest valid meta page of f. It
+// returns nil if bbolt can use the file. One torn meta page is not an error, because bbolt falls
+// back to the other one.
 func checkBoltFile(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
@@ -89,7 +92,7 @@ func checkBoltFile(f *os.File) error {
 		return err
 	}
 	if meta.pageSize < 1024 || meta.pageSize > 64<<10 || meta.pageSize&(meta.pageSize-1) != 0 {
-		return fmt.Errorf("a page size of %d is not possible", meta.pageSize)
+		return fmt.Errorf("the page size %d is invalid", meta.pageSize)
 	}
 	if size := uint64(info.Size()); meta.pages > size/meta.pageSize {
 		return fmt.Errorf("the file was cut short: %d bytes of %d", size, meta.pages*meta.pageSize)
@@ -101,7 +104,8 @@ func checkBoltFile(f *os.File) error {
 	return b.freelist(meta.freelist)
 }
 
-// newestMeta returns the meta page that bbolt will choose: of those that are valid the one with the higher transaction.
+// newestMeta returns the meta page that bbolt will choose, which is the valid one with the higher
+// transaction ID.
 func newestMeta(r io.ReaderAt, size int64) (boltMeta, error) {
 	var best boltMeta
 	at := func(off int64) (m boltMeta, ok bool) {
@@ -128,11 +132,12 @@ func newestMeta(r io.ReaderAt, size int64) (boltMeta, error) {
 		}
 		return first, nil
 	}
-	// The second page's place follows from the page size, which only the meta pages tell. bbolt takes the first it finds.
+	// The first meta page is invalid, so the page size, and with it the offset of the second meta
+	// page, is unknown. Like bbolt, try each page size and take the first valid page.
 	for ps := int64(1024); ps < size && best.pageSize == 0; ps *= 2 {
 		if m, ok := at(ps); ok {
 			if m.pageSize != uint64(ps) {
-				return m, errors.New("the meta page is not where its page size says")
+				return m, errors.New("the offset of the second meta page does not match its page size")
 			}
 			best = m
 		}
@@ -169,7 +174,8 @@ func (b *boltFile) page(id uint64) (data []byte, flags, count uint16, err error)
 	return data, le16(head[8:]), le16(head[10:]), nil
 }
 
-// tree checks the subtree at page id, whose keys must lie in [low, high); nil bounds are open.
+// tree checks the subtree at page id, whose keys must lie in [low, high). A nil bound means no
+// bound.
 func (b *boltFile) tree(id uint64, low, high []byte, depth int) error {
 	if depth > boltDepthMax {
 		return fmt.Errorf("page %d is nested too deep", id)
@@ -183,7 +189,7 @@ func (b *boltFile) tree(id uint64, low, high []byte, depth int) error {
 		return b.leaf(id, data, count, low, high, depth)
 	case boltBranch:
 	default:
-		return fmt.Errorf("page %d is of kind %#x, not of a tree", id, flags)
+		return fmt.Errorf("page %d has type %#x, but a branch or leaf page was expected", id, flags)
 	}
 	if count == 0 {
 		return fmt.Errorf("branch page %d is empty", id)
@@ -192,7 +198,7 @@ func (b *boltFile) tree(id uint64, low, high []byte, depth int) error {
 	for i := range keys {
 		off := boltPageHeader + i*boltElement
 		if off+boltElement > len(data) {
-			return fmt.Errorf("page %d: element %d lies outside", id, i)
+			return fmt.Errorf("page %d: element %d lies outside the page", id, i)
 		}
 		e := data[off:]
 		if keys[i], err = slice(data, off, uint64(le32(e)), uint64(le32(e[4:]))); err != nil {
@@ -215,13 +221,14 @@ func (b *boltFile) tree(id uint64, low, high []byte, depth int) error {
 	return nil
 }
 
-// leaf checks the elements of a leaf page, inline or its own, and the buckets among them.
+// leaf checks the elements of a leaf page, including nested buckets. The page may be the inline
+// page of a bucket.
 func (b *boltFile) leaf(id uint64, data []byte, count uint16, low, high []byte, depth int) error {
 	keys := make([][]byte, count)
 	for i := range keys {
 		off := boltPageHeader + i*boltElement
 		if off+boltElement > len(data) {
-			return fmt.Errorf("page %d: element %d lies outside", id, i)
+			return fmt.Errorf("page %d: element %d lies outside the page", id, i)
 		}
 		e := data[off:]
 		kv, err := slice(data, off, uint64(le32(e[4:])), uint64(le32(e[8:])))
@@ -240,13 +247,14 @@ func (b *boltFile) leaf(id uint64, data []byte, count uint16, low, high []byte, 
 				return err
 			}
 		default:
-			return fmt.Errorf("page %d: element %d is of kind %#x", id, i, le32(e))
+			return fmt.Errorf("page %d: element %d has the unknown flags %#x", id, i, le32(e))
 		}
 	}
 	return ascending(id, keys, low, high)
 }
 
-// bucket checks a bucket, whose root is a page of its own or follows inline.
+// bucket checks a bucket. Its root is either a separate page or stored inline after the bucket's
+// header.
 func (b *boltFile) bucket(id uint64, value []byte, depth int) error {
 	if len(value) < boltBucketBytes {
 		return fmt.Errorf("page %d: a bucket is cut short", id)
@@ -261,14 +269,15 @@ func (b *boltFile) bucket(id uint64, value []byte, depth int) error {
 	return b.leaf(id, inline, le16(inline[10:]), nil, nil, depth+1)
 }
 
-// freelist checks that the list of free pages names each page once and none in use: bbolt will overwrite them.
+// freelist checks that the list of free pages has no duplicates and names no used page, because
+// bbolt will overwrite the listed pages.
 func (b *boltFile) freelist(id uint64) error {
 	data, flags, count, err := b.page(id)
 	if err != nil {
 		return err
 	}
 	if flags != boltFreelist {
-		return fmt.Errorf("page %d is of kind %#x, not the freelist", id, flags)
+		return fmt.Errorf("page %d has type %#x, but the freelist was expected", id, flags)
 	}
 	ids, n := data[boltPageHeader:], uint64(count)
 	if count == 0xFFFF {
@@ -297,7 +306,8 @@ func ascending(id uint64, keys [][]byte, low, high []byte) error {
 	return nil
 }
 
-// slice returns the n bytes that start pos bytes after off. The sum cannot overflow: pos and n come from 32-bit fields.
+// slice returns the n bytes that start pos bytes after off. The sum cannot overflow, because pos
+// and n come from 32-bit fields.
 func slice(data []byte, off int, pos, n uint64) ([]byte, error) {
 	from := uint64(off) + pos
 	if from+n > uint64(len(data)) {

@@ -17,9 +17,9 @@ import (
 	"warden/store/sealedlog"
 )
 
-const page = 4096 // what bbolt takes on the machines that these tests run on
+const page = 4096 // bbolt's page size on the machines that run these tests
 
-// state is what a log holds, as text.
+// state returns a text that summarises the content of the log.
 func state(t testing.TB, l *sealedlog.Log) string {
 	t.Helper()
 	first, err1 := l.FirstIndex()
@@ -38,7 +38,7 @@ func state(t testing.TB, l *sealedlog.Log) string {
 	return s
 }
 
-// reopen returns the state of a log file with these bytes, or the error with which it is refused.
+// reopen opens a log file with these bytes, and returns its state or the error from Open.
 func reopen(t testing.TB, db []byte, s sealedlog.Sealer) (string, error) {
 	t.Helper()
 	dir := t.TempDir()
@@ -52,7 +52,8 @@ func reopen(t testing.TB, db []byte, s sealedlog.Sealer) (string, error) {
 	return state(t, l), nil
 }
 
-// writes lists the pages that differ, in the order in which bbolt writes them: data by page number, then one meta page.
+// writes lists the pages that differ, in the order in which bbolt writes them: data by page number,
+// then one meta page.
 func writes(before, after []byte) (order []int) {
 	var meta []int
 	for i := range len(after) / page {
@@ -69,8 +70,8 @@ func writes(before, after []byte) (order []int) {
 	return append(order, meta...)
 }
 
-// TestPowerLossGivesTheOldStateOrTheNew cuts the writes of each transaction after every page, and in the middle of every page, and
-// reopens what is there then.
+// TestPowerLossGivesTheOldStateOrTheNew interrupts the writes of each transaction within and after
+// every page, and reopens the resulting file.
 func TestPowerLossGivesTheOldStateOrTheNew(t *testing.T) {
 	dir, s := t.TempDir(), newSealer(t)
 	path := filepath.Join(dir, "log.db")
@@ -103,10 +104,11 @@ func TestPowerLossGivesTheOldStateOrTheNew(t *testing.T) {
 		}
 		disk := append(bytes.Clone(before), make([]byte, max(0, len(after)-len(before)))...)
 		for n, p := range order {
-			for _, upTo := range []int{0, 8, 100, 512, page / 2, page} { // bytes of the page that arrived
+			// bytes of the page that reached the disk
+			for _, upTo := range []int{0, 8, 100, 512, page / 2, page} {
 				copy(disk[p*page:p*page+upTo], after[p*page:])
 				want := []string{old}
-				if n == len(order)-1 && upTo > 80 { // the meta page's own bytes are there
+				if n == len(order)-1 && upTo > 80 { // the used part of the meta page is complete
 					want = []string{now}
 				}
 				got, err := reopen(t, disk, s)
@@ -120,7 +122,8 @@ func TestPowerLossGivesTheOldStateOrTheNew(t *testing.T) {
 	t.Log(cuts, "cuts")
 }
 
-// damaged returns a closed log file with history, its state, and the state before its last transaction.
+// damaged returns the bytes of a log file for tests to damage. It also returns the log's state, and
+// the state before its last transaction.
 func damaged(t testing.TB, s sealedlog.Sealer) (db []byte, now, old string) {
 	dir := t.TempDir()
 	l := openLog(t, dir, s)
@@ -135,7 +138,7 @@ func damaged(t testing.TB, s sealedlog.Sealer) (db []byte, now, old string) {
 	return readFile(t, filepath.Join(dir, "log.db")), now, old
 }
 
-// TestATornMetaPageIsRepaired: bbolt goes back to the other meta page, which power loss cannot have hit as well.
+// If one meta page is torn, bbolt falls back to the other. A power loss cannot tear both.
 func TestATornMetaPageIsRepaired(t *testing.T) {
 	s := newSealer(t)
 	db, now, old := damaged(t, s)
@@ -167,7 +170,8 @@ func TestATornMetaPageIsRepaired(t *testing.T) {
 	refused(t, dirWith(t, db), s, warden.CodeCorrupt)
 }
 
-// TestATruncatedFileIsRefused: bbolt would map pages that the file does not have, and the process would end at reading one.
+// Open must refuse a truncated file. Otherwise bbolt would map pages beyond its end, and reading
+// one would crash the process.
 func TestATruncatedFileIsRefused(t *testing.T) {
 	s := newSealer(t)
 	db, now, _ := damaged(t, s)
@@ -191,7 +195,8 @@ func TestATruncatedFileIsRefused(t *testing.T) {
 	}
 }
 
-// TestDamageIsRefusedAndNeverACrash changes a few bytes at a time everywhere, above all in page headers and elements.
+// TestDamageIsRefusedAndNeverACrash changes a few bytes at a time throughout the file, mostly in
+// page headers and elements.
 func TestDamageIsRefusedAndNeverACrash(t *testing.T) {
 	s := newSealer(t)
 	db, now, old := damaged(t, s)
@@ -223,11 +228,11 @@ func TestDamageIsRefusedAndNeverACrash(t *testing.T) {
 			}
 			try(fmt.Sprintf("bytes at %d", off), b)
 		}
-		for _, q := range []int{0, 1, 2, 3, len(db)/page - 1} { // a page in another's place
+		for _, q := range []int{0, 1, 2, 3, len(db)/page - 1} { // overwrite page p with page q
 			b := bytes.Clone(db)
 			copy(b[p*page:(p+1)*page], db[q*page:(q+1)*page])
 			try(fmt.Sprintf("page %d in place of %d", q, p), b)
-			if p > 1 { // … that even claims to be the right one
+			if p > 1 { // also give the copy the page number p
 				binary.LittleEndian.PutUint64(b[p*page:], uint64(p))
 				try(fmt.Sprintf("page %d in place of %d, renumbered", q, p), b)
 			}
@@ -239,7 +244,8 @@ func TestDamageIsRefusedAndNeverACrash(t *testing.T) {
 	t.Log(refusals, "refusals")
 }
 
-// TestAFileThatShrinksWhileItIsOpenIsAnError: the mapping has pages then that the file has not.
+// If the file shrinks while it is open, the mapping has pages beyond its end. Accessing them must
+// return an error.
 func TestAFileThatShrinksWhileItIsOpenIsAnError(t *testing.T) {
 	dir := t.TempDir()
 	l := openLog(t, dir, newSealer(t))

@@ -28,7 +28,7 @@ const (
 	other   = "node000000000000000000002"
 )
 
-// sealer is what autolock's keyring is: XChaCha20-Poly1305 by Tink.
+// sealer uses the same cipher as the keyring of package autolock: Tink's XChaCha20-Poly1305.
 type sealer struct{ a tink.AEAD }
 
 func newSealer(t testing.TB) sealer {
@@ -59,7 +59,7 @@ func openLog(t testing.TB, dir string, s sealedlog.Sealer) *sealedlog.Log {
 	return l
 }
 
-// entry is a deterministic entry of about a hundred bytes.
+// entry returns a deterministic entry of about a hundred bytes.
 func entry(index uint64) *raft.Log {
 	return &raft.Log{
 		Index: index, Term: 1 + index/10, Type: raft.LogCommand, Data: fmt.Appendf(nil, "canary-%d-%x", index, sha256.Sum256([]byte{byte(index)})),
@@ -97,7 +97,8 @@ func wantRange(t testing.TB, l *sealedlog.Log, first, last uint64) {
 	}
 }
 
-// refused checks that opening dir is refused with the code, naming the file and saying what can be done.
+// refused checks that Open fails with the code, and with an error that names the file and has a
+// hint.
 func refused(t testing.TB, dir string, s sealedlog.Sealer, want warden.Code) {
 	t.Helper()
 	l, err := sealedlog.Open(dir, cluster, node, s, discard)
@@ -111,7 +112,7 @@ func refused(t testing.TB, dir string, s sealedlog.Sealer, want warden.Code) {
 	}
 }
 
-// edit changes the bbolt file in dir as somebody with write access but without the key could.
+// edit changes the bbolt file in dir, as an attacker with write access but without the key could.
 func edit(t testing.TB, dir string, f func(log, stable, header *bbolt.Bucket) error) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(dir, "log.db"), 0o600, &bbolt.Options{Timeout: time.Second})
@@ -165,7 +166,7 @@ func openSnapshots(t testing.TB, dir string, s sealedlog.Sealer) *sealedlog.Snap
 	return sn
 }
 
-// snapshot takes one and returns its ID.
+// snapshot creates a snapshot and returns its ID.
 func snapshot(t testing.TB, sn *sealedlog.Snapshots, index uint64, body []byte) string {
 	t.Helper()
 	sink, err := sn.Create(raft.SnapshotVersionMax, index, 3, configuration(), index-1, nil)

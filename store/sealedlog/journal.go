@@ -18,26 +18,32 @@ import (
 const (
 	// journalFormat is the first format with a journal. Older builds would miss its entries.
 	journalFormat = 4
-	// moveAfter is how long entries stay in the journal alone. There, the loss of the last ones looks like a torn write.
+	// moveAfter is how long entries stay in the journal before they are moved to log.db. It is
+	// short, because the loss of the journal's last entries cannot be told from a torn write.
 	moveAfter = time.Second
 )
 
-// journal takes appends with one sync, where bbolt needs two. A transaction on log.db first moves the journal's entries there, and begins the
-// next epoch, in which the journal is empty. So the journal knows nothing but appends, and whatever it cannot take goes to log.db.
+// journal makes an append durable with one sync, whereas bbolt needs two. The journal supports only
+// appends, and every other write goes to log.db. Each transaction on log.db first moves the
+// journal's entries into log.db and starts a new epoch, in which the journal is empty.
 type journal struct {
-	tail atomic.Pointer[tail] // nil: log.db has all entries. Readers look here first, and take no lock
+	// tail is nil if log.db has all entries. Readers check it first, without a lock.
+	tail atomic.Pointer[tail]
 
-	mu     sync.Mutex // guards the rest; held across each write to either file, inside Log.mu
-	file   *os.File   // nil: this log has no journal
-	epoch  uint64     // as log.db has it
-	offset int        // of the next frame
-	// next is the index that the next frame begins with. While it is 0, appends go to log.db. It is 0 in an empty log, after Open,
-	// and after a failed write, which may be partly on disk.
+	// mu guards the fields below. It is held across each write to the journal or to log.db, and is
+	// locked after Log.mu.
+	mu     sync.Mutex
+	file   *os.File // nil if this log has no journal
+	epoch  uint64   // the epoch that is stored in log.db
+	offset int      // file offset of the next frame
+	// next is the index that the next frame begins with. While it is 0, appends go to log.db. It is
+	// 0 in an empty log, after Open, and after a failed write, which may be partly on disk.
 	next  uint64
-	timer *time.Timer // moves the tail
+	timer *time.Timer // moves the tail to log.db after moveAfter
 }
 
-// tail is the entries that only the journal has, sealed as for log.db. It is replaced, never changed.
+// tail holds the entries that are only in the journal, sealed in the same way as in log.db. A tail
+// is replaced, never modified.
 type tail struct {
 	first  uint64
 	values [][]byte
@@ -45,7 +51,7 @@ type tail struct {
 
 func (t *tail) last() uint64 { return t.first + uint64(len(t.values)) - 1 }
 
-// number is the inverse of logKey; 0 for a key or value that is not there.
+// number is the inverse of logKey. It returns 0 if b is missing or is not 8 bytes long.
 func number(b []byte) uint64 {
 	if len(b) != 8 {
 		return 0
@@ -63,7 +69,8 @@ func (l *Log) position() (epoch, last uint64, err error) {
 	return epoch, last, err
 }
 
-// openJournal reads and syncs the journal, and returns the number of its entries. It writes nothing. Errors: CodeCorrupt, CodeInternal.
+// openJournal reads and syncs the journal, and returns the number of its entries. It writes
+// nothing. Errors: CodeCorrupt, CodeInternal.
 func (l *Log) openJournal() (entries int, err error) {
 	j, path := &l.journal, l.journalPath()
 	j.mu.Lock()
@@ -92,7 +99,7 @@ func (l *Log) openJournal() (entries int, err error) {
 			return 0, corrupt(path, "its entries do not continue those of %s", logFile)
 		}
 	}
-	if err := f.Sync(); err != nil { // see settle
+	if err := f.Sync(); err != nil { // the comment on settle explains this sync
 		return 0, warden.Recode(warden.CodeInternal, "syncing "+path, err)
 	}
 	if len(values) > 0 {
@@ -101,7 +108,9 @@ func (l *Log) openJournal() (entries int, err error) {
 	return len(values), nil
 }
 
-// beginJournal gives the log a journal from its next transaction on, if it has none. Without one it only works more slowly. l.mu is held.
+// beginJournal creates the journal if the log has none. Appends use it after the next transaction.
+// A failure is only logged, because the log also works without a journal, just more slowly. The
+// caller holds l.mu.
 func (l *Log) beginJournal() {
 	j := &l.journal
 	j.mu.Lock()
@@ -115,7 +124,8 @@ func (l *Log) beginJournal() {
 	}
 }
 
-// appendJournal reports whether it has stored the values on disk. l.mu is held.
+// appendJournal tries to append the values to the journal, and reports whether they are on disk.
+// The caller holds l.mu.
 func (l *Log) appendJournal(first uint64, values [][]byte) bool {
 	j := &l.journal
 	j.mu.Lock()
@@ -140,7 +150,8 @@ func (l *Log) appendJournal(first uint64, values [][]byte) bool {
 	return true
 }
 
-// extendTail shows readers the entries of a frame, and schedules their move. journal.mu is held.
+// extendTail makes the entries of a frame visible to readers, and schedules their move to log.db.
+// The caller holds journal.mu.
 func (l *Log) extendTail(first uint64, values [][]byte) {
 	j := &l.journal
 	if t := j.tail.Load(); t != nil {
@@ -164,12 +175,13 @@ func (l *Log) extendTail(first uint64, values [][]byte) {
 	})
 }
 
-// move empties the journal into log.db. l.mu is held.
+// move moves all entries from the journal into log.db. The caller holds l.mu.
 func (l *Log) move() error {
 	return l.update("moving log entries to "+l.path, func(*bbolt.Tx) error { return nil })
 }
 
-// update runs f in a transaction that writes, and in which log.db has all entries. l.mu is held.
+// update runs f in a write transaction, after moving the journal's entries into log.db in the same
+// transaction. The caller holds l.mu.
 func (l *Log) update(op string, f func(*bbolt.Tx) error) error {
 	j := &l.journal
 	j.mu.Lock()
@@ -188,7 +200,9 @@ func (l *Log) update(op string, f func(*bbolt.Tx) error) error {
 		}
 		return f(tx)
 	})
-	epoch, last, unreadable := l.position() // bbolt goes on from a transaction whose last sync has failed
+	// Read the epoch back even after an error, because bbolt keeps a transaction whose last sync
+	// has failed.
+	epoch, last, unreadable := l.position()
 	if unreadable != nil || epoch == j.epoch {
 		return err
 	}
@@ -203,19 +217,23 @@ func (l *Log) update(op string, f func(*bbolt.Tx) error) error {
 	return err
 }
 
-// updateUpTo is update for an f that changes no entry above index. If a full disk has no room for the journal's entries, f runs without their move:
-// raft ends the process if it cannot store its term, and a compaction makes room. l.mu is held.
+// updateUpTo is like update, for an f that changes no entry above index. If the disk is too full to
+// move the journal's entries, updateUpTo runs f without moving them. This matters because raft
+// exits the process if it cannot store its term, and because a compaction frees space. The caller
+// holds l.mu.
 func (l *Log) updateUpTo(index uint64, op string, f func(*bbolt.Tx) error) error {
 	err := l.update(op, f)
 	l.journal.mu.Lock()
 	defer l.journal.mu.Unlock()
-	if t := l.journal.tail.Load(); err != nil && t != nil && index < t.first-1 { // the frames follow the last entry of log.db, which must stay
+	// The journal's frames continue from the last entry of log.db, so f must not touch that entry.
+	if t := l.journal.tail.Load(); err != nil && t != nil && index < t.first-1 {
 		return l.transact(op, f)
 	}
 	return err
 }
 
-// wipeJournal empties the journal into log.db and overwrites it. l.mu is held exclusively.
+// wipeJournal moves the journal's entries into log.db and overwrites the journal with zeros. The
+// caller holds l.mu exclusively.
 func (l *Log) wipeJournal() error {
 	if l.journal.file == nil {
 		return nil
@@ -226,7 +244,8 @@ func (l *Log) wipeJournal() error {
 	return warden.Recode(warden.CodeInternal, "wiping "+l.journalPath(), overwrite(l.journal.file))
 }
 
-// closeJournal leaves all entries in log.db, if that has room. l.mu is held exclusively.
+// closeJournal moves the journal's entries into log.db, if there is room, and closes the journal.
+// The caller holds l.mu exclusively.
 func (l *Log) closeJournal() {
 	j := &l.journal
 	if j.tail.Load() != nil {
@@ -237,6 +256,6 @@ func (l *Log) closeJournal() {
 	}
 	j.tail.Store(nil)
 	if j.next = 0; j.file != nil {
-		j.file.Close() // all that it has is synced
+		j.file.Close() // the error is ignored, because every frame is already synced
 	}
 }

@@ -31,7 +31,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// journaled returns a log with entry 1 in log.db and entries 2 to last in the journal, one in each block. In a synctest bubble they stay there.
+// journaled returns a log with entry 1 in log.db and entries 2 to last in the journal, one per
+// block. In a synctest bubble, the entries stay in the journal until the test advances the clock.
 func journaled(t testing.TB, dir string, s sealedlog.Sealer, last uint64) *sealedlog.Log {
 	t.Helper()
 	l := openLog(t, dir, s)
@@ -42,7 +43,7 @@ func journaled(t testing.TB, dir string, s sealedlog.Sealer, last uint64) *seale
 	return l
 }
 
-// crashed returns a copy of dir, as a kill would leave it.
+// crashed returns a copy of dir in the state that killing the process would leave.
 func crashed(t testing.TB, dir string) string {
 	t.Helper()
 	to := t.TempDir()
@@ -58,7 +59,7 @@ func changeJournal(t testing.TB, dir string, f func([]byte)) {
 	writeFile(t, path, b)
 }
 
-// wantMoved checks up to which entry the log does not need its journal.
+// wantMoved checks that log.db alone, without the journal, holds exactly the entries 1 to last.
 func wantMoved(t testing.TB, dir string, s sealedlog.Sealer, last uint64) {
 	t.Helper()
 	dir = crashed(t, dir)
@@ -66,7 +67,8 @@ func wantMoved(t testing.TB, dir string, s sealedlog.Sealer, last uint64) {
 	wantRange(t, openLog(t, dir, s), 1, last)
 }
 
-// hooked calls before when it is to seal for a place, such as "extent" in each transaction or "journal" in each frame.
+// hooked is a Sealer that calls before whenever it seals data for the given place. Each transaction
+// seals for "extent", and each frame for "journal".
 type hooked struct {
 	sealedlog.Sealer
 	place  string
@@ -98,7 +100,7 @@ func TestEntriesLeaveTheJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, s := t.TempDir(), newSealer(t)
 		l := journaled(t, dir, s, 140)
-		wantMoved(t, dir, s, 130) // when it is full
+		wantMoved(t, dir, s, 130) // entries moved when the journal was full
 		restarted := crashed(t, dir)
 		wantRange(t, openLog(t, restarted, s), 1, 140)
 		if bytes.Contains(readFile(t, filepath.Join(dir, "log.journal")), []byte("canary")) {
@@ -136,7 +138,8 @@ func TestAFailedMoveIsTriedAgain(t *testing.T) {
 	})
 }
 
-// The journal takes entries for which log.db has no room. The manager still votes, restarts, and makes room by a compaction.
+// On a full disk, the journal may hold entries for which log.db has no room. The manager must still
+// be able to vote, restart, and free space by a compaction.
 func TestAFullDiskTakesVotesAndCompactions(t *testing.T) {
 	dir, s := t.TempDir(), newSealer(t)
 	var before syscall.Rlimit
@@ -269,7 +272,7 @@ func TestResealingWipesTheJournal(t *testing.T) {
 	})
 }
 
-// terms is state with the term of each entry.
+// terms returns the result of state, followed by the term of each entry.
 func terms(t testing.TB, l *sealedlog.Log) string {
 	t.Helper()
 	s := state(t, l)
@@ -280,7 +283,8 @@ func terms(t testing.TB, l *sealedlog.Log) string {
 	return s + "\n"
 }
 
-// Whatever raft does, and wherever the manager is killed, a log with a journal holds the same as one without.
+// For any sequence of raft operations and crashes, a log with a journal has the same content as a
+// log without one.
 func TestTheJournalChangesNoResult(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		steps := rapid.SliceOfN(rapid.IntRange(0, 9), 5, 20).Draw(r, "steps")

@@ -12,15 +12,18 @@ import (
 	"warden"
 )
 
-// The journal file has a fixed size and is written in place, so that a sync has no metadata to write. Each append is one frame, big-endian:
+// The journal file has a fixed size and is written in place, so that a sync has no metadata to
+// write. Each append writes one frame. Its fields, with their sizes in bytes, are big-endian:
 //
-//	4  CRC-32C of the next three fields: it tells a torn frame from one under another key
+//	4  CRC-32C of the next three fields, to tell a torn frame from one under another key
 //	4  length of the body
 //	8  epoch
-//	   body, sealed for this epoch and offset: the values of the entries as log.db has them, each after its length in 4 bytes
+//	   body, sealed for this epoch and offset: the entries' values in the format of log.db,
+//	   each preceded by its length in 4 bytes
 //	   zeros up to the next block, so that a torn write harms no earlier frame
 //
-// The frames of an epoch begin at offset 0, with the entry after the last one of log.db. Frames of earlier epochs mean nothing.
+// The frames of an epoch begin at offset 0, with the entry that follows the last entry of log.db.
+// Frames of earlier epochs are ignored.
 const (
 	journalName  = "log.journal"
 	journalBlock = 4 << 10
@@ -36,12 +39,12 @@ func (l *Log) frameAAD(epoch uint64, offset int) []byte {
 	return l.owner.aad("journal", logKey(epoch), logKey(uint64(offset)))
 }
 
-// frameBytes returns the room that a frame with this body takes.
+// frameBytes returns the size of a frame with this body, including the padding.
 func frameBytes(body []byte) int {
 	return (frameHeader + len(body) + journalBlock - 1) / journalBlock * journalBlock
 }
 
-// sealFrame returns the frame of these values; nil if the file has no room for it at offset.
+// sealFrame returns a frame that holds the values, or nil if the frame would not fit at offset.
 func (l *Log) sealFrame(epoch uint64, offset int, values [][]byte) ([]byte, error) {
 	size := 0
 	for _, v := range values {
@@ -66,7 +69,8 @@ func (l *Log) sealFrame(epoch uint64, offset int, values [][]byte) ([]byte, erro
 	return frame, nil
 }
 
-// parseFrame returns the frame at the start of b, if it is whole. b has at least frameHeader bytes.
+// parseFrame parses the frame at the start of b, and reports whether it is intact. b must have at
+// least frameHeader bytes.
 func parseFrame(b []byte) (epoch uint64, body []byte, whole bool) {
 	end := frameHeader + uint64(binary.BigEndian.Uint32(b[4:]))
 	if end > uint64(len(b)) || binary.BigEndian.Uint32(b) != crc32.Checksum(b[4:end], castagnoli) {
@@ -75,11 +79,13 @@ func parseFrame(b []byte) (epoch uint64, body []byte, whole bool) {
 	return binary.BigEndian.Uint64(b[8:]), b[frameHeader:end], true
 }
 
-// readFrames returns the values in the frames of an epoch. Only the last frame may be torn. With epoch 0, log.db does not rely on the file, which
-// may be unfinished. Errors: CodeCorrupt, CodeInternal.
+// readFrames returns the values in the frames of an epoch. Only the last frame may be torn. In
+// epoch 0, log.db does not rely on the journal yet, so the file may be incomplete. Errors:
+// CodeCorrupt, CodeInternal.
 func (l *Log) readFrames(f *os.File, epoch uint64) (values [][]byte, err error) {
-	b, err := io.ReadAll(io.LimitReader(f, journalBytes))
-	if err != nil {
+	b := make([]byte, journalBytes)
+	n, err := io.ReadFull(f, b)
+	if b = b[:n]; err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
 		return nil, warden.Recode(warden.CodeInternal, "reading "+f.Name(), err)
 	}
 	if epoch > 0 && len(b) < journalBytes {
@@ -111,7 +117,7 @@ func (l *Log) readFrames(f *os.File, epoch uint64) (values [][]byte, err error) 
 	return values, nil
 }
 
-// createJournal returns an empty journal file whose name and blocks are on disk.
+// createJournal creates an empty journal file, and syncs its blocks and its directory entry.
 func createJournal(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -123,7 +129,7 @@ func createJournal(path string) (*os.File, error) {
 	return f, nil
 }
 
-// writeFrame returns when the frame is on disk.
+// writeFrame writes the frame at offset and syncs it to disk.
 func writeFrame(f *os.File, frame []byte, offset int) error {
 	if _, err := f.WriteAt(frame, int64(offset)); err != nil {
 		return err

@@ -25,8 +25,9 @@ import (
 // logFile is the name of the bbolt file in the raft directory.
 const logFile = "log.db"
 
-// The buckets: the header (whose the file is, in clear and sealed, the journal's epoch and the sealed extent), the log (index to term and sealed
-// record) and the stable values (name to sealed value).
+// The file has three buckets. The header bucket holds the file's owner (both in the clear and
+// sealed), the journal's epoch and the sealed extent. The log bucket maps each index to a term and
+// a sealed record. The stable bucket maps names to sealed values.
 var (
 	bucketHeader = []byte("header")
 	bucketLog    = []byte("log")
@@ -37,33 +38,40 @@ var (
 	keyExtent    = []byte("extent")
 )
 
-// logFill is how full pages of the log are made: entries are appended and never grow, so that there is nothing to leave room for.
+// logFill is the fill ratio for the pages of the log bucket. Pages are filled completely, because
+// entries are only appended and never grow.
 const logFill = 1.0
 
-// errNotFound is for a stable value that was never set. raft v1.8 compares the text.
+// errNotFound is returned for a stable value that was never set. raft v1.8 compares the error's
+// text, so the text must not change.
 var errNotFound = errors.New("not found")
 
-// Log is the sealed log and the stable values of one manager. It is a raft.LogStore, raft.MonotonicLogStore and
-// raft.StableStore. All methods are safe for concurrent use.
+// Log is the sealed log and the stable values of one manager. It is a raft.LogStore,
+// raft.MonotonicLogStore and raft.StableStore. All methods are safe for concurrent use.
 type Log struct {
 	path   string
 	owner  owner
 	sealer Sealer
 	logger *slog.Logger
-	format atomic.Int32 // that the file's header says; see Require
-	broken atomic.Bool  // a fault was caught: bbolt may hold its locks for ever, so that nothing calls it again
+	format atomic.Int32 // the format in the file's header; see Require
+	// broken is set after guard has caught a fault. bbolt may then hold its locks forever, so it is
+	// not called again.
+	broken atomic.Bool
 
-	// mu guards db and file. It is held shared from before a record is sealed until it is written, so that Reseal, which holds it
-	// exclusively to swap the file, leaves no record behind that was sealed under a key of before.
+	// mu guards db and file. Writers hold it shared from before they seal a record until the record
+	// is written. Reseal holds it exclusively to swap the file, and so cannot miss a record that
+	// was sealed under an older key.
 	mu   sync.RWMutex
 	db   *bbolt.DB
-	file *os.File // of db
+	file *os.File // the file that db has open
 
 	journal journal
 
-	resealing sync.Mutex    // held across Reseal
-	rewound   atomic.Uint64 // lowest index replaced, or deleted at the log's end, since Reseal looked
-	closing   atomic.Bool   // ends Reseal
+	resealing sync.Mutex // held across Reseal
+	// rewound is the lowest index that was replaced, or deleted from the end of the log, since
+	// Reseal last checked.
+	rewound atomic.Uint64
+	closing atomic.Bool // set by Close to abort Reseal
 }
 
 var (
@@ -73,10 +81,12 @@ var (
 	_ io.Closer              = (*Log)(nil)
 )
 
-// Open opens dir/log.db, or makes it, and dir, where there is none. It reads and authenticates everything in it before it
-// returns, so that damage is told before raft acts on half of the state; cost: one pass over the file.
-// Errors: CodeCorrupt, CodeForeign and CodeUnsupported with the file's name and what can be done, CodeInUse if another process has it open.
-// The caller closes the Log after raft is shut down. One directory belongs to one node.
+// Open opens dir/log.db, and creates the file and dir if they do not exist. It reads and
+// authenticates the whole file in one pass, so that damage is reported before raft acts on partial
+// state. A directory belongs to one node. The caller closes the Log after shutting down raft.
+//
+// Open returns CodeCorrupt, CodeForeign or CodeUnsupported with the file's name and a hint. It
+// returns CodeInUse if another process has the file open.
 func Open(dir, clusterID, nodeID string, s Sealer, logger *slog.Logger) (*Log, error) {
 	l := &Log{path: filepath.Join(dir, logFile), owner: owner{Format: format, Cluster: clusterID, Node: nodeID}, sealer: s, logger: logger}
 	l.format.Store(format)
@@ -101,11 +111,12 @@ func Open(dir, clusterID, nodeID string, s Sealer, logger *slog.Logger) (*Log, e
 		l.Close()
 		return nil, err
 	}
-	if err := os.Remove(l.path + resealSuffix); err == nil { // the lock of log.db is held, so that nobody is at work on it
-		logger.Info("removed an interrupted resealing", "path", l.path+resealSuffix)
+	// This process holds the lock on log.db, so no other process can be writing the copy.
+	if err := os.Remove(l.path + resealSuffix); err == nil {
+		logger.Info("removed the copy that an interrupted resealing left", "path", l.path+resealSuffix)
 	} else if !errors.Is(err, os.ErrNotExist) {
 		l.Close()
-		return nil, warden.Recode(warden.CodeInternal, "removing an interrupted resealing", err)
+		return nil, warden.Recode(warden.CodeInternal, "removing the copy that an interrupted resealing left", err)
 	}
 	more, err := l.openJournal()
 	if err != nil {
@@ -116,18 +127,21 @@ func Open(dir, clusterID, nodeID string, s Sealer, logger *slog.Logger) (*Log, e
 	return l, nil
 }
 
-// settle syncs the log to disk. A process that was killed before its sync leaves entries that can be read but that a power loss could still
-// remove. The leader relies on every entry that this log reports.
+// settle syncs the log to disk. A process that was killed before its sync leaves entries that can
+// be read but that a power loss could still remove. The leader relies on every entry that this log
+// reports.
 func (l *Log) settle() error {
 	return errors.Join(warden.Recode(warden.CodeInternal, "syncing "+l.path, l.file.Sync()), syncDir(filepath.Dir(l.path)))
 }
 
-// create makes an empty file under another name and renames it, so that log.db is whole or not there: a file of no bytes is
-// damage, not a new node that has never voted.
+// create builds an empty log under a temporary name and renames it, so that log.db is either
+// complete or missing. A log.db of zero bytes can thus be treated as damage, and is not mistaken
+// for a new node that has never voted.
 func (l *Log) create() error {
 	const op = "creating raft log"
 	tmp := l.path + ".tmp"
-	for _, left := range []string{tmp, l.journalPath()} { // the journal of a log whose removal was interrupted
+	// A journal may be left over if the removal of an earlier log was interrupted.
+	for _, left := range []string{tmp, l.journalPath()} {
 		err := os.Remove(left)
 		if err == nil {
 			err = syncDir(filepath.Dir(left))
@@ -151,7 +165,8 @@ func (l *Log) create() error {
 	return syncDir(filepath.Dir(l.path))
 }
 
-// initialise makes the buckets of an empty file, its header and the extent of nothing. It returns the sealed header.
+// initialise creates the buckets, the header and the extent in an empty file. It returns the sealed
+// header.
 func (l *Log) initialise(db *bbolt.DB) (sealed []byte, err error) {
 	clear, err := l.header()
 	if err != nil {
@@ -171,16 +186,20 @@ func (l *Log) initialise(db *bbolt.DB) (sealed []byte, err error) {
 	})
 }
 
-// header returns the readable header: whose file it is, and which format it has now.
+// header returns the plaintext header, which names the file's owner and its current format.
 func (l *Log) header() ([]byte, error) {
 	o := l.owner
 	o.Format = int(l.format.Load())
 	return json.Marshal(o)
 }
 
-// Require has the file say that its entries want the rules of an apply version: a build that does not know them refuses the file from then on,
-// and says so. It never lowers that. The sealed header stays as it was made, since it tells under which key the file was begun (Stale).
-// From journalFormat on, the log has a journal. Errors: those of the disk; then it may be called again.
+// Require records in the file's header that its entries need the rules of the given apply version.
+// From then on, a build that does not know this version refuses the file with an explanation.
+// Require never lowers the version. It leaves the sealed header unchanged, because Stale uses that
+// header to tell under which key the file was created.
+//
+// From version journalFormat on, Require also creates the journal. After a disk error, Require may
+// be called again.
 func (l *Log) Require(version uint32) error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -196,7 +215,9 @@ func (l *Log) raiseFormat(version uint32) error {
 	if int32(version) <= old {
 		return nil
 	}
-	l.format.Store(int32(version)) // before the transaction: a copy that Reseal finishes after it has it, too
+	// The format is stored before the transaction, so that a copy that Reseal finishes after the
+	// transaction has the new format too.
+	l.format.Store(int32(version))
 	clear, err := l.header()
 	if err == nil {
 		err = l.updateUpTo(0, "raising the format of "+l.path, func(tx *bbolt.Tx) error { return tx.Bucket(bucketHeader).Put(keyClear, clear) })
@@ -207,7 +228,7 @@ func (l *Log) raiseFormat(version uint32) error {
 	return err
 }
 
-// boltOptions is how log.db is opened.
+// boltOptions returns the options for opening log.db.
 func boltOptions(open func(path string, flag int, mode os.FileMode) (*os.File, error)) *bbolt.Options {
 	return &bbolt.Options{Timeout: time.Second, FreelistType: bbolt.FreelistMapType, NoStatistics: true, OpenFile: open}
 }
@@ -231,7 +252,8 @@ func (l *Log) open() (entries int, err error) {
 	return entries, l.explain("opening "+l.path, err)
 }
 
-// scan authenticates the header, every stable value and every log entry, and checks that no entry is missing in between.
+// scan authenticates the header, every stable value and every log entry, and checks that no entry
+// is missing in between.
 func (l *Log) scan(tx *bbolt.Tx) (entries int, err error) {
 	header, log, stable := tx.Bucket(bucketHeader), tx.Bucket(bucketLog), tx.Bucket(bucketStable)
 	if header == nil || log == nil || stable == nil {
@@ -280,18 +302,23 @@ func (l *Log) scan(tx *bbolt.Tx) (entries int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if epoch := header.Get(keyEpoch); !bytes.Equal(got, want) || epoch != nil && number(epoch) == 0 { // a longer epoch could stand in for the indexes
+	// The epoch must be a valid number, because a longer value could imitate the indexes in the
+	// extent.
+	if epoch := header.Get(keyEpoch); !bytes.Equal(got, want) || epoch != nil && number(epoch) == 0 {
 		return 0, corrupt(l.path, "log entries are missing at an end, or a stable value is missing or old")
 	}
 	return entries, nil
 }
 
-// extent returns what a file must hold as a whole: first and last index of the log, the journal's epoch, and a hash over names and sealed bytes of all
-// stable values, of which there are few. Each change seals it anew, so that an end cut off, or a vote forgotten, is seen at Open.
+// extent returns a summary of the whole file: the first and last index of the log, the journal's
+// epoch, and a hash over the names and sealed bytes of the few stable values. Each transaction
+// seals and stores the new extent, so that Open detects a truncated log or a lost vote.
 func extent(tx *bbolt.Tx) ([]byte, error) {
 	var b []byte
 	c := tx.Bucket(bucketLog).Cursor()
-	if k, _ := c.First(); k != nil { // bbolt v1.5 loops for ever in Last of pages that this transaction has emptied
+	// First is checked before Last is called, because in bbolt v1.5 Last loops forever if this
+	// transaction has emptied all pages.
+	if k, _ := c.First(); k != nil {
 		b = append(b, k...)
 		k, _ = c.Last()
 		b = append(b, k...)
@@ -320,7 +347,8 @@ func (l *Log) putExtent(tx *bbolt.Tx) error {
 	return tx.Bucket(bucketHeader).Put(keyExtent, sealed)
 }
 
-// Close ends a resealing and closes the file. More calls do nothing; other methods answer errors from then on.
+// Close aborts a running Reseal and closes the file. Further calls of Close do nothing, and the
+// other methods return errors.
 func (l *Log) Close() error {
 	l.closing.Store(true)
 	l.resealing.Lock()
@@ -330,14 +358,16 @@ func (l *Log) Close() error {
 	l.closeJournal()
 	if l.broken.Load() || l.db == nil {
 		if l.file != nil {
-			l.file.Close() // lets go of the lock; what is mapped stays so until the process ends
+			// Closing releases the file lock. The memory mapping stays until the process exits.
+			l.file.Close()
 		}
 		return nil
 	}
 	return warden.Recode(warden.CodeInternal, "closing "+l.path, l.db.Close())
 }
 
-// IsMonotonic tells raft that this log has no gaps, so that raft empties it after it installed a snapshot.
+// IsMonotonic tells raft that this log allows no gaps, so that raft empties the log after it has
+// installed a snapshot.
 func (l *Log) IsMonotonic() bool { return true }
 
 // FirstIndex returns the lowest index in the log, 0 if it is empty.
@@ -361,7 +391,8 @@ func (l *Log) end(to func(*bbolt.Cursor) ([]byte, []byte)) (index uint64, err er
 	return index, err
 }
 
-// GetLog fills out with the entry at index. Errors: raft.ErrLogNotFound as it is, since raft compares it; CodeCorrupt.
+// GetLog fills out with the entry at index. It returns CodeCorrupt for a damaged entry. For a
+// missing entry it returns raft.ErrLogNotFound unwrapped, because raft compares the error.
 func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	if t := l.journal.tail.Load(); t != nil && index >= t.first && index <= t.last() {
 		return l.openEntry(index, t.values[index-t.first], out)
@@ -383,11 +414,16 @@ func (l *Log) GetLog(index uint64, out *raft.Log) error {
 // StoreLog stores one entry as StoreLogs does.
 func (l *Log) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs stores entries of consecutive indexes, all or none, and returns when they are on disk. The log ends with the last of
-// them then and has no gap: what stood at their indexes or above is replaced, as raft stores there only when its own log
-// ends before (a write that failed may have been done); if a gap would come before them, what stood below is dropped, as
-// raft leaves one only where a snapshot covers all below (a crash between installing it and emptying the log).
-// Errors: CodeInternal if the indexes are not consecutive or the disk fails.
+// StoreLogs atomically stores entries with consecutive indexes, and returns when they are on disk.
+// Afterwards the log ends with the last of these entries and has no gap:
+//   - Existing entries at or above the first index are replaced. raft writes there only if it
+//     believes that the log ends earlier, which happens when a write that reported failure did
+//     reach the disk.
+//   - If there would be a gap before the new entries, all earlier entries are dropped. raft leaves
+//     a gap only if a snapshot covers them, which happens after a crash between installing the
+//     snapshot and emptying the log.
+//
+// StoreLogs returns CodeInternal if the indexes are not consecutive or the disk fails.
 func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
@@ -444,8 +480,8 @@ func putEntries(b *bbolt.Bucket, first uint64, values [][]byte) error {
 	return nil
 }
 
-// DeleteRange deletes the entries from index low to high, both included. raft deletes at one end of the log only; a range in the
-// middle is refused with CodeInternal.
+// DeleteRange deletes the entries from index low to high, inclusive. raft deletes only at either
+// end of the log, so a range in the middle is refused with CodeInternal.
 func (l *Log) DeleteRange(low, high uint64) error {
 	op := "deleting log entries in " + l.path
 	l.mu.RLock()
@@ -468,7 +504,8 @@ func (l *Log) DeleteRange(low, high uint64) error {
 	})
 }
 
-// deleteRange collects the keys before it deletes: a bbolt cursor may skip a key after a deletion.
+// deleteRange deletes the entries from low to high, inclusive. It collects the keys first, because
+// a bbolt cursor may skip a key after a deletion.
 func deleteRange(b *bbolt.Bucket, low, high uint64) error {
 	var keys [][]byte
 	c := b.Cursor()
@@ -495,7 +532,8 @@ func (l *Log) Set(key, val []byte) error {
 	return l.updateUpTo(0, op, func(tx *bbolt.Tx) error { return tx.Bucket(bucketStable).Put(key, sealed) })
 }
 
-// Get returns a stable value. Errors: one with the text "not found", which raft compares, if it was never set; CodeCorrupt.
+// Get returns a stable value. If the value was never set, the error has the text "not found", which
+// raft checks for. A damaged value yields CodeCorrupt.
 func (l *Log) Get(key []byte) (val []byte, err error) {
 	found := false
 	err = l.view("reading "+l.path, func(tx *bbolt.Tx) (err error) {
@@ -516,7 +554,8 @@ func (l *Log) SetUint64(key []byte, val uint64) error {
 	return l.Set(key, binary.BigEndian.AppendUint64(nil, val))
 }
 
-// GetUint64 is the inverse of SetUint64. Errors as Get, and CodeCorrupt for a value of another length.
+// GetUint64 is the inverse of SetUint64. It returns the errors of Get, and CodeCorrupt if the value
+// is not 8 bytes long.
 func (l *Log) GetUint64(key []byte) (uint64, error) {
 	v, err := l.Get(key)
 	if err != nil {
@@ -534,7 +573,8 @@ func (l *Log) entryAAD(index, term uint64) []byte {
 	return l.owner.aad("log", logKey(index), binary.BigEndian.AppendUint64(nil, term))
 }
 
-// sealEntry returns the value of an entry: its term in clear, the rest sealed. openEntry is its inverse.
+// sealEntry returns the stored form of an entry: its term in the clear, followed by the sealed
+// record. openEntry is its inverse.
 func (l *Log) sealEntry(e *raft.Log) ([]byte, error) {
 	sealed, err := l.sealer.Seal(FormatRecord(e), l.entryAAD(e.Index, e.Term))
 	if err != nil {
@@ -543,7 +583,8 @@ func (l *Log) sealEntry(e *raft.Log) ([]byte, error) {
 	return append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(sealed)), e.Term), sealed...), nil
 }
 
-// openEntry opens the value at index into out. Errors: CodeCorrupt.
+// openEntry authenticates and decodes v, the stored form of the entry at index, into out. Errors:
+// CodeCorrupt.
 func (l *Log) openEntry(index uint64, v []byte, out *raft.Log) error {
 	if len(v) < 8 {
 		return corrupt(l.path, "log entry %d is cut short", index)
@@ -558,13 +599,13 @@ func (l *Log) openEntry(index uint64, v []byte, out *raft.Log) error {
 		return corrupt(l.path, "log entry %d: %w", index, err)
 	}
 	if e.Index != index || e.Term != term {
-		return corrupt(l.path, "log entry %d says it is entry %d of term %d", index, e.Index, e.Term)
+		return corrupt(l.path, "log entry %d contains entry %d of term %d", index, e.Index, e.Term)
 	}
 	*out = e
 	return nil
 }
 
-// openStable opens the value of key. Errors: CodeCorrupt.
+// openStable authenticates and decrypts v, the stable value stored under key. Errors: CodeCorrupt.
 func (l *Log) openStable(key, v []byte) ([]byte, error) {
 	b, err := l.sealer.Open(v, l.owner.aad("stable", key))
 	if err != nil {
@@ -573,19 +614,20 @@ func (l *Log) openStable(key, v []byte) ([]byte, error) {
 	return b, nil
 }
 
-// view runs f in a transaction for reading. mu is not held.
+// view runs f in a read transaction. The caller must not hold mu.
 func (l *Log) view(op string, f func(*bbolt.Tx) error) error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.viewHeld(op, f)
 }
 
-// viewHeld is view where mu is held.
+// viewHeld is like view, but the caller holds mu.
 func (l *Log) viewHeld(op string, f func(*bbolt.Tx) error) error {
 	return l.explain(op, l.guard(func() error { return l.db.View(f) }))
 }
 
-// transact runs f in a transaction that writes. mu and journal.mu are held.
+// transact runs f in a write transaction and updates the extent. The caller holds mu and
+// journal.mu.
 func (l *Log) transact(op string, f func(*bbolt.Tx) error) error {
 	return l.explain(op, l.guard(func() error {
 		return l.db.Update(func(tx *bbolt.Tx) error {
@@ -597,7 +639,8 @@ func (l *Log) transact(op string, f func(*bbolt.Tx) error) error {
 	}))
 }
 
-// explain gives err a code if it has none: CodeCorrupt for what guard caught, CodeInternal otherwise.
+// explain adds an error code to err if it has none. A fault that guard caught gets CodeCorrupt, and
+// any other error gets CodeInternal.
 func (l *Log) explain(op string, err error) error {
 	if _, ok := errors.AsType[*warden.Error](err); ok || err == nil {
 		return err
@@ -613,11 +656,12 @@ type fault string
 
 func (f fault) Error() string { return string(f) }
 
-// guard runs f and turns a panic of bbolt, or a fault on a page that the file does not have any more, into an error. The
-// check at Open leaves few ways to get here: a file that shrinks while it is open, a disk that cannot read a page.
+// guard runs f, and turns a panic in bbolt or a memory fault in the mapped file into an error.
+// Because Open checks the file, this should only happen if the file shrinks while it is open or the
+// disk cannot read a page.
 func (l *Log) guard(f func() error) error {
 	if l.broken.Load() {
-		return fault("it failed before, see the first error")
+		return fault("the file is unusable after an earlier failure; see the first error")
 	}
 	caught, err := catch(f)
 	if caught {
@@ -628,11 +672,11 @@ func (l *Log) guard(f func() error) error {
 
 // catch runs f and returns its panic as an error.
 func catch(f func() error) (caught bool, err error) {
-	old := debug.SetPanicOnFault(true) // of this goroutine only
+	old := debug.SetPanicOnFault(true) // affects only this goroutine
 	defer debug.SetPanicOnFault(old)
 	defer func() {
 		if r := recover(); r != nil {
-			caught, err = true, fault(fmt.Sprintf("its pages are not well-formed or not readable: %v", r))
+			caught, err = true, fault(fmt.Sprintf("its pages are malformed or unreadable: %v", r))
 		}
 	}()
 	return false, f()

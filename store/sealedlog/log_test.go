@@ -45,7 +45,8 @@ func TestWhatWasStoredComesBackAfterReopening(t *testing.T) {
 	}
 }
 
-// TestWhatRaftComparesByText: raft v1.8 looks at the text of a stable value's error and at the identity of a log entry's.
+// raft v1.8 recognises a missing stable value by the error's text, and a missing log entry by the
+// error's identity.
 func TestWhatRaftComparesByText(t *testing.T) {
 	l := openLog(t, t.TempDir(), newSealer(t))
 	if _, err := l.Get([]byte("none")); err == nil || err.Error() != "not found" {
@@ -76,7 +77,7 @@ func TestTheLogHasNoGaps(t *testing.T) {
 		t.Errorf("DeleteRange(5, 6) of 1 to 20 = %v", err)
 	}
 	wantRange(t, l, 1, 20)
-	store(t, l, 11, 12) // raft's own log ended at 10: what is above is not part of it
+	store(t, l, 11, 12) // raft's view of the log ended at 10, so later entries are dropped
 	wantRange(t, l, 1, 12)
 	if err := l.DeleteRange(1, 4); err != nil {
 		t.Fatal(err)
@@ -113,7 +114,7 @@ func TestDeletingManyEntriesLeavesNone(t *testing.T) {
 	openLog(t, dir, s)
 }
 
-// TestEmptyingALogOfManyPages is what raft does after a leader sent it a snapshot.
+// raft empties the whole log after a leader has sent it a snapshot.
 func TestEmptyingALogOfManyPages(t *testing.T) {
 	dir, s := t.TempDir(), newSealer(t)
 	l := openLog(t, dir, s)
@@ -140,7 +141,7 @@ func TestI8NothingSecretInTheFile(t *testing.T) {
 	}
 }
 
-// TestI8RecordsElsewhereAreRefused: what somebody can do who writes the file but has no key.
+// Open detects each of these changes by an attacker who can write the file but has no key.
 func TestI8RecordsElsewhereAreRefused(t *testing.T) {
 	s := newSealer(t)
 	key := func(i uint64) []byte { return binary.BigEndian.AppendUint64(nil, i) }
@@ -213,7 +214,7 @@ func TestI8RecordsElsewhereAreRefused(t *testing.T) {
 }
 
 func TestI8AnotherNodesFileIsRefused(t *testing.T) {
-	s := newSealer(t) // the same key even: the header tells
+	s := newSealer(t) // even with the same key, the header reveals the owner
 	for _, c := range []struct{ cluster, node string }{{cluster, other}, {"cluster000000000000000009", node}} {
 		dir := t.TempDir()
 		l, err := sealedlog.Open(dir, c.cluster, c.node, s, discard)
@@ -223,7 +224,7 @@ func TestI8AnotherNodesFileIsRefused(t *testing.T) {
 		store(t, l, 1, 3)
 		l.Close()
 		refused(t, dir, s, warden.CodeForeign)
-		// Nor does a header help that claims to be ours.
+		// Forging the header does not help either.
 		mine := t.TempDir()
 		openLog(t, mine, s).Close()
 		var clear, sealed []byte
@@ -234,11 +235,11 @@ func TestI8AnotherNodesFileIsRefused(t *testing.T) {
 		edit(t, dir, func(_, _, h *bbolt.Bucket) error { return h.Put([]byte("clear"), clear) })
 		refused(t, dir, s, warden.CodeCorrupt)
 		edit(t, dir, func(_, _, h *bbolt.Bucket) error { return h.Put([]byte("sealed"), sealed) })
-		refused(t, dir, s, warden.CodeCorrupt) // its entries are still the other's
+		refused(t, dir, s, warden.CodeCorrupt) // the entries are still bound to the other owner
 	}
 }
 
-// TestI8AnOldVoteIsRefused: a stable value that was replaced does not come back alone.
+// Open detects a single stable value that was rolled back to an earlier version.
 func TestI8AnOldVoteIsRefused(t *testing.T) {
 	dir, s := t.TempDir(), newSealer(t)
 	l := openLog(t, dir, s)
@@ -278,7 +279,8 @@ func TestANewerFormatIsRefused(t *testing.T) {
 	refused(t, dir, s, warden.CodeUnsupported)
 }
 
-// TestRequire: a log whose entries want newer rules says so in its header, where builds of before look, and goes on saying so.
+// Require records the apply version in the header, where older builds check it. The version
+// survives a Reseal.
 func TestRequire(t *testing.T) {
 	dir, s := t.TempDir(), storetest.NewKeyring(t)
 	header := func() (b []byte) {
@@ -291,7 +293,7 @@ func TestRequire(t *testing.T) {
 	}
 	l := openLog(t, dir, s)
 	store(t, l, 1, 3)
-	for _, version := range []uint32{warden.ApplyVersion, 1} { // it never falls
+	for _, version := range []uint32{warden.ApplyVersion, 1} { // the version is never lowered
 		if err := l.Require(version); err != nil {
 			t.Fatal(err)
 		}
@@ -329,7 +331,7 @@ func TestAfterCloseCallsAreErrors(t *testing.T) {
 	}
 }
 
-// TestRecordsHaveOneSpelling: ParseRecord is the inverse of FormatRecord.
+// ParseRecord is the inverse of FormatRecord, and refuses missing or extra bytes.
 func TestRecordsHaveOneSpelling(t *testing.T) {
 	if got := (raft.Log{}); sealedlog.ParseRecord(sealedlog.FormatRecord(&raft.Log{}), &got) != nil || !got.AppendedAt.IsZero() {
 		t.Errorf("the zero entry comes back as %+v", got)

@@ -9,12 +9,13 @@ import (
 	"warden"
 )
 
-// recordFixed is the length of a record without its two byte strings: version, index, term, type, seconds, nanoseconds and the
-// two lengths.
+// recordFixed is the size of a record's fixed fields: version, index, term, type, seconds,
+// nanoseconds, and the lengths of the two byte strings.
 const recordFixed = 1 + 8 + 8 + 1 + 8 + 4 + 4 + 4
 
-// FormatRecord returns the plaintext form of a log entry, big-endian: version 1, index, term, type, the seconds (since 1970)
-// and nanoseconds of AppendedAt, then data and extensions, each after its length in 4 bytes. ParseRecord is its inverse.
+// FormatRecord returns the plaintext encoding of a log entry. The fields are big-endian: version 1,
+// index, term, type, the Unix seconds and the nanoseconds of AppendedAt, data, and extensions. Data
+// and extensions are each preceded by their length in 4 bytes. ParseRecord is the inverse.
 func FormatRecord(l *raft.Log) []byte {
 	b := make([]byte, 0, recordFixed+len(l.Data)+len(l.Extensions))
 	b = append(b, 1)
@@ -30,12 +31,13 @@ func FormatRecord(l *raft.Log) []byte {
 	return b
 }
 
-// ParseRecord fills l from b, which it does not keep. Every entry has one spelling only; times come back in UTC without a
-// monotonic part, empty byte strings as nil. Errors: CodeCorrupt; l is unchanged then.
+// ParseRecord decodes b into l, and does not retain b. Each entry has exactly one valid encoding.
+// Times are returned in UTC without a monotonic reading, and empty byte strings as nil. If b is
+// malformed, ParseRecord returns CodeCorrupt and leaves l unchanged.
 func ParseRecord(b []byte, l *raft.Log) error {
 	const op = "parsing log record"
 	if len(b) < recordFixed {
-		return warden.Errorf(warden.CodeCorrupt, op, "%d bytes are too few", len(b))
+		return warden.Errorf(warden.CodeCorrupt, op, "the record is too short: it has %d bytes", len(b))
 	}
 	if b[0] != 1 {
 		return warden.Errorf(warden.CodeCorrupt, op, "version %d is not known", b[0])
@@ -49,7 +51,7 @@ func ParseRecord(b []byte, l *raft.Log) error {
 	rest := b[30:]
 	for _, s := range []*[]byte{&out.Data, &out.Extensions} {
 		if len(rest) < 4 || uint64(len(rest)-4) < uint64(binary.BigEndian.Uint32(rest)) {
-			return warden.Errorf(warden.CodeCorrupt, op, "cut short")
+			return warden.Errorf(warden.CodeCorrupt, op, "the record is cut short")
 		}
 		n := binary.BigEndian.Uint32(rest)
 		if n > 0 {
@@ -58,7 +60,7 @@ func ParseRecord(b []byte, l *raft.Log) error {
 		rest = rest[4+n:]
 	}
 	if len(rest) != 0 {
-		return warden.Errorf(warden.CodeCorrupt, op, "%d bytes too many", len(rest))
+		return warden.Errorf(warden.CodeCorrupt, op, "the record has %d extra bytes", len(rest))
 	}
 	*l = out
 	return nil

@@ -21,15 +21,20 @@ import (
 )
 
 const (
-	resealSuffix = ".new"         // of the copy of log.db that is being made
+	resealSuffix = ".new"         // suffix of the copy of log.db while it is being written
 	resealBatch  = 1 << 20        // bytes of records that are read, sealed and synced at once
-	noRewind     = math.MaxUint64 // Log.rewound: nothing was replaced
+	noRewind     = math.MaxUint64 // value of Log.rewound if no entry was replaced
 )
 
-// Stale counts the records of the log file that are not under the primary of the Sealer: entries, stable values, header and extent.
-// 0 means that no byte of the file was sealed under an older key, free pages and the journal included: a file gets its header when it is made, and only
-// what was sealed after that gets into it. Cost: one pass over the file, nothing is opened. Errors: CodeUnsupported if the
-// Sealer is no Rotating; those of reading.
+// Stale counts the records in the log file that are not sealed under the Sealer's primary key. It
+// counts entries, stable values, the header and the extent.
+//
+// A result of 0 means that nothing was sealed under an older key, not even in free pages or in the
+// journal. This holds because the header is sealed when the file is created, and all other content
+// is sealed later.
+//
+// Stale makes one pass over the file and decrypts nothing. It returns CodeUnsupported if the Sealer
+// does not implement Rotating, and any error from reading.
 func (l *Log) Stale() (n int, err error) {
 	op := "scanning " + l.path
 	r, err := rotating(op, l.sealer)
@@ -42,7 +47,8 @@ func (l *Log) Stale() (n int, err error) {
 		}
 	}
 	next, end := uint64(0), false
-	for !end { // in batches: a long transaction would keep writers from growing the file
+	// Read in batches, because a long transaction would keep writers from growing the file.
+	for !end {
 		err := l.view(op, func(tx *bbolt.Tx) error {
 			header := tx.Bucket(bucketHeader)
 			if next == 0 {
@@ -72,14 +78,18 @@ func (l *Log) Stale() (n int, err error) {
 	return n, nil
 }
 
-// Reseal puts everything in the log file under the Sealer's primary. It makes a copy of the file beside it, so that no free page keeps
-// what an older key sealed, and renames it over the old one: killed at any point, the old file or the new one is there, whole. It
-// copies beside readers and writers, and keeps them out only for what they changed meanwhile, a few syncs long. The old file is
-// overwritten before its blocks are freed, as far as the file system and the disk write in place.
+// Reseal seals everything in the log file under the Sealer's primary key. The Sealer must already
+// use the new primary key. If nothing is stale, Reseal is a no-op.
 //
-// The Sealer must use the new primary before the call. With nothing stale it does nothing. Errors: those of ctx, and of Open; CodeUnsupported
-// if the Sealer is no Rotating; CodeUnavailable after Close. On an error the old file stays, unless the disk failed in the rename: then
-// all later calls are errors.
+// Reseal writes a copy of the file, so that no free page keeps data under an older key, and renames
+// the copy over the old file. A crash at any point leaves either the old or the new file intact.
+// Readers and writers continue during the copy. They are blocked only for the few syncs that it
+// takes to copy their latest changes. The old file is overwritten before its blocks are freed,
+// which erases it only if the file system and the disk write in place.
+//
+// Reseal returns the errors of ctx and of Open, CodeUnsupported if the Sealer does not implement
+// Rotating, and CodeUnavailable after Close. After an error the old file stays in use. The
+// exception is a disk failure while the rename is synced, after which all calls fail.
 func (l *Log) Reseal(ctx context.Context) error {
 	op := "resealing " + l.path
 	l.resealing.Lock()
@@ -117,8 +127,8 @@ func (l *Log) Reseal(ctx context.Context) error {
 	return nil
 }
 
-// markRewound tells Reseal that the entries from low on are not what they were. It is called after the transaction, so that Reseal,
-// which takes the mark before it reads, sees the new ones.
+// markRewound tells Reseal that the entries from index low on have changed. It must be called after
+// the transaction. Reseal takes the mark before it reads, and so sees the new entries.
 func (l *Log) markRewound(low uint64) {
 	for {
 		old := l.rewound.Load()
@@ -128,19 +138,19 @@ func (l *Log) markRewound(low uint64) {
 	}
 }
 
-// replica is a copy of the log file in the making.
+// replica is the copy of the log file that Reseal is writing.
 type replica struct {
 	l      *Log
 	op     string
 	r      Rotating
-	header []byte // sealed; it tells which key was primary when the copy was begun
+	header []byte // the sealed header, which shows the primary key at the start of the copy
 	path   string
 	db     *bbolt.DB
 	file   *os.File
-	next   uint64 // entries below are copied
+	next   uint64 // entries below this index have been copied
 }
 
-// newCopy makes the file of a copy. l.resealing is held.
+// newCopy creates the file for a copy of the log. The caller holds l.resealing.
 func (l *Log) newCopy(op string) (*replica, error) {
 	r, err := rotating(op, l.sealer)
 	if err != nil {
@@ -165,7 +175,7 @@ func (l *Log) newCopy(op string) (*replica, error) {
 	return c, nil
 }
 
-// openFile makes the file and locks it, so that it is locked when it gets the name log.db.
+// openFile creates and locks the file, so that it is already locked when it is renamed to log.db.
 func (c *replica) openFile(path string, flag int, mode os.FileMode) (f *os.File, err error) {
 	if c.file, err = os.OpenFile(path, flag|os.O_EXCL|syscall.O_NOFOLLOW, mode); err != nil {
 		return nil, err
@@ -187,11 +197,13 @@ func (c *replica) discard() {
 // record is a key of a bucket and its sealed value.
 type record struct{ key, value []byte }
 
-// round copies about resealBatch bytes of entries, and drops from the copy what the log has dropped. It reports whether it came to the
-// end of the log. With last it then adds the stable values and the extent: the copy is whole. view runs a transaction on the log.
+// round copies about resealBatch bytes of entries, and deletes from the copy any entries that the
+// log has dropped. It reports whether it reached the end of the log. If it did and last is true, it
+// completes the copy with the stable values and the extent. view runs a read transaction on the
+// log.
 func (c *replica) round(view func(string, func(*bbolt.Tx) error) error, last bool) (end bool, err error) {
 	var entries, stable []record
-	var first uint64 // of the log; 0: it is empty
+	var first uint64 // first index of the log, or 0 if the log is empty
 	c.next = min(c.next, c.l.rewound.Swap(noRewind))
 	from := c.next
 	err = view(c.op, func(tx *bbolt.Tx) error {
@@ -216,7 +228,8 @@ func (c *replica) round(view func(string, func(*bbolt.Tx) error) error, last boo
 	if err != nil {
 		return false, err
 	}
-	// Sealing comes after the transaction, which would keep writers from growing the file.
+	// Seal outside the read transaction, because an open transaction keeps writers from growing the
+	// file.
 	for i, e := range entries {
 		if entries[i].value, err = c.entry(e); err != nil {
 			return false, err
@@ -254,7 +267,7 @@ func (c *replica) round(view func(string, func(*bbolt.Tx) error) error, last boo
 	return end, warden.Recode(warden.CodeInternal, c.op, err)
 }
 
-// entry returns the value of a log entry under the primary.
+// entry returns the value of a log entry, sealed under the primary key.
 func (c *replica) entry(e record) ([]byte, error) {
 	if len(e.value) >= 8 && c.r.UnderPrimary(e.value[8:]) {
 		return e.value, nil
@@ -267,7 +280,7 @@ func (c *replica) entry(e record) ([]byte, error) {
 	return v, warden.Recode(warden.CodeInternal, c.op, err)
 }
 
-// stable returns a stable value under the primary.
+// stable returns a stable value, sealed under the primary key.
 func (c *replica) stable(s record) ([]byte, error) {
 	if c.r.UnderPrimary(s.value) {
 		return s.value, nil
@@ -280,13 +293,15 @@ func (c *replica) stable(s record) ([]byte, error) {
 	return v, warden.Recode(warden.CodeInternal, c.op, err)
 }
 
-// swap finishes the copy and puts it in the place of the log file, while nobody reads or writes. It returns the old file, still open
-// for writing though without a name, and how long it kept others out.
+// swap blocks all readers and writers, finishes the copy, and renames it over the log file. It
+// returns the old file, which is unlinked but open for writing, and how long the others were
+// blocked.
 func (l *Log) swap(c *replica) (old *os.File, held time.Duration, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	start := time.Now()
-	if err := l.wipeJournal(); err != nil { // before the rename, after which nothing counts as stale
+	// The journal is wiped before the rename, because Stale reports nothing after the rename.
+	if err := l.wipeJournal(); err != nil {
 		c.discard()
 		return nil, 0, err
 	}
@@ -296,9 +311,10 @@ func (l *Log) swap(c *replica) (old *os.File, held time.Duration, err error) {
 			return nil, 0, err
 		}
 	}
-	if !c.r.UnderPrimary(c.header) { // free pages could hold what the primary of before sealed
+	// If the key was rotated during the copy, free pages could hold data under the previous key.
+	if !c.r.UnderPrimary(c.header) {
 		c.discard()
-		return nil, 0, warden.Hint(warden.Errorf(warden.CodeConflict, c.op, "the key was rotated again meanwhile"), "reseal again")
+		return nil, 0, warden.Hint(warden.Errorf(warden.CodeConflict, c.op, "the key was rotated again during the resealing"), "reseal again")
 	}
 	old, err = os.OpenFile(l.path, os.O_WRONLY|syscall.O_NOFOLLOW, 0)
 	if err == nil {
@@ -310,11 +326,13 @@ func (l *Log) swap(c *replica) (old *os.File, held time.Duration, err error) {
 		c.discard()
 		return nil, 0, warden.Recode(warden.CodeInternal, c.op, err)
 	}
-	// From here on the new file has the name, whatever fails.
+	// From here on log.db is the new file, even if a later step fails.
 	err = l.guard(l.db.Close)
 	l.db, l.file = c.db, c.file
 	if serr := syncDir(filepath.Dir(l.path)); serr != nil {
-		l.broken.Store(true) // after a power loss the old file could be back, without what is written from now on
+		// The rename is not durable. A power loss could bring back the old file and lose all later
+		// writes, so refuse them.
+		l.broken.Store(true)
 		old.Close()
 		return nil, 0, serr
 	}
@@ -324,7 +342,8 @@ func (l *Log) swap(c *replica) (old *os.File, held time.Duration, err error) {
 	return old, time.Since(start), nil
 }
 
-// overwrite fills f with zeros, synced bit by bit, so that others who sync don't wait for all of it.
+// overwrite fills f with zeros. It syncs after each chunk, so that other syncs on the disk need not
+// wait for the whole file.
 func overwrite(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
@@ -342,8 +361,9 @@ func overwrite(f *os.File) error {
 	return nil
 }
 
-// Stale counts the snapshots of which not all is under the primary of the Sealer, and what could not be removed of others. Errors:
-// CodeUnsupported if the Sealer is no Rotating; those of reading.
+// Stale counts the snapshots that are not entirely sealed under the Sealer's primary key, plus the
+// leftovers of snapshots that could not be removed. It returns CodeUnsupported if the Sealer does
+// not implement Rotating, and any error from reading.
 func (sn *Snapshots) Stale() (int, error) {
 	r, err := rotating("scanning "+sn.dir, sn.sealer)
 	if err != nil {
@@ -355,7 +375,8 @@ func (sn *Snapshots) Stale() (int, error) {
 	return len(stale) + len(left), err
 }
 
-// stale returns the IDs of the snapshots that are not under the primary, the newest first, and the directories that hold none. sn.mu is held.
+// stale returns the IDs of the snapshots that are not under the primary key, newest first, and the
+// paths of leftover temporary directories. The caller holds sn.mu.
 func (sn *Snapshots) stale(r Rotating) (stale, left []string, err error) {
 	ids, err := sn.ids()
 	if err != nil {
@@ -385,7 +406,8 @@ func (sn *Snapshots) stale(r Rotating) (stale, left []string, err error) {
 	return stale, left, nil
 }
 
-// underPrimary reports whether metadata and key of a snapshot are under the primary.
+// underPrimary reports whether both the metadata and the body key of a snapshot are sealed under
+// the primary key.
 func (sn *Snapshots) underPrimary(r Rotating, id string) (bool, error) {
 	_, sealed, err := sn.readSealed(id)
 	if err != nil || !r.UnderPrimary(sealed) {
@@ -402,10 +424,16 @@ func (sn *Snapshots) underPrimary(r Rotating, id string) (bool, error) {
 	return r.UnderPrimary(key.GetEncryptedKeyset()), nil
 }
 
-// Reseal puts the newest snapshot under the Sealer's primary, with a new key for its body, and removes all that are under older ones.
-// It works where raft has nothing new to take a snapshot of, and beside open snapshots and sinks; a body is read and written in
-// pieces. Killed at any point, the newest state is there, in one snapshot or two. The Sealer must use the new primary before the
-// call. With nothing stale it does nothing. Errors: those of ctx, of Open and Create; CodeUnsupported if the Sealer is no Rotating.
+// Reseal rewrites the newest snapshot under the Sealer's primary key, with a new key for its body,
+// and removes all snapshots under older keys. The Sealer must already use the new primary key. If
+// nothing is stale, Reseal is a no-op.
+//
+// Reseal works even if raft has nothing new to snapshot, and while snapshots and sinks are open. It
+// streams the body instead of loading it. A crash at any point leaves the newest state in one or
+// two snapshots.
+//
+// Reseal returns the errors of ctx, Open and Create, and CodeUnsupported if the Sealer does not
+// implement Rotating.
 func (sn *Snapshots) Reseal(ctx context.Context) error {
 	op := "resealing " + sn.dir
 	r, err := rotating(op, sn.sealer)
@@ -425,7 +453,8 @@ func (sn *Snapshots) Reseal(ctx context.Context) error {
 	}
 }
 
-// dropStale removes all that is stale if the newest snapshot is not. Otherwise it returns the newest's ID.
+// dropStale returns the ID of the newest snapshot if that snapshot is stale. Otherwise it removes
+// all stale snapshots and leftovers, and reports done.
 func (sn *Snapshots) dropStale(r Rotating) (newest string, done bool, err error) {
 	sn.mu.Lock()
 	defer sn.mu.Unlock()
@@ -454,11 +483,11 @@ func (sn *Snapshots) dropStale(r Rotating) (newest string, done bool, err error)
 	return "", true, nil
 }
 
-// copySnapshot makes a snapshot of the same state.
+// copySnapshot writes a new snapshot with the same content as snapshot id.
 func (sn *Snapshots) copySnapshot(ctx context.Context, id string) error {
 	start := time.Now()
 	m, body, err := sn.Open(id)
-	if warden.CodeOf(err) == warden.CodeNotFound { // a newer one took its place
+	if warden.CodeOf(err) == warden.CodeNotFound { // a newer snapshot has replaced it
 		return nil
 	}
 	if err != nil {
@@ -487,7 +516,7 @@ func (sn *Snapshots) copySnapshot(ctx context.Context, id string) error {
 	return nil
 }
 
-// reader is a function as an io.Reader.
+// reader adapts a function to io.Reader.
 type reader func([]byte) (int, error)
 
 func (r reader) Read(p []byte) (int, error) { return r(p) }

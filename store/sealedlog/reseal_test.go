@@ -10,7 +10,9 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -20,7 +22,7 @@ import (
 	"warden/store/storetest"
 )
 
-// prefixOf returns what all that the keyring seals begins with: 1 and the key's ID.
+// prefixOf returns the prefix of all data that the keyring seals: the byte 1 and the key's ID.
 func prefixOf(t testing.TB, k *keyset.Set) []byte {
 	t.Helper()
 	sealed, err := k.Seal(nil, nil)
@@ -30,7 +32,7 @@ func prefixOf(t testing.TB, k *keyset.Set) []byte {
 	return sealed[:5]
 }
 
-// wantNothingUnder searches every byte of every file below dir for what the keyring sealed.
+// wantNothingUnder checks that no file below dir contains data that the keyring k sealed.
 func wantNothingUnder(t testing.TB, dir string, k *keyset.Set) {
 	t.Helper()
 	prefix := prefixOf(t, k)
@@ -65,7 +67,7 @@ func TestAResealedLogIsUnderTheNewKeyAlone(t *testing.T) {
 	old := h.Rotate(t)
 	wantStale(t, l.Stale, 2300+2+2)
 	store(t, l, 3001, 3003)
-	wantStale(t, l.Stale, 2300+2+1) // the extent was sealed anew
+	wantStale(t, l.Stale, 2300+2+1) // the write sealed the extent under the new key
 	before := state(t, l)
 	for range 2 {
 		if err := l.Reseal(t.Context()); err != nil {
@@ -104,7 +106,8 @@ func TestResealingWantsASealerThatRotates(t *testing.T) {
 	}
 }
 
-// TestResealingBesideRaft: appends, replaced ends, compactions, emptied logs and votes go on meanwhile, and none is lost.
+// Appends, replaced entries, compactions, emptied logs and votes run concurrently with Reseal, and
+// none of them is lost.
 func TestResealingBesideRaft(t *testing.T) {
 	dir, h := t.TempDir(), storetest.NewKeyring(t)
 	l := journaled(t, dir, h, 0)
@@ -149,7 +152,7 @@ func TestResealingBesideRaft(t *testing.T) {
 			default:
 			}
 			switch {
-			case step%97 == 96: // all is covered by a snapshot that a leader sent
+			case step%97 == 96: // a snapshot from the leader covers the whole log
 				deleted(first, next-1)
 				next += 5
 				first = next
@@ -215,7 +218,8 @@ func TestResealingBesideRaft(t *testing.T) {
 	}
 }
 
-// images collects what kill -9 would leave: all files below dir, as they are before each sealing.
+// images records a copy of all files below dir before each call of Seal. Each copy is a state that
+// kill -9 could leave.
 func images(t testing.TB, dir string, h *storetest.Keyring) *[]map[string][]byte {
 	out := &[]map[string][]byte{}
 	h.BeforeSeal = func() error {
@@ -254,8 +258,9 @@ func lay(t testing.TB, files map[string][]byte) (dir string) {
 	return dir
 }
 
-// TestAResealingThatIsKilledIsResumed: whatever is there when the process dies, before each record and after each page of the
-// copy's file, opens under the keyring of both keys as it was, and resealing it ends what was begun.
+// The process may die before any record is resealed, or after any page of the copy is written. In
+// each case the log opens unchanged under a keyring with both keys, and another Reseal finishes the
+// work.
 func TestAResealingThatIsKilledIsResumed(t *testing.T) {
 	dir, h := t.TempDir(), storetest.NewKeyring(t)
 	l := openLog(t, dir, h)
@@ -264,7 +269,7 @@ func TestAResealingThatIsKilledIsResumed(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := h.Rotate(t)
-	store(t, l, 91, 92) // some are under the new key before the resealing
+	store(t, l, 91, 92) // some entries are under the new key before Reseal
 	want := state(t, l)
 	before := image(t, dir)
 	at := images(t, dir, h)
@@ -275,7 +280,7 @@ func TestAResealingThatIsKilledIsResumed(t *testing.T) {
 	all := append(*at, before, image(t, dir))
 	l.Close()
 	after := readFile(t, filepath.Join(dir, "log.db"))
-	for n := 0; n <= len(after); n += page / 2 { // the copy, cut short, beside the old file
+	for n := 0; n <= len(after); n += page / 2 { // a truncated copy next to the old file
 		all = append(all, map[string][]byte{"log.db": before["log.db"], "log.db.new": after[:n]})
 	}
 	for i, files := range all {
@@ -300,7 +305,7 @@ func TestAResealingThatIsKilledIsResumed(t *testing.T) {
 	t.Log(len(all), "images")
 }
 
-// TestAResealingThatFailsChangesNothing: at each record.
+// If sealing fails at any record, Reseal leaves the log unchanged and usable.
 func TestAResealingThatFailsChangesNothing(t *testing.T) {
 	dir, h := t.TempDir(), storetest.NewKeyring(t)
 	l := openLog(t, dir, h)
@@ -379,7 +384,8 @@ func TestAResealingEndsWithItsContextAndItsLog(t *testing.T) {
 	wantRange(t, openLog(t, dir, h), 1, 20)
 }
 
-// TestAKeyRotatedDuringTheResealingIsTold: what the key in between sealed could stay in free pages.
+// Reseal fails if the key is rotated while it runs, because data under the intermediate key could
+// remain in free pages.
 func TestAKeyRotatedDuringTheResealingIsTold(t *testing.T) {
 	dir, h := t.TempDir(), storetest.NewKeyring(t)
 	l := openLog(t, dir, h)
@@ -404,7 +410,7 @@ func TestAKeyRotatedDuringTheResealingIsTold(t *testing.T) {
 	wantRange(t, l, 1, 20)
 }
 
-// TestDamageIsFoundByResealing: it does not launder what does not authenticate.
+// Reseal refuses a record that fails authentication, instead of sealing it under the new key.
 func TestDamageIsFoundByResealing(t *testing.T) {
 	dir, h := t.TempDir(), storetest.NewKeyring(t)
 	l := openLog(t, dir, h)
@@ -415,7 +421,7 @@ func TestDamageIsFoundByResealing(t *testing.T) {
 	}
 	defer f.Close()
 	at := int64(-1)
-	if err := func() error { // the tail of the newest record of entry 7
+	if err := func() error { // flip a bit in the last sealed record with the term of entry 7
 		b := readFile(t, f.Name())
 		i := bytes.LastIndex(b, append(binary.BigEndian.AppendUint64(nil, entry(7).Term), prefixOf(t, h.Now())...))
 		at = int64(i) + 40
@@ -444,7 +450,7 @@ func TestResealedSnapshots(t *testing.T) {
 	wantStale(t, sn.Stale, 0)
 	old := h.Rotate(t)
 	wantStale(t, sn.Stale, 2)
-	_, open, err := sn.Open(id) // as raft has it while it sends it to a follower
+	_, open, err := sn.Open(id) // raft keeps a snapshot open while sending it to a follower
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -464,7 +470,7 @@ func TestResealedSnapshots(t *testing.T) {
 	if err != nil || len(list) != 1 || list[0].Index != 6 || list[0].ID == id {
 		t.Fatalf("List() = %v, %v", list, err)
 	}
-	for _, id := range []string{id, list[0].ID} { // raft may have asked for the list before
+	for _, id := range []string{id, list[0].ID} { // raft may still hold the old ID from List
 		m, b, err := readSnapshot(sn, id)
 		if err != nil || !bytes.Equal(b, bodyOf("b")) || m.ConfigurationIndex != 5 || len(m.Configuration.Servers) != 2 || m.Term != 3 {
 			t.Errorf("snapshot %s = %+v, %v", id, m, err)
@@ -473,7 +479,7 @@ func TestResealedSnapshots(t *testing.T) {
 	if b, err := io.ReadAll(open); err != nil || !bytes.Equal(b, bodyOf("b")) {
 		t.Errorf("the old snapshot, open: %v", err)
 	}
-	// A sink of before the rotation is under the new key once it is closed.
+	// A sink that was created before the rotation is under the new key once it is closed.
 	if _, err := during.Write(bodyOf("c")); err != nil {
 		t.Fatal(err)
 	}
@@ -492,7 +498,8 @@ func TestResealedSnapshots(t *testing.T) {
 	}
 }
 
-// TestAResealingOfSnapshotsThatIsKilledIsResumed: at each sealing, and at each step that has none.
+// The process may die before any call of Seal, or between the steps that follow. In each case
+// another Reseal finishes the work.
 func TestAResealingOfSnapshotsThatIsKilledIsResumed(t *testing.T) {
 	dir, h := t.TempDir(), storetest.NewKeyring(t)
 	sn := openSnapshots(t, dir, h)
@@ -583,7 +590,7 @@ func TestAResealingOfSnapshotsThatFailsLosesNothing(t *testing.T) {
 	}
 }
 
-// TestSnapshotsBesideResealing: raft takes snapshots and reads them while keys rotate.
+// Snapshots can be created and read while keys rotate and Reseal runs.
 func TestSnapshotsBesideResealing(t *testing.T) {
 	dir, h := t.TempDir(), storetest.NewKeyring(t)
 	sn := openSnapshots(t, dir, h)
@@ -609,7 +616,7 @@ func TestSnapshotsBesideResealing(t *testing.T) {
 		}
 	})
 	for range 20 {
-		<-took // there is something new to reseal
+		<-took // wait for a new snapshot to reseal
 		h.Rotate(t)
 		if err := sn.Reseal(t.Context()); err != nil {
 			t.Error(err)
@@ -623,4 +630,45 @@ func TestSnapshotsBesideResealing(t *testing.T) {
 	if err != nil || len(list) != 1 || list[0].Index != newest {
 		t.Errorf("List() = %v, %v, want index %d", list, err, newest)
 	}
+}
+
+// stalling is a keyring whose next call of Open first runs a function.
+type stalling struct {
+	sealedlog.Rotating
+	meanwhile atomic.Pointer[func()]
+}
+
+func (s *stalling) Open(sealed, aad []byte) ([]byte, error) {
+	if f := s.meanwhile.Swap(nil); f != nil {
+		(*f)()
+	}
+	return s.Rotating.Open(sealed, aad)
+}
+
+// TestResealingWaitsForOpen checks that Reseal does not remove a snapshot while Open is between
+// reading the metadata and opening the body.
+func TestResealingWaitsForOpen(t *testing.T) {
+	h := storetest.NewKeyring(t)
+	keys := &stalling{Rotating: h}
+	sn := openSnapshots(t, t.TempDir(), keys)
+	id := snapshot(t, sn, 1, []byte("state"))
+	h.Rotate(t)
+	resealed := make(chan struct{})
+	reseal := func() {
+		go func() { // ends with Reseal
+			defer close(resealed)
+			if err := sn.Reseal(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}()
+		select {
+		case <-resealed:
+		case <-time.After(time.Second):
+		}
+	}
+	keys.meanwhile.Store(&reseal)
+	if _, b, err := readSnapshot(sn, id); err != nil || string(b) != "state" {
+		t.Errorf("snapshot %s = %q, %v", id, b, err)
+	}
+	<-resealed
 }

@@ -1,28 +1,38 @@
-// Package sealedlog keeps a manager's raft state on disk, sealed: the log and the stable values in one bbolt file, the newest entries in a
-// journal beside it, and the snapshots in a directory each.
+// Package sealedlog keeps a manager's raft state on disk, sealed (encrypted and authenticated). The
+// log and the stable values are in one bbolt file, the newest entries are in a journal next to it,
+// and each snapshot has its own directory.
 //
-// It does not decide what is in the log, does not make or keep keys (the caller hands it a Sealer), and does not delete
-// what it cannot read: it refuses, names the file and says what can be done.
+// The package does not decide what goes into the log, and does not create or store keys; the caller
+// provides a Sealer. It never deletes data that it cannot read. Instead it returns an error that
+// names the file and says what to do.
 //
 // Invariants:
-//   - Nothing but raft index, term, the IDs of cluster and node, key names and sizes is readable in the files.
-//   - Every value is bound to its place: a value that was moved to another index, key, snapshot, node or cluster, or that was
-//     cut or changed, is refused with CodeCorrupt, or CodeForeign where the file's own header tells whose it is.
-//   - The log has no gaps; Open refuses a file in which an entry is missing, between others or at an end, or a stable value.
-//   - A write that was acknowledged is on disk. A crash leaves the state before a write or after it.
-//   - The bytes of a file are checked before they are mapped, and a fault in the mapping is an error, not a crash.
+//   - The files reveal only raft indexes and terms, the IDs of the cluster and the node, key names,
+//     and sizes.
+//   - Every value is bound to its place. A value that was truncated, modified, or moved to another
+//     index, key, snapshot, node or cluster is refused with CodeCorrupt. If the file's header names
+//     another owner, the code is CodeForeign.
+//   - The log has no gaps. Open refuses a file that lacks a stable value or an entry, whether in
+//     the middle or at either end.
+//   - An acknowledged write is on disk. After a crash, a write has happened either completely or
+//     not at all.
+//   - A file is checked before it is mapped into memory, and a fault in the mapping causes an error
+//     instead of a crash.
 //
-// The callers notice a log or a snapshot that is missing as a whole: see daemon/damage.go and
+// The callers detect a log or a snapshot that is missing entirely: see daemon/damage.go and
 // store/coverage.go.
 //
-// What cannot be seen here: a file or directory that was rolled back as a whole, the loss of the last transaction together with its
-// meta page or, after a crash, of the last frames of the journal (both look like writes that power loss cut short), and an entry
-// that raft had replaced, put back at its index.
+// The package cannot detect the following:
+//   - A whole file or directory was rolled back to an earlier state.
+//   - The last transaction was lost together with its meta page, or the last frames of the journal
+//     were lost after a crash. Both look like writes that a power loss interrupted.
+//   - An entry that raft had replaced was put back at its index.
 //
-// Trust: the Sealer's keys, and the operating system. The files are not trusted.
+// The package trusts the Sealer's keys and the operating system. It does not trust the files.
 //
-// References: the contracts of raft.LogStore, raft.MonotonicLogStore, raft.StableStore and raft.SnapshotStore in
-// hashicorp/raft v1.8; the page format of go.etcd.io/bbolt v1.5; Tink's streaming AEAD (AES256-GCM-HKDF, 1 MiB segments).
+// References: the contracts of raft.LogStore, raft.MonotonicLogStore, raft.StableStore and
+// raft.SnapshotStore in hashicorp/raft v1.8; the page format of go.etcd.io/bbolt v1.5; Tink's
+// streaming AEAD (AES256-GCM-HKDF, 1 MiB segments).
 package sealedlog
 
 import (
@@ -34,16 +44,20 @@ import (
 	"warden"
 )
 
-// Sealer seals what goes to disk and opens what comes back. aad says where the bytes belong and is not part of the result.
-// Open answers an error for whatever Seal did not make with the same aad. Both must be safe for concurrent use.
+// Sealer encrypts and authenticates data for the disk. The associated data aad identifies where the
+// bytes belong, and is not part of the result. Open returns an error for any input that Seal did
+// not produce with the same aad. Both methods must be safe for concurrent use.
 type Sealer interface {
 	Seal(plaintext, aad []byte) ([]byte, error)
 	Open(sealed, aad []byte) ([]byte, error)
 }
 
-// Rotating is a Sealer whose keys rotate: Seal uses the present primary, Open accepts older keys too, and UnderPrimary reports whether
-// sealed, which Seal made, is under the present primary; it need not authenticate. What is behind it may change at any
-// time, if what an older keyring sealed can still be opened until Reseal and Stale were clean under the newer one.
+// Rotating is a Sealer whose keys rotate. Seal uses the current primary key, and Open also accepts
+// older keys. UnderPrimary reports whether an output of Seal is under the current primary key, and
+// need not authenticate it.
+//
+// The keys may change at any time. An older key must remain usable for Open until Reseal has
+// succeeded and Stale has returned 0 under the newer key.
 type Rotating interface {
 	Sealer
 	UnderPrimary(sealed []byte) bool
@@ -57,20 +71,22 @@ func rotating(op string, s Sealer) (Rotating, error) {
 	return nil, warden.Errorf(warden.CodeUnsupported, op, "its sealer cannot change its key")
 }
 
-// format is the version of both file formats. The header of a log has a higher number once its entries want the rules of that apply version
-// (Log.Require): a build that does not know them refuses the file with CodeUnsupported, and does not apply the entries by older rules.
+// format is the base version of the log and snapshot formats. Log.Require raises the number in a
+// log's header to the apply version that its entries need. A build that does not know that version
+// refuses the file with CodeUnsupported, instead of applying the entries under older rules.
 const format = 1
 
-// owner is whose file it is. It is readable in the file's header, so that a foreign file is told from a damaged one; that it
-// is true is shown by the sealed values, which are all bound to it.
+// owner identifies the cluster and node that a file belongs to. It is stored in the clear in the
+// file's header, so that a foreign file can be told from a damaged one. The sealed values
+// authenticate the owner, because they are all bound to it.
 type owner struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`
 }
 
-// aad returns the associated data of a value in the named place: each part with its length before it, so that no two
-// places share theirs.
+// aad returns the associated data for a value in the named place. Each part is prefixed with its
+// length, so that different places never have the same associated data.
 func (o owner) aad(place string, parts ...[]byte) []byte {
 	b := []byte("warden sealedlog 1")
 	for _, p := range append([][]byte{[]byte(o.Cluster), []byte(o.Node), []byte(place)}, parts...) {
@@ -80,7 +96,8 @@ func (o owner) aad(place string, parts ...[]byte) []byte {
 	return b
 }
 
-// check compares the header of the file at path with o, and returns its format. Errors: CodeCorrupt, CodeUnsupported, CodeForeign.
+// check compares the header of the file at path with o, and returns its format. Errors:
+// CodeCorrupt, CodeUnsupported, CodeForeign.
 func (o owner) check(path string, header []byte) (int, error) {
 	var h owner
 	if err := json.Unmarshal(header, &h); err != nil {
@@ -92,13 +109,13 @@ func (o owner) check(path string, header []byte) (int, error) {
 	}
 	if h.Cluster != o.Cluster || h.Node != o.Node {
 		return 0, warden.Hint(warden.Errorf(warden.CodeForeign, "opening "+path, "it belongs to node %.64q of cluster %.64q, not to node %q of cluster %q",
-			h.Node, h.Cluster, o.Node, o.Cluster), "a raft directory works on its own node only: restore this node's own, or join this node again")
+			h.Node, h.Cluster, o.Node, o.Cluster), "a raft directory works only on the node that created it: restore this node's own directory, or join this node again")
 	}
 	return h.Format, nil
 }
 
-// hintCorrupt is what to do about a damaged file. Nothing is repaired by dropping data: a manager that forgot a vote or an
-// acknowledged entry could break the agreement of the others.
+// hintCorrupt is the hint for a damaged file. The package never repairs a file by dropping data,
+// because a manager that forgets a vote or an acknowledged entry could break consensus.
 const hintCorrupt = "if there are other managers, remove this one with `wardenctl node rm --force` and join it again as a new node. " +
 	"If this is the only manager, restore its state directory from a backup"
 
@@ -106,7 +123,7 @@ func corrupt(path, why string, args ...any) error {
 	return warden.Hint(warden.Errorf(warden.CodeCorrupt, "opening "+path, why, args...), hintCorrupt)
 }
 
-// makeDir makes dir and what is missing above it with mode 0700, and makes its name durable.
+// makeDir creates dir and any missing parents with mode 0700, and syncs the parent directory.
 func makeDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return warden.Recode(warden.CodeInternal, "making "+dir, err)
@@ -114,7 +131,7 @@ func makeDir(dir string) error {
 	return syncDir(filepath.Dir(dir))
 }
 
-// syncDir makes the names in dir durable.
+// syncDir syncs the directory entries of dir to disk.
 func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

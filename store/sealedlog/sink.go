@@ -18,16 +18,18 @@ import (
 type sink struct {
 	sn   *Snapshots
 	meta meta
-	key  *keyset.Handle // of the body; wrapped only when the metadata is sealed, under the key that is primary then
+	// key encrypts the body. It is wrapped only when the metadata is sealed, under the key that is
+	// primary at that time.
+	key  *keyset.Handle
 	file *os.File
 	enc  io.WriteCloser
-	err  error // the first failure; what follows it fails alike
+	err  error // the first error, which later calls return as well
 	done bool  // closed or cancelled
 }
 
 func (s *sink) dir() string { return filepath.Join(s.sn.dir, s.meta.ID+tmpSuffix) }
 
-// start makes the directory, the key and the body's file.
+// start creates the directory, the key and the body's file.
 func (s *sink) start() (err error) {
 	if s.meta.ID, err = s.sn.makeTmp(s.meta.Term, s.meta.Index); err != nil {
 		return err
@@ -66,8 +68,9 @@ func (s *sink) Write(p []byte) (int, error) {
 	return n, s.err
 }
 
-// Close makes the snapshot durable and puts it in the list. If a Write failed nothing of it stays; if making it durable fails it may
-// be in the list or not, but never in part. Another Close returns the same.
+// Close syncs the snapshot to disk and publishes it. If a Write has failed, Close removes the
+// snapshot instead. If the sync fails, the snapshot is published either completely or not at all.
+// Further calls return the same result.
 func (s *sink) Close() error {
 	if s.done {
 		return s.err
@@ -82,12 +85,15 @@ func (s *sink) Close() error {
 	return s.err
 }
 
-// finish ends the body, writes the metadata and publishes both, each durable before the next.
+// finish completes the body, writes the metadata and publishes the snapshot. Each step is synced
+// before the next begins.
 func (s *sink) finish() error {
 	if err := errors.Join(s.enc.Close(), s.file.Sync(), s.file.Close()); err != nil {
 		return err
 	}
-	s.sn.mu.Lock() // from the sealing on, so that Reseal sees the snapshot, or it is under the new key
+	// The lock is held from sealing to publishing, so that either Reseal sees the snapshot or the
+	// snapshot is already under the new key.
+	s.sn.mu.Lock()
 	defer s.sn.mu.Unlock()
 	delete(s.sn.open, s.meta.ID)
 	clear, err := json.Marshal(s.sn.owner)

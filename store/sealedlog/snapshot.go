@@ -27,21 +27,23 @@ import (
 )
 
 const (
-	snapshotDir   = "snapshots" // in the raft directory; a directory for each snapshot in it
-	metaFile      = "meta"      // the owner in clear, a newline, the sealed metadata
-	stateFile     = "state"     // the sealed body
-	tmpSuffix     = ".tmp"      // of a snapshot's directory until it is whole
+	snapshotDir   = "snapshots" // in the raft directory; has one subdirectory per snapshot
+	metaFile      = "meta"      // holds the plaintext owner, a newline and the sealed metadata
+	stateFile     = "state"     // holds the sealed body
+	tmpSuffix     = ".tmp"      // marks the directory of an incomplete snapshot
 	metaBytesMax  = 1 << 20
 	retainDefault = 2
-	bodyFormat    = 1 // first byte of every body: Tink cannot read an empty stream
+	bodyFormat    = 1 // first byte of every body, because Tink cannot read an empty stream
 )
 
-// snapshotID is term, index and Unix milliseconds, in decimal, and by that the name of the directory.
+// snapshotID matches the ID of a snapshot, which is also the name of its directory. The ID consists
+// of the term, the index and the Unix time in milliseconds, all in decimal.
 var snapshotID = regexp.MustCompile(`^[0-9]{1,20}-[0-9]{1,20}-[0-9]{1,15}$`)
 
-// Snapshots is a raft.SnapshotStore. Each body is encrypted by Tink's streaming AEAD under a key of its own, which the metadata
-// carries; the metadata is sealed by the Sealer. Both are bound to cluster, node and snapshot ID.
-// All methods are safe for concurrent use, also beside open snapshots and sinks.
+// Snapshots is a raft.SnapshotStore. Tink's streaming AEAD encrypts each body under its own key.
+// That key is stored in the metadata, which the Sealer seals. Body and metadata are both bound to
+// the cluster, the node and the snapshot ID. All methods are safe for concurrent use, even while
+// snapshots and sinks are open.
 type Snapshots struct {
 	dir    string
 	owner  owner
@@ -49,9 +51,13 @@ type Snapshots struct {
 	retain int
 	logger *slog.Logger
 
-	mu       sync.Mutex          // guards open and replaced; held across what seals metadata, renames and removes in dir
-	open     map[string]struct{} // IDs of the sinks that are being written
-	replaced map[string]string   // by Reseal: old ID to new, for those who got the old one from List
+	// mu guards open and replaced. It is also held while metadata is sealed, while entries of
+	// dir are renamed or removed, and while a snapshot is listed or opened.
+	mu   sync.Mutex
+	open map[string]struct{} // IDs of the sinks that are being written
+	// replaced maps the old ID of a resealed snapshot to its new ID, for callers that got the old
+	// ID from List.
+	replaced map[string]string
 
 	resealing sync.Mutex // held across Reseal
 }
@@ -65,7 +71,7 @@ type meta struct {
 	Term               uint64   `json:"term"`
 	Servers            []server `json:"servers"`
 	ConfigurationIndex uint64   `json:"configuration_index"`
-	Size               int64    `json:"size"` // of the body, in clear
+	Size               int64    `json:"size"` // size of the plaintext body
 	Key                []byte   `json:"key"`  // the body's Tink keyset, encrypted by the Sealer
 }
 
@@ -76,10 +82,13 @@ type server struct {
 	Suffrage raft.ServerSuffrage `json:"suffrage"`
 }
 
-// OpenSnapshots opens dir/snapshots, or makes it, and dir, where there is none. It removes what an interrupted snapshot left
-// and reads the newest snapshot to its end, so that a damaged one is told before raft starts; nothing falls back to an
-// older one, since the log entries between them may be gone already. retain is how many snapshots are kept, 2 if it is less than 1.
-// Errors: CodeCorrupt, CodeForeign and CodeUnsupported with the file's name and what can be done.
+// OpenSnapshots opens dir/snapshots, and creates the directories if they do not exist. It removes
+// the leftovers of interrupted snapshots, and reads the whole newest snapshot so that damage is
+// reported before raft starts. It never falls back to an older snapshot, because the log entries
+// between the two may already be deleted.
+//
+// retain is the number of snapshots to keep; a value below 1 means 2. OpenSnapshots returns
+// CodeCorrupt, CodeForeign or CodeUnsupported with the file's name and a hint.
 func OpenSnapshots(dir, clusterID, nodeID string, s Sealer, retain int, logger *slog.Logger) (*Snapshots, error) {
 	if retain < 1 {
 		retain = retainDefault
@@ -109,7 +118,8 @@ func OpenSnapshots(dir, clusterID, nodeID string, s Sealer, retain int, logger *
 			logger.Info("removed interrupted snapshot", "snapshot_id", id)
 		}
 	}
-	if err := syncDir(sn.dir); err != nil { // a process that was killed may have left names that power loss could take back
+	// A killed process may have left unsynced directory entries, which a power loss could undo.
+	if err := syncDir(sn.dir); err != nil {
 		return nil, err
 	}
 	list, err := sn.List()
@@ -129,10 +139,13 @@ func OpenSnapshots(dir, clusterID, nodeID string, s Sealer, retain int, logger *
 	return sn, nil
 }
 
-// List returns the newest snapshot only, or none. raft v1.8 takes the first of the list, and at its start goes on to the next if it
-// cannot restore that: silently, and with log entries missing. The older ones that are kept are for people, and can be opened by ID.
-// Errors: as OpenSnapshots.
+// List returns only the newest snapshot, if there is one. At startup, raft v1.8 silently falls back
+// to the next snapshot in the list if it cannot restore the first, even though log entries are then
+// missing. Older snapshots are kept for operators, and can be opened by ID. List returns the same
+// errors as OpenSnapshots.
 func (sn *Snapshots) List() ([]*raft.SnapshotMeta, error) {
+	sn.mu.Lock()
+	defer sn.mu.Unlock()
 	ids, err := sn.ids()
 	if err != nil || len(ids) == 0 {
 		return nil, err
@@ -160,25 +173,27 @@ func (sn *Snapshots) ids() ([]string, error) {
 	return ids, nil
 }
 
-// numbers returns the three numbers of a snapshot ID; one out of range counts as the highest.
+// numbers returns the three numbers of a snapshot ID. A number that overflows counts as the largest
+// uint64.
 func numbers(id string) []uint64 {
 	var n []uint64
 	for s := range strings.SplitSeq(id, "-") {
-		v, _ := strconv.ParseUint(s, 10, 64) // the largest value if it is out of range
+		v, _ := strconv.ParseUint(s, 10, 64) // returns the largest value on overflow
 		n = append(n, v)
 	}
 	return n
 }
 
-// Open returns the metadata and the body of a snapshot. The body's Read answers an error that names the file if what it read does
-// not authenticate, or if the body ends early; what it gave before that is authentic. The caller closes the body.
-// Errors: CodeNotFound, and as OpenSnapshots.
+// Open returns the metadata and the body of a snapshot. The caller closes the body. If the body is
+// truncated or fails authentication, its Read returns an error that names the file. All bytes
+// returned before that error are authentic. Open returns CodeNotFound for an unknown ID, and
+// otherwise the same errors as OpenSnapshots.
 func (sn *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	sn.mu.Lock()
+	defer sn.mu.Unlock()
 	for next, ok := sn.replaced[id]; ok; next, ok = sn.replaced[id] {
 		id = next
 	}
-	sn.mu.Unlock()
 	m, key, err := sn.readMeta(id)
 	if err != nil {
 		return nil, nil, err
@@ -207,14 +222,14 @@ type body struct {
 	path string
 	f    *os.File
 	r    io.Reader
-	left int64 // bytes that must still come
+	left int64 // number of bytes still expected
 }
 
 func (b *body) corrupt() error {
 	return corrupt(b.path, "it does not authenticate: it was changed, moved or cut short")
 }
 
-// Read reads the decrypted body. io.EOF comes only after the whole body was authenticated.
+// Read reads the decrypted body. It returns io.EOF only after the whole body was authenticated.
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.r.Read(p)
 	b.left -= int64(n)
@@ -227,7 +242,8 @@ func (b *body) Read(p []byte) (int, error) {
 // Close closes the file.
 func (b *body) Close() error { return b.f.Close() }
 
-// readSealed reads the metadata of a snapshot as it is on disk, and checks whose it is.
+// readSealed returns the path and the still sealed metadata of a snapshot, after checking its
+// owner.
 func (sn *Snapshots) readSealed(id string) (path string, sealed []byte, err error) {
 	if !snapshotID.MatchString(id) {
 		return "", nil, warden.Errorf(warden.CodeNotFound, "opening snapshot", "%.64q is not the ID of a snapshot", id)
@@ -267,7 +283,7 @@ func (sn *Snapshots) readMeta(id string) (*meta, tink.StreamingAEAD, error) {
 		return nil, nil, corrupt(path, "its metadata does not parse")
 	}
 	if n := numbers(id); m.Term != n[0] || m.Index != n[1] {
-		return nil, nil, corrupt(path, "it says it is of term %d and index %d", m.Term, m.Index)
+		return nil, nil, corrupt(path, "its metadata has term %d and index %d, which do not match its name", m.Term, m.Index)
 	}
 	h, err := keyset.ReadWithAssociatedData(keyset.NewBinaryReader(bytes.NewReader(m.Key)), wrapper{sn.sealer}, sn.owner.aad("snapshot key", []byte(id)))
 	if err != nil {
@@ -280,7 +296,7 @@ func (sn *Snapshots) readMeta(id string) (*meta, tink.StreamingAEAD, error) {
 	return &m, key, nil
 }
 
-// missing is the error for a file of a snapshot that cannot be opened.
+// missing returns the error for a snapshot file that cannot be opened.
 func missing(path string, err error) error {
 	if errors.Is(err, os.ErrNotExist) {
 		if _, e := os.Lstat(filepath.Dir(path)); errors.Is(e, os.ErrNotExist) {
@@ -303,17 +319,18 @@ func (m *meta) raft() *raft.SnapshotMeta {
 	return out
 }
 
-// wrapper lets Tink encrypt a keyset by the Sealer.
+// wrapper adapts a Sealer to Tink's AEAD interface, so that Tink can encrypt a keyset with it.
 type wrapper struct{ s Sealer }
 
 func (w wrapper) Encrypt(plaintext, aad []byte) ([]byte, error)  { return w.s.Seal(plaintext, aad) }
 func (w wrapper) Decrypt(ciphertext, aad []byte) ([]byte, error) { return w.s.Open(ciphertext, aad) }
 
-// Create starts a snapshot. It is not in the list before its sink was closed without an error. The transport is not used.
+// Create starts a snapshot. List returns the snapshot only after its sink was closed successfully.
+// The transport argument is unused.
 func (sn *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	const op = "creating snapshot"
 	if version != raft.SnapshotVersionMax {
-		return nil, warden.Errorf(warden.CodeUnsupported, op, "snapshot version %d", version)
+		return nil, warden.Errorf(warden.CodeUnsupported, op, "snapshot version %d is not supported", version)
 	}
 	s := &sink{sn: sn, meta: meta{Index: index, Term: term, ConfigurationIndex: cIndex}}
 	for _, m := range c.Servers {
@@ -326,7 +343,7 @@ func (sn *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, c 
 	return s, nil
 }
 
-// makeTmp makes the directory of a new snapshot and returns its ID.
+// makeTmp creates the temporary directory of a new snapshot and returns the snapshot's ID.
 func (sn *Snapshots) makeTmp(term, index uint64) (id string, err error) {
 	sn.mu.Lock()
 	defer sn.mu.Unlock()
@@ -335,7 +352,9 @@ func (sn *Snapshots) makeTmp(term, index uint64) (id string, err error) {
 	if err != nil {
 		return "", err
 	}
-	for _, other := range ids { // the newest of one index is the one with the latest time, wherever the clock was set
+	// Among snapshots with the same term and index, the new one must have the latest time, even if
+	// the clock was set back.
+	for _, other := range ids {
 		if n := numbers(other); n[0] == term && n[1] == index {
 			ms = max(ms, int64(n[2])+1)
 		}
@@ -352,7 +371,8 @@ func (sn *Snapshots) makeTmp(term, index uint64) (id string, err error) {
 	}
 }
 
-// publish renames a finished snapshot into place and removes those that are too old. sn.mu is held.
+// publish renames a finished snapshot into place, and removes all but the newest sn.retain
+// snapshots. The caller holds sn.mu.
 func (sn *Snapshots) publish(id string) error {
 	if err := os.Rename(filepath.Join(sn.dir, id+tmpSuffix), filepath.Join(sn.dir, id)); err != nil {
 		return err
@@ -374,20 +394,23 @@ func (sn *Snapshots) publish(id string) error {
 	return nil
 }
 
-// remove removes a snapshot. The name goes first, so that a crash leaves a whole snapshot or what the next start removes; then
-// the metadata, which has the body's key, is overwritten, so that the blocks that are freed hold no key. sn.mu is held.
+// remove deletes a snapshot. It first renames the directory, so that a crash leaves either a
+// complete snapshot or a temporary directory that the next start removes. It then overwrites the
+// metadata, so that the freed blocks do not hold the body's key. The caller holds sn.mu.
 func (sn *Snapshots) remove(id string) error {
 	tmp := filepath.Join(sn.dir, id+tmpSuffix)
-	if err := errors.Join(os.Rename(filepath.Join(sn.dir, id), tmp), syncDir(sn.dir)); err != nil { // else power loss could bring the name back, of what is overwritten
+	// The rename is synced first. Otherwise a power loss could restore the old name of a snapshot
+	// whose metadata is already overwritten.
+	if err := errors.Join(os.Rename(filepath.Join(sn.dir, id), tmp), syncDir(sn.dir)); err != nil {
 		return err
 	}
 	return removeTmp(tmp)
 }
 
-// removeTmp removes what is left of a snapshot.
+// removeTmp overwrites the metadata in a snapshot's temporary directory, and removes the directory.
 func removeTmp(dir string) error {
 	if f, err := os.OpenFile(filepath.Join(dir, metaFile), os.O_WRONLY|syscall.O_NOFOLLOW, 0); err == nil {
-		_ = overwrite(f) // it may make it harder to find; that it is gone is told by RemoveAll
+		_ = overwrite(f) // best effort; only the result of RemoveAll matters
 		f.Close()
 	}
 	return os.RemoveAll(dir)

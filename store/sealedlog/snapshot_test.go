@@ -14,7 +14,7 @@ import (
 	"warden/store/sealedlog"
 )
 
-// bodyOf is a body of more than one segment of 1 MiB.
+// bodyOf returns a snapshot body that is longer than one encryption segment of 1 MiB.
 func bodyOf(seed string) []byte { return bytes.Repeat([]byte("canary "+seed+"\n"), 130_000) }
 
 func TestASnapshotComesBackAfterReopening(t *testing.T) {
@@ -119,7 +119,8 @@ func TestI8NothingSecretInASnapshot(t *testing.T) {
 	}
 }
 
-// TestI8DamagedOrMovedSnapshotsAreRefused: also where an older one would be whole, and by raft's own way in.
+// A damaged or moved snapshot is refused even if an older one is intact. Both OpenSnapshots and
+// Open, which raft uses, refuse it.
 func TestI8DamagedOrMovedSnapshotsAreRefused(t *testing.T) {
 	s := newSealer(t)
 	change := func(f func([]byte) []byte) func(t *testing.T, path, older string) {

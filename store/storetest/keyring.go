@@ -7,7 +7,8 @@ import (
 	"warden/internal/keyset"
 )
 
-// Keyring seals what a store writes, and rotates as a daemon's does. BeforeSeal, if set, runs before each Seal; its error ends that Seal.
+// Keyring is a Sealer for tests whose keys rotate like those of a daemon. If BeforeSeal is set,
+// Seal calls it first and fails if it returns an error.
 type Keyring struct {
 	BeforeSeal func() error
 	now        atomic.Pointer[keyset.Set]
@@ -29,10 +30,10 @@ func (k *Keyring) set(t testing.TB, make func() (keyset.Set, error)) *Keyring {
 	return k
 }
 
-// Now returns the keys of this moment.
+// Now returns the current keys.
 func (k *Keyring) Now() *keyset.Set { return k.now.Load() }
 
-// Seal, Open and UnderPrimary are those of a sealedlog.Sealer.
+// Seal implements sealedlog.Sealer.
 func (k *Keyring) Seal(plaintext, aad []byte) ([]byte, error) {
 	if k.BeforeSeal != nil {
 		if err := k.BeforeSeal(); err != nil {
@@ -42,11 +43,13 @@ func (k *Keyring) Seal(plaintext, aad []byte) ([]byte, error) {
 	return k.Now().Seal(plaintext, aad)
 }
 
+// Open implements sealedlog.Sealer.
 func (k *Keyring) Open(sealed, aad []byte) ([]byte, error) { return k.Now().Open(sealed, aad) }
 
+// UnderPrimary implements sealedlog.Rotating.
 func (k *Keyring) UnderPrimary(sealed []byte) bool { return k.Now().UnderPrimary(sealed) }
 
-// Rotate makes a new primary key and returns the keys of before.
+// Rotate adds a new primary key and returns the keys from before the rotation.
 func (k *Keyring) Rotate(t testing.TB) (old *keyset.Set) {
 	t.Helper()
 	old = k.Now()
@@ -54,7 +57,7 @@ func (k *Keyring) Rotate(t testing.TB) (old *keyset.Set) {
 	return old
 }
 
-// Drop forgets all keys but the primary one.
+// Drop removes all keys except the primary key.
 func (k *Keyring) Drop(t testing.TB) {
 	t.Helper()
 	k.set(t, k.Now().OnlyPrimary)

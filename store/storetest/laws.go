@@ -6,17 +6,18 @@ import (
 	"warden/store"
 )
 
-// CheckLaws checks what holds of the state after any sequence of commands. t is a test's, or rapid's.
+// CheckLaws checks the invariants that the state must satisfy after any sequence of commands. t can
+// be a *testing.T or a *rapid.T.
 func CheckLaws(t interface {
 	Fatalf(format string, args ...any)
 }, v *store.View) {
-	if v.ApplyVersion() >= 3 {
+	if v.ApplyVersion() >= warden.NetworksVersion {
 		checkNetworks(t, v)
 	}
 	names := map[string]bool{}
 	unique := func(kind api.Kind, name string) {
 		if key := kind.String() + name; names[key] || warden.CheckName(store.Noun(kind), name) != nil {
-			t.Fatalf("a %s has the name %q, which is another's or no name", store.Noun(kind), name)
+			t.Fatalf("a %s has the name %q, which is invalid or not unique", store.Noun(kind), name)
 		} else {
 			names[key] = true
 		}
@@ -27,7 +28,7 @@ func CheckLaws(t interface {
 	keys := map[string]string{}
 	for _, n := range v.Nodes() {
 		if v.Zone(n.Zone) == nil {
-			t.Fatalf("node %s is in zone %q, which is not there", n.Id, n.Zone)
+			t.Fatalf("node %s is in zone %q, which does not exist", n.Id, n.Zone)
 		}
 		for _, k := range [][]byte{n.KeyHash, n.NextKeyHash, n.JoinKeyHash} {
 			if other := keys[string(k)]; len(k) > 0 && other != "" && other != n.Id {
@@ -55,7 +56,7 @@ func CheckLaws(t interface {
 		}
 		for _, zone := range s.Zones {
 			if v.Zone(zone) == nil {
-				t.Fatalf("secret %s is for zone %q, which is not there", s.Id, zone)
+				t.Fatalf("secret %s is for zone %q, which does not exist", s.Id, zone)
 			}
 		}
 		for _, sv := range v.SecretVersions(s.Id) {
@@ -67,11 +68,11 @@ func CheckLaws(t interface {
 	for _, s := range v.Services() {
 		unique(api.Kind_KIND_SERVICE, s.Spec.Name)
 		if v.Zone(s.Spec.Task.Zone) == nil {
-			t.Fatalf("service %s is for zone %q, which is not there", s.Id, s.Spec.Task.Zone)
+			t.Fatalf("service %s is for zone %q, which does not exist", s.Id, s.Spec.Task.Zone)
 		}
 		for _, r := range s.Spec.Task.Secrets {
 			if v.Secret(r.SecretId) == nil || r.Version != 0 && v.SecretVersion(r.SecretId, r.Version) == nil {
-				t.Fatalf("service %s uses %s@%d, which is not there", s.Id, r.SecretName, r.Version)
+				t.Fatalf("service %s uses %s@%d, which does not exist", s.Id, r.SecretName, r.Version)
 			}
 		}
 	}
@@ -80,12 +81,12 @@ func CheckLaws(t interface {
 	}
 	for _, e := range v.Exposures() {
 		if v.Node(e.NodeId) == nil && v.SecretVersion(e.SecretId, e.Version) == nil && (e.Registry == "" || !v.Tombstone(e.NodeId).GetCompromised()) {
-			t.Fatalf("exposure %s has outlived both", e.Id)
+			t.Fatalf("exposure %s has outlived both its node and its secret version", e.Id)
 		}
 	}
 	for _, volume := range v.Volumes() {
 		if v.Node(volume.NodeId) == nil || volume.Removing && len(v.TasksByVolume(volume.Id)) > 0 {
-			t.Fatalf("volume %s has no node, or goes while a task has it", volume.Id)
+			t.Fatalf("volume %s has no node, or is being removed while a task uses it", volume.Id)
 		}
 	}
 	for _, task := range v.Tasks() {
@@ -99,15 +100,15 @@ func CheckLaws(t interface {
 		}
 		for name := range task.Volumes() {
 			if task.Holds() && v.Node(task.NodeId) != nil && v.Volume(task.NodeId, name).GetZone() != task.Spec.Zone {
-				t.Fatalf("task %s of zone %s has volume %s on node %s, and no record says so", task.Id, task.Spec.Zone, name, task.NodeId)
+				t.Fatalf("task %s of zone %s has volume %s on node %s, but no volume record matches", task.Id, task.Spec.Zone, name, task.NodeId)
 			}
 		}
 		for _, r := range task.Spec.Secrets {
 			if !task.Status.State.Ended() && v.SecretVersion(r.SecretId, r.Version) == nil {
-				t.Fatalf("task %s is to have %s@%d, which is gone", task.Id, r.SecretName, r.Version)
+				t.Fatalf("task %s uses %s@%d, which was removed", task.Id, r.SecretName, r.Version)
 			}
 			if task.Holds() && v.Node(task.NodeId) != nil && v.Object(api.Kind_KIND_EXPOSURE, store.ExposureID(task.NodeId, r.SecretId, r.Version)) == nil {
-				t.Fatalf("task %s is on %s with secret %s, and no exposure says so", task.Id, task.NodeId, r.SecretName)
+				t.Fatalf("task %s is on %s with secret %s, but no exposure records that", task.Id, task.NodeId, r.SecretName)
 			}
 		}
 	}

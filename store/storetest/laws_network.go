@@ -10,7 +10,8 @@ import (
 	"warden/store"
 )
 
-// checkNetworks checks what holds of addresses, networks and ports from apply version 3 on: nothing is given out twice.
+// checkNetworks checks the invariants of addresses, networks and ports, above all that none is
+// assigned twice.
 func checkNetworks(t interface {
 	Fatalf(format string, args ...any)
 }, v *store.View) {
@@ -19,10 +20,10 @@ func checkNetworks(t interface {
 		at, err := netip.ParseAddr(text)
 		return err == nil && slices.ContainsFunc(owned, func(b *api.AddressBlock) bool { return netip.MustParsePrefix(b.Prefix).Contains(at) })
 	}
-	for _, b := range v.AddressBlocks() { // by address, so that only neighbours could overlap
+	for _, b := range v.AddressBlocks() { // sorted by address, so only neighbours can overlap
 		p, err := netip.ParsePrefix(b.Prefix)
 		if err != nil || (v.Node(b.NodeId) == nil) == (v.Network(b.NetworkId) == nil) {
-			t.Fatalf("block %v belongs to nobody, or to two", b)
+			t.Fatalf("block %v is invalid or does not have exactly one owner", b)
 		}
 		if len(blocks) > 0 && blocks[len(blocks)-1].Overlaps(p) {
 			t.Fatalf("blocks %s and %s overlap", blocks[len(blocks)-1], p)
@@ -46,7 +47,8 @@ func checkNetworks(t interface {
 		hold(n.Network.Address, "node "+n.Id)
 		hold(fmt.Sprint("number ", n.Network.Number), "node "+n.Id)
 		for _, k := range n.Network.Keys {
-			if key := fmt.Sprintf("key %x", k.PublicKey); holders[key] != "node "+n.Id { // a node may report its own key twice
+			// a node may report its own key twice
+			if key := fmt.Sprintf("key %x", k.PublicKey); holders[key] != "node "+n.Id {
 				hold(key, "node "+n.Id)
 			}
 			if hash := sha256.Sum256(k.PublicKey); v.TombstoneByKey(hash[:]) != nil {
@@ -80,7 +82,7 @@ func checkNetworks(t interface {
 		}
 		for _, zone := range n.Zones {
 			if v.Zone(zone) == nil {
-				t.Fatalf("network %s is open to zone %q, which is not there", n.Name, zone)
+				t.Fatalf("network %s is open to zone %q, which does not exist", n.Name, zone)
 			}
 		}
 	}
@@ -88,7 +90,7 @@ func checkNetworks(t interface {
 		networks := s.Spec.Task.GetNetwork().GetNetworks()
 		for _, a := range networks {
 			if n := v.Network(a.NetworkId); n == nil || !slices.Contains(n.Zones, s.Spec.Task.Zone) {
-				t.Fatalf("service %s is in network %s, which is not there or not open to its zone", s.Id, a.NetworkName)
+				t.Fatalf("service %s is in network %s, which does not exist or is not open to its zone", s.Id, a.NetworkName)
 			}
 		}
 		if want := len(networks); s.Spec.EndpointMode != api.EndpointMode_ENDPOINT_MODE_DNSRR && len(s.VirtualIps) != want {
@@ -105,7 +107,7 @@ func checkNetworks(t interface {
 		}
 		for _, p := range s.Ports {
 			for i, zone := range append([]string{s.Spec.Task.Zone}, p.Zones...) {
-				if i > 0 && zone == s.Spec.Task.Zone { // named again
+				if i > 0 && zone == s.Spec.Task.Zone { // the port lists the service's own zone
 					continue
 				}
 				if at := fmt.Sprintf("port %d/%s in zone %s", p.Published, p.Protocol.Word(), zone); p.Mode == api.PublishMode_PUBLISH_INGRESS {

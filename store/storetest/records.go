@@ -10,16 +10,18 @@ import (
 	"warden/store"
 )
 
-// Valid records for tests, each with a new ID, which pass the rules of the apply once what they refer to exists.
+// The functions in this file return valid records for tests, each with a new ID. The rules accept a
+// record once the records that it refers to exist.
 
-// Hash returns 32 random bytes, as the hash of a key.
+// Hash returns 32 random bytes that can stand in for the hash of a key.
 func Hash() []byte {
 	h := make([]byte, 32)
 	rand.Read(h)
 	return h
 }
 
-// Genesis returns the operations of a first command: a cluster, the zone default, and one manager.
+// Genesis returns the operations of a cluster's first command, which create the cluster, the
+// default zone and one manager.
 func Genesis(clusterID, nodeID string) []*api.Operation {
 	return []*api.Operation{store.Put(Cluster(clusterID), 0), store.Put(Zone(warden.DefaultZone), 0), store.Put(Manager(nodeID), 0)}
 }
@@ -33,18 +35,20 @@ func Cluster(id string) *api.Cluster {
 // Zone returns a zone.
 func Zone(name string) *api.Zone { return &api.Zone{Id: warden.NewID(), Name: name} }
 
-// Manager returns a manager of the default zone that came with the cluster and takes no tasks.
+// Manager returns a drained manager in the default zone. It has no token, like the manager that
+// creates a cluster.
 func Manager(id string) *api.Node {
 	return &api.Node{Id: id, Hostname: "m-" + id[:4], Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER, WasManager: true, Zone: warden.DefaultZone,
 		Availability: api.Availability_AVAILABILITY_DRAIN, Address: "127.0.0.1:2377", KeyHash: Hash()}
 }
 
-// Token returns an unlimited token of the default zone, which is valid for an hour.
+// Token returns a token for the default zone that has unlimited uses and is valid for an hour.
 func Token(role api.Role) *api.Token {
 	return &api.Token{Id: warden.NewID()[:12], Role: role, ExpiresNs: time.Now().Add(time.Hour).UnixNano(), Key: Hash(), RootHash: Hash()}
 }
 
-// Node returns an active node with 4 CPUs and 8 GiB, as the token admits it. Join makes it one.
+// Node returns an active node with 4 CPUs, 8 GiB of memory, and the role and zone of the token.
+// Join adds it to the cluster.
 func Node(hostname string, token *api.Token) *api.Node {
 	n := &api.Node{Id: warden.NewID(), Hostname: hostname, Role: token.GetRole(), DesiredRole: token.GetRole(), Zone: token.GetZone(),
 		Availability: api.Availability_AVAILABILITY_ACTIVE, KeyHash: Hash(), JoinKeyHash: Hash(), TokenId: token.GetId(),
@@ -55,12 +59,12 @@ func Node(hostname string, token *api.Token) *api.Node {
 	return n
 }
 
-// Join returns the operations that make the node: a use of its token, and its record.
+// Join returns the operations that add the node: one uses its token, and one stores its record.
 func Join(n *api.Node) []*api.Operation {
 	return []*api.Operation{UseToken(n.GetTokenId()), store.Put(n, 0)}
 }
 
-// UseToken returns the operation that takes one use.
+// UseToken returns the operation that counts one use of the token.
 func UseToken(id string) *api.Operation {
 	return &api.Operation{Of: &api.Operation_UseToken{UseToken: &api.UseToken{TokenId: id}}}
 }
@@ -70,7 +74,8 @@ func Network(name string, zones ...string) *api.Network {
 	return &api.Network{Id: warden.NewID(), Name: name, Zones: zones}
 }
 
-// Attach has the service's tasks get a network namespace of their own, in the networks, and returns it.
+// Attach gives the service's tasks their own network namespace and attaches them to the networks.
+// It returns s.
 func Attach(s *api.Service, networks ...*api.Network) *api.Service {
 	s.Spec.Task.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}
 	for _, n := range networks {
@@ -79,12 +84,14 @@ func Attach(s *api.Service, networks ...*api.Network) *api.Service {
 	return s
 }
 
-// Port returns a TCP port that every node of the service's zone answers, and of the further ones.
+// Port returns a TCP port that is published on every node of the service's zone and of the given
+// zones.
 func Port(target, published uint32, zones ...string) *api.PortConfig {
 	return &api.PortConfig{Protocol: api.Protocol_PROTOCOL_TCP, Target: target, Published: published, Mode: api.PublishMode_PUBLISH_INGRESS, Zones: zones}
 }
 
-// Connect returns the operation with which the node reports tunnel keys; without any, that it can connect no tasks.
+// Connect returns the operation with which the node reports its tunnel keys. Without keys, the node
+// reports that it cannot connect tasks.
 func Connect(n *api.Node, keys ...[]byte) *api.Operation {
 	d := api.Clone(n.GetDescription())
 	if d == nil {
@@ -115,7 +122,7 @@ func Task(s *api.Service, slot uint64) *api.Task {
 		Status: &api.TaskStatus{State: api.TaskState_TASK_PENDING}, Spec: api.Clone(s.GetSpec().GetTask()), SpecVersion: s.GetSpecVersion()}
 }
 
-// Mount gives the service's tasks volumes with these sources, and returns it.
+// Mount adds a volume mount for each source to the service's tasks. It returns s.
 func Mount(s *api.Service, sources ...string) *api.Service {
 	for _, source := range sources {
 		s.Spec.Task.Mounts = append(s.Spec.Task.Mounts, &api.Mount{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: source, Target: fmt.Sprintf("/mnt/%d", len(s.Spec.Task.Mounts))})
@@ -130,13 +137,15 @@ func Placed(t *api.Task, nodeID string) *api.Task {
 	return t
 }
 
-// Advance returns the operation that moves the service's update to the state; one that completes has proved to work.
+// Advance returns the operation that moves the service's update to the given state. A completed
+// update or rollback is marked as steady.
 func Advance(s *api.Service, to api.UpdateState) *api.Operation {
 	return &api.Operation{Of: &api.Operation_AdvanceUpdate{AdvanceUpdate: &api.AdvanceUpdate{ServiceId: s.GetId(), Index: s.GetUpdateStatus().GetIndex(),
 		State: to, Steady: to == api.UpdateState_UPDATE_COMPLETED || to == api.UpdateState_UPDATE_ROLLED_BACK, Message: "because"}}}
 }
 
-// Secret returns a secret whose current version is 1; SecretVersion makes that.
+// Secret returns a secret whose current version is 1. SecretVersion returns the record for that
+// version.
 func Secret(name string, zones ...string) *api.Secret {
 	return &api.Secret{Id: warden.NewID(), Name: name, Zones: zones, CurrentVersion: 1}
 }
@@ -147,7 +156,8 @@ func SecretVersion(s *api.Secret, version uint64) *api.SecretVersion {
 		Ciphertext: []byte("ciphertext"), WrappedKey: []byte("wrapped"), SizeBytes: 10, KeysetGeneration: 1}
 }
 
-// Reference returns a reference to version 1 of the secret, under its name.
+// Reference returns a reference to version 1 of the secret, with the secret's name as the file
+// name.
 func Reference(s *api.Secret) *api.SecretReference {
 	return &api.SecretReference{SecretId: s.GetId(), SecretName: s.GetName(), Version: 1, Target: s.GetName(), Mode: 0o400}
 }

@@ -25,7 +25,7 @@ func Sealed(t testing.TB, c *api.Cluster, name, value string) (*api.Secret, *api
 	return s, v
 }
 
-// Reveals wants open to return the value of a secret's version.
+// Reveals fails the test unless open returns want for the secret version v.
 func Reveals(t testing.TB, open func(secretID string, version uint64) (sensitive.Bytes, error), v *api.SecretVersion, want string) {
 	t.Helper()
 	b, err := open(v.SecretId, v.Version)

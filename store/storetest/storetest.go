@@ -1,6 +1,7 @@
-// Package storetest gives other packages' tests a store of one manager that keeps everything in memory.
+// Package storetest provides an in-memory store with a single manager, and valid records, for the
+// tests of other packages.
 //
-// Seeded objects bypass the rules of the apply; commands don't.
+// Objects that seed a store bypass the rules of the state. Commands are checked as usual.
 package storetest
 
 import (
@@ -15,20 +16,22 @@ import (
 	"warden/store"
 )
 
-// New returns a store of a one-manager cluster that leads and holds the objects as they are; objects without a meta get
-// version 1. The test's end closes it. It takes some 50 ms.
+// New returns the store of a cluster with one manager, which is already the leader. The store holds
+// the objects unchecked, and objects without metadata get version 1. It is closed when the test
+// ends. New takes about 50 ms.
 func New(t testing.TB, objects ...*api.Object) *store.Store {
 	t.Helper()
 	return Open(t, warden.NewID(), warden.NewID(), objects...)
 }
 
-// Open is New with given cluster and node IDs.
+// Open is like New, but uses the given cluster and node IDs.
 func Open(t testing.TB, clusterID, nodeID string, objects ...*api.Object) *store.Store {
 	t.Helper()
 	return Configured(t, store.Config{ClusterID: clusterID, NodeID: nodeID}, objects...)
 }
 
-// Configured is Open with further settings. Those that say where the store is and whom it talks to are set here.
+// Configured is like Open, but takes a whole Config. It overwrites the fields Transport, Heartbeat
+// and Stores.
 func Configured(t testing.TB, cfg store.Config, objects ...*api.Object) *store.Store {
 	t.Helper()
 	nodeID := cfg.NodeID
@@ -59,12 +62,12 @@ func Configured(t testing.TB, cfg store.Config, objects ...*api.Object) *store.S
 	return s
 }
 
-// Command returns a command of the system with a new request ID.
+// Command returns a command with a system actor and a new request ID.
 func Command(operations ...*api.Operation) *api.Command {
 	return store.Command(store.System("test", ""), operations...)
 }
 
-// Propose commits the operations and ends the test where that fails.
+// Propose commits the operations, and fails the test if that returns an error.
 func Propose(t testing.TB, s *store.Store, operations ...*api.Operation) *api.Result {
 	t.Helper()
 	r, err := s.Propose(t.Context(), Command(operations...))

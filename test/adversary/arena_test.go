@@ -24,8 +24,8 @@ import (
 	"warden/tokens"
 )
 
-// arena is a cluster of real daemons that is attacked: three managers, of which m[0] is the one that is attacked, and leads unless a loaded
-// machine made an election necessary, and two workers.
+// arena is a cluster of real daemons that is attacked: three managers, of which m[0] is the one
+// that is attacked, and leads unless a loaded machine made an election necessary, and two workers.
 type arena struct {
 	*testcluster.Cluster
 	m       [3]*testcluster.Host
@@ -185,9 +185,10 @@ func (w work) String() string {
 	return b.String()
 }
 
-// honest does what honest people and nodes do, n times: a secret is made, nodes are listed, a node joins by way of the attacked
-// manager, a task is started on w1. Any error fails the test, but while a loaded machine has the managers elect a leader: then it is
-// asked again, which takes its time.
+// honest does what honest people and nodes do, n times: a secret is made, nodes are listed, a node
+// joins by way of the attacked manager, a task is started on w1. Any error fails the test, but
+// while a loaded machine has the managers elect a leader: then it is asked again, which takes its
+// time.
 func (a *arena) honest(t testing.TB, n int) work {
 	t.Helper()
 	m, took := a.m[0], work{}
@@ -271,9 +272,11 @@ type flood struct {
 	late bool // it is counted when its connections end
 }
 
-// attack runs floods at once, each a process of its own that gives way to everybody else on this machine as if it were on another,
-// beside honest work, and checks what must hold: no honest work fails, half of it takes no longer than without the attack, give or take what
-// a loaded machine does to it, the manager's memory grows by no more than growthMax MiB, w1 keeps its session, no daemon dies, and each flood is counted.
+// attack runs floods at once, each a process of its own that gives way to everybody else on this
+// machine as if it were on another, beside honest work, and checks what must hold: no honest work
+// fails, half of it takes no longer than without the attack, give or take what a loaded machine
+// does to it, the manager's memory grows by no more than growthMax MiB, w1 keeps its session, no
+// daemon dies, and each flood is counted.
 func (a *arena) attack(t *testing.T, growthMax int, floods ...flood) {
 	t.Helper()
 	m := a.m[0]
@@ -282,7 +285,8 @@ func (a *arena) attack(t *testing.T, growthMax int, floods ...flood) {
 	for i, f := range floods {
 		counts[i] = a.refusals(m, f.door, f.code)
 	}
-	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", m.Pid()), []byte("5"), 0); err != nil { // forget the peak of before
+	// forget the peak of before
+	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", m.Pid()), []byte("5"), 0); err != nil {
 		t.Fatal(err)
 	}
 	since, before, term := a.value(a.w[0], "warden_session_start_timestamp_seconds"), memory(m, "VmRSS"), a.value(m, "warden_raft_term")
@@ -329,7 +333,8 @@ func (a *arena) attack(t *testing.T, growthMax int, floods ...flood) {
 	peak := memory(m, "VmHWM")
 	elections := a.value(m, "warden_raft_term") - term
 	t.Logf("without:%s; under attack:%s; memory %d MiB before, %d at most; %v connections, %v handshakes; %v elections", a.quiet, took, before, peak, open, shaking, elections)
-	if elections == 0 { // else it is the time of the election, of which an overloaded machine has enough
+	// else it is the time of the election, of which an overloaded machine has enough
+	if elections == 0 {
 		a.compare(t, took)
 	}
 	if peak-before > growthMax {
@@ -347,8 +352,9 @@ func (a *arena) attack(t *testing.T, growthMax int, floods ...flood) {
 	})
 }
 
-// compare wants honest work to have taken about what it takes without an attack. An attacker shares two cores here with the cluster and whatever
-// else runs on the machine: what is out of all proportion fails, and what fails, or is not done within a time, has failed already.
+// compare wants honest work to have taken about what it takes without an attack. An attacker shares
+// two cores here with the cluster and whatever else runs on the machine: what is out of all
+// proportion fails, and what fails, or is not done within a time, has failed already.
 func (a *arena) compare(t *testing.T, took work) {
 	t.Helper()
 	for what := range took {

@@ -3,50 +3,21 @@ package adversary
 import (
 	"bufio"
 	"io"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 )
 
-func TestMain(m *testing.M) {
-	code := leaktest.Run(m)
-	if program != "" {
-		os.RemoveAll(filepath.Dir(program))
-	}
-	os.Exit(code)
-}
-
-var (
-	buildOnce sync.Once
-	program   string
-	buildOut  []byte
-	buildErr  error
-)
+func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // intruderBin returns the path of the intruder, which everybody may execute.
 func intruderBin(t testing.TB) string {
 	t.Helper()
-	buildOnce.Do(func() {
-		var dir string
-		if dir, buildErr = os.MkdirTemp("", "intruder-"); buildErr != nil {
-			return
-		}
-		program = filepath.Join(dir, "intruder")
-		cmd := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", program, "./intruder")
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		buildOut, buildErr = cmd.CombinedOutput()
-		os.Chmod(dir, 0o755)
-	})
-	if buildErr != nil {
-		t.Fatalf("building: %v\n%s", buildErr, buildOut)
-	}
-	return program
+	return testcluster.Program(t, "test/adversary/intruder")
 }
 
 // intruder is one that runs.
@@ -56,7 +27,8 @@ type intruder struct {
 	lines chan string // of its output; closed at its end
 }
 
-// intrude starts one that gives way to everything else. It ends with its standard input, and so with this process.
+// intrude starts one that gives way to everything else. It ends with its standard input, and so
+// with this process.
 func intrude(t testing.TB, args ...string) *intruder {
 	t.Helper()
 	cmd := exec.Command("nice", append([]string{"-n", "10", intruderBin(t)}, args...)...)
@@ -102,7 +74,8 @@ func (in *intruder) line(t testing.TB) string {
 			t.Fatal("the intruder ended early")
 		}
 		return l
-	case <-time.After(5 * time.Minute): // it has a low priority, and ten thousand calls to make on a machine that may be busy
+	case <-time.After(5 * time.Minute):
+		// it has a low priority, and ten thousand calls to make on a machine that may be busy
 		t.Fatal("the intruder says nothing")
 		return ""
 	}

@@ -11,6 +11,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"math/big"
@@ -47,7 +48,8 @@ func (a *arena) still(t *testing.T) {
 	a.alive(t)
 }
 
-// TestAdversaries runs all attacks on one cluster but that of containers. The last are those that need a manager's key: from there on two are left.
+// TestAdversaries runs all attacks on one cluster but that of containers. The last are those that
+// need a manager's key: from there on two are left.
 func TestAdversaries(t *testing.T) {
 	a := newArena(t)
 	m := a.m[0]
@@ -139,8 +141,8 @@ func boastful(t testing.TB, key *ecdsa.PrivateKey, clusterID, nodeID string) []b
 	return csr
 }
 
-// stolenTokens: a worker's token makes a worker, whatever the request claims; a manager's token takes no worker's key, and is of no use
-// where it was not meant for.
+// stolenTokens: a worker's token makes a worker, whatever the request claims; a manager's token
+// takes no worker's key, and is of no use where it was not meant for.
 func (a *arena) stolenTokens(t *testing.T) {
 	m := a.m[0]
 	w1 := thief.Steal(t, a.w[0].State)
@@ -205,7 +207,8 @@ func (a *arena) stolenTokens(t *testing.T) {
 	a.still(t)
 }
 
-// replayedJoin: what a joiner said, said again on another connection, in clear or as it crossed the wire, joins nobody.
+// replayedJoin: what a joiner said, said again on another connection, in clear or as it crossed the
+// wire, joins nobody.
 func (a *arena) replayedJoin(t *testing.T) {
 	m := a.m[0]
 	nodes := func() int { return strings.Count(m.Ctl("node", "ls", "-q"), "\n") }
@@ -266,7 +269,8 @@ func (r *recording) Write(p []byte) (int, error) {
 	return r.Conn.Write(p)
 }
 
-// middle is a man in the middle at a join: he ends TLS with a certificate that he has, and answers, or passes on what he hears.
+// middle is a man in the middle at a join: he ends TLS with a certificate that he has, and answers,
+// or passes on what he hears.
 type middle struct {
 	cert   *tls.Certificate
 	answer func(request []byte) []byte
@@ -458,7 +462,8 @@ func (a *arena) claims(t *testing.T) {
 		t.Errorf("node ls =\n%s\nwant the pretender under its own name", out)
 	}
 
-	// A joiner chooses its host name, also one that is taken: what must go to one node names its ID, or a label.
+	// A joiner chooses its host name, also one that is taken: what must go to one node names its
+	// ID, or a label.
 	namesake := thief.NewAgent()
 	second, _ := a.session(t, "w1", namesake)
 	m.Ctl("node", "update", "--label-add", "trusted=yes", w1.NodeID)
@@ -479,7 +484,8 @@ func (a *arena) claims(t *testing.T) {
 	}
 	m.Ctl("node", "rm", "--force", second.NodeID) // or it attracts what honest work has for w1
 
-	// An ID is claimed in a certificate alone: of a CA of one's own, or another's chain without its key.
+	// An ID is claimed in a certificate alone: of a CA of one's own, or another's chain without its
+	// key.
 	before := a.refusals(m, "node", warden.CodeUnauthentic)
 	u, _ := url.Parse(ca.SPIFFEID(w1.ClusterID, w1.NodeID))
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -520,7 +526,8 @@ func (a *arena) claims(t *testing.T) {
 	m.Ctl("service", "rm", "in-pci", "on-w1", "labelled", "bait", "by-id")
 }
 
-// pausing is a connection whose client stops in the middle of its handshake until it is told to go on.
+// pausing is a connection whose client stops in the middle of its handshake until it is told to go
+// on.
 type pausing struct {
 	net.Conn
 	writes int
@@ -534,8 +541,8 @@ func (p *pausing) Write(b []byte) (int, error) {
 	return p.Conn.Write(b)
 }
 
-// heldAfterEviction: a node that was removed has a session, a connection on which it never spoke, and one whose handshake it
-// finishes afterwards.
+// heldAfterEviction: a node that was removed has a session, a connection on which it never spoke,
+// and one whose handshake it finishes afterwards.
 func (a *arena) heldAfterEviction(t *testing.T) {
 	m := a.m[0]
 	ag := thief.NewAgent()
@@ -605,15 +612,14 @@ func (a *arena) heldAfterEviction(t *testing.T) {
 	m.Ctl("service", "rm", "leech")
 }
 
-// demotedManager: the old certificate of a manager that was demoted, on connections from before and on new ones, at every door.
+// demotedManager: the old certificate of a manager that was demoted, on connections from before and
+// on new ones, at every door.
 func (a *arena) demotedManager(t *testing.T) {
 	a.m[2].Kill() // and so are the floods'
-	rogue, m := thief.Steal(t, a.m[2].State), a.leader(t)
-	leader := thief.Steal(t, m.State).NodeID
-	expect := door.Expect{Trust: ca.Trust{Root: rogue.Root}, NodeID: leader, Loose: true}
-	calls := func(t *testing.T) api.PeerClient {
+	rogue := thief.Steal(t, a.m[2].State)
+	calls := func(at *testcluster.Host, expect door.Expect) api.PeerClient {
 		cc, err := grpc.NewClient("passthrough:///m1", grpc.WithTransportCredentials(door.Credentials()), grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return door.Dial(ctx, m.Address, warden.DoorPeer, rogue.Cert, expect)
+			return door.Dial(ctx, at.Address, warden.DoorPeer, rogue.Cert, expect)
 		}))
 		if err != nil {
 			t.Fatal(err)
@@ -622,7 +628,6 @@ func (a *arena) demotedManager(t *testing.T) {
 		return api.NewPeerClient(cc)
 	}
 	target := a.awaitRunning(t, "target")
-	held := calls(t)
 	try := func(client api.PeerClient) map[string]error {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
@@ -635,18 +640,36 @@ func (a *arena) demotedManager(t *testing.T) {
 			Operations: []*api.Operation{{Of: &api.Operation_Put{Put: &api.Put{Object: &api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: warden.NewID(), Name: "planted"}}}}}}}})
 		logs, err := client.Relay(ctx, &api.LogsRequest{TaskId: target, Tail: -1})
 		if err == nil {
-			if _, err = logs.Recv(); err == io.EOF || err != nil && strings.Contains(err.Error(), "no session with this manager") { // it may be another's
+			// it may be another's
+			if _, err = logs.Recv(); err == io.EOF || err != nil && strings.Contains(err.Error(), "no session with this manager") {
 				err = nil
 			}
 		}
 		errs["Relay"] = err
 		return errs
 	}
-	for call, err := range try(held) {
-		if err != nil {
-			t.Fatalf("before the demotion %s = %v", call, err)
+	var (
+		m      *testcluster.Host
+		leader string
+		expect door.Expect
+		held   api.PeerClient
+	)
+	// Only a leader serves all these calls, and with two managers left, a stall of either manager
+	// causes an election.
+	testcluster.Await(t, time.Minute, func() error {
+		m = a.leader(t)
+		leader = thief.Steal(t, m.State).NodeID
+		expect = door.Expect{Trust: ca.Trust{Root: rogue.Root}, NodeID: leader, Loose: true}
+		held = calls(m, expect)
+		for call, err := range try(held) {
+			if err != nil {
+				m.Try("secret", "rm", "planted") // The other calls may have been served.
+				m.Try("zone", "rm", "planted")
+				return fmt.Errorf("before the demotion %s = %v", call, err)
+			}
 		}
-	}
+		return nil
+	})
 	m.Ctl("secret", "rm", "planted")
 	m.Ctl("zone", "rm", "planted")
 	transport := rafttransport.New(rogue.NodeID, func(ctx context.Context, _ string) (net.Conn, error) {
@@ -672,7 +695,7 @@ func (a *arena) demotedManager(t *testing.T) {
 		t.Error("a connection at the raft door outlives the demotion")
 	}
 	before := map[string]float64{"peer": a.refusals(m, "peer", warden.CodeWrongRole), "raft": a.refusals(m, "raft", warden.CodeWrongRole), "control": a.refusals(m, "control", warden.CodeWrongRole)}
-	for round, client := range []api.PeerClient{held, calls(t)} {
+	for round, client := range []api.PeerClient{held, calls(m, expect)} {
 		for call, err := range try(client) {
 			if err == nil {
 				t.Errorf("round %d: after the demotion %s is served", round, call)
@@ -721,7 +744,8 @@ func (a *arena) demotedManager(t *testing.T) {
 	}
 	a.still(t)
 
-	// Its own daemon, started again with all that it had: what somebody asks at its socket it passes on to nobody.
+	// Its own daemon, started again with all that it had: what somebody asks at its socket it
+	// passes on to nobody.
 	conn.Close()
 	back := a.m[2]
 	back.StartOnly()

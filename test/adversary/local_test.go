@@ -18,7 +18,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// stage lets tasks fetch the intruder over loopback, as an attacker in a task would, and returns the command of a task that does.
+// stage lets tasks fetch the intruder over loopback, as an attacker in a task would, and returns
+// the command of a task that does.
 func stage(t testing.TB) func(args ...string) []string {
 	t.Helper()
 	b, err := os.ReadFile(intruderBin(t))
@@ -84,7 +85,8 @@ func fails(t testing.TB, out string, triedMin int) {
 	}
 }
 
-// family returns a daemon's process and those below it: its tasks, with their supervisors and inits.
+// family returns a daemon's process and those below it: its tasks, with their supervisors and
+// inits.
 func family(t testing.TB, h *testcluster.Host) (all []string) {
 	t.Helper()
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
@@ -128,7 +130,8 @@ func (a *arena) onTheNode(t *testing.T) {
 // localUser is somebody with a shell and nothing else.
 func (a *arena) localUser(t *testing.T) {
 	m, w := a.m[0], a.w[0]
-	// The test's own directories are shut to others; here the product's own modes are to be what stops him.
+	// The test's own directories are shut to others; here the product's own modes are to be what
+	// stops him.
 	for _, dir := range []string{a.Dir, filepath.Dir(w.State), filepath.Dir(m.State)} {
 		if err := os.Chmod(dir, 0o755); err != nil {
 			t.Fatal(err)
@@ -205,7 +208,8 @@ func (a *arena) taskAgainstTask(t *testing.T, command func(...string) []string) 
 	}
 }
 
-// TestContainerAgainstContainer: the same with the docker executor, and what the engine keeps of the victim.
+// TestContainerAgainstContainer: the same with the docker executor, and what the engine keeps of
+// the victim.
 func TestContainerAgainstContainer(t *testing.T) {
 	testcluster.Root(t)
 	if out, err := exec.Command("docker", "version", "--format", "{{.Server.Version}}").CombinedOutput(); err != nil {

@@ -9,8 +9,9 @@ import (
 	"warden/test/thief"
 )
 
-// floods: a peer that stalls, sends too much, opens too much, or speaks no protocol, at each door: before a hello, within a handshake, behind the
-// door without a certificate, with a worker's, and with a manager's.
+// floods: a peer that stalls, sends too much, opens too much, or speaks no protocol, at each door:
+// before a hello, within a handshake, behind the door without a certificate, with a worker's, and
+// with a manager's.
 func (a *arena) floods(t *testing.T) {
 	t.Run("HalfOpen", func(t *testing.T) {
 		n := 10_000
@@ -52,7 +53,8 @@ func (a *arena) floods(t *testing.T) {
 	t.Run("Manager", func(t *testing.T) {
 		a.m[2].Kill()
 		as := thief.Steal(t, a.m[2].State)
-		a.attack(t, 220, // 8,192 calls of some 15 KiB: a manager is one of few, and trusted with more
+		// 8,192 calls of some 15 KiB: a manager is one of few, and trusted with more
+		a.attack(t, 220,
 			flood{kind: "peer-silent", n: 20, as: &as, door: "peer"},
 			flood{kind: "peer-streams", n: 2, as: &as, door: "peer"},
 			flood{kind: "raft-silent", n: 10, as: &as, door: "raft"},

@@ -1,6 +1,7 @@
 package bed_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -25,8 +26,8 @@ func ip(t *testing.T, h *bed.Host, lines ...string) {
 // everywhere has the daemon listen at all addresses of its host, as it does by default.
 var everywhere = bed.WithArgs("--listen", "0.0.0.0:2377")
 
-// TestAddressAtInit: what others are told to dial is where they reach the manager, on a host that has a container's bridge beside its card,
-// and on one that has IPv6 only.
+// TestAddressAtInit: what others are told to dial is where they reach the manager, on a host that
+// has a container's bridge beside its card, and on one that has IPv6 only.
 func TestAddressAtInit(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -57,7 +58,8 @@ func TestAddressAtInit(t *testing.T) {
 	check("IPv6 only", "[fd66::1]:2377")
 }
 
-// move gives the host another address, as a lease of DHCP or another card would: connections of the old one break.
+// move gives the host another address, as a lease of DHCP or another card would: connections of the
+// old one break.
 func move(t *testing.T, h *bed.Host, to string) {
 	t.Helper()
 	ip(t, h, "addr flush dev eth0", "addr add "+to+"/24 dev eth0")
@@ -79,7 +81,8 @@ func awaitAt(t *testing.T, b *bed.Bed, h *bed.Host, n int, managers ...*bed.Host
 	})
 }
 
-// TestManagerMoves: a manager takes over its new address by itself, alone or beside others, and all that others are told says so.
+// TestManagerMoves: a manager takes over its new address by itself, alone or beside others, and all
+// that others are told says so.
 func TestManagerMoves(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -88,21 +91,31 @@ func TestManagerMoves(t *testing.T) {
 	awaitAt(t, b, m[0], 4, m...)
 	m[1].Stop() // so that the one that moved is needed, and the worker perhaps
 	move(t, m[1], "10.66.0.102")
-	m[0].Ctl("zone", "create", "pci")
+	// A call waits 10 s for a leader, and a connection to the old address takes 8 s to time out.
+	testcluster.Await(t, limit, func() error {
+		if _, stderr, code := m[0].Try("zone", "create", "pci"); code != 0 && !strings.Contains(stderr, "[exists]") {
+			return errors.New(stderr)
+		}
+		return nil
+	})
 	m[1].Start()
 	awaitAt(t, b, m[2], 4, m...)
 	for _, h := range []*bed.Host{m[0], m[1], m[2]} {
 		if out := h.Ctl("swarm", "join-token", "worker"); !strings.Contains(out, m[1].Address()) || !strings.Contains(out, m[2].Address()) {
 			t.Errorf("%s: join-token names other addresses than %s and %s:\n%s", h.Name, m[1].Address(), m[2].Address(), out)
 		}
-		if out := h.Ctl("status"); !strings.Contains(out, h.Address()) {
-			t.Errorf("%s: status does not name its address %s:\n%s", h.Name, h.Address(), out)
-		}
+		testcluster.Await(t, limit, func() error { // Status fails while the nodes reconnect.
+			if out, stderr, code := h.Try("status"); code != 0 || !strings.Contains(out, h.Address()) {
+				return fmt.Errorf("%s: status = exit %d, want 0 and its address %s:\n%s%s", h.Name, code, h.Address(), out, stderr)
+			}
+			return nil
+		})
 	}
 	_ = w
 }
 
-// TestAllManagersMove: with IP addresses, one command on a node names one manager, and the rest follows.
+// TestAllManagersMove: with IP addresses, one command on a node names one manager, and the rest
+// follows.
 func TestAllManagersMove(t *testing.T) {
 	t.Parallel()
 	for _, managers := range []int{1, 3} {
@@ -121,13 +134,15 @@ func TestAllManagersMove(t *testing.T) {
 				h.Ctl("swarm", "reconnect", m[i].IP)
 			}
 			awaitAt(t, b, m[0], managers, m...)
-			w[0].Ctl("swarm", "reconnect", m[0].Address())
+			// A manager shows as reachable a moment before it opens the door for nodes.
+			testcluster.AwaitSuccess(t, w[0], "swarm", "reconnect", m[0].Address())
 			awaitAt(t, b, m[0], managers+1, m...)
 		})
 	}
 }
 
-// TestNamedManagersMove: managers that are known by host names may all move at once: nodes find them again by themselves.
+// TestNamedManagersMove: managers that are known by host names may all move at once: nodes find
+// them again by themselves.
 func TestNamedManagersMove(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -1,20 +1,24 @@
-// Package bed is a network of hosts for tests, on one machine: each host is a network, mount and process namespace of its own,
-// in which a real daemon runs; a bridge in one more namespace is the network between them. Hosts can be cut off from each
-// other, one way too, lose packets, be slow or far, run out of disk, have a clock that is out; daemons can be killed and paused.
-// Clients call from another network, behind a router.
+// Package bed is a network of hosts for tests, on one machine: each host is a network, mount and
+// process namespace of its own, in which a real daemon runs; a bridge in one more namespace is the
+// network between them. Hosts can be cut off from each other, one way too, lose packets, be slow or
+// far, run out of disk, have a clock that is out; daemons can be killed and paused. Clients call
+// from another network, behind a router.
 //
-// Nothing of the machine's own network changes, and no namespace has a name: all of a host ends with the process that is
-// process 1 of it, and that ends when it loses the test process, however that ended. What is left of a test process that was
-// killed, a folder and empty cgroups, the next one to make a bed removes.
+// Nothing of the machine's own network changes, and no namespace has a name: all of a host ends
+// with the process that is process 1 of it, and that ends when it loses the test process, however
+// that ended. What is left of a test process that was killed, a folder and empty cgroups, the next
+// one to make a bed removes.
 //
 // A package that makes beds calls Main first in its TestMain:
 //
 //	func TestMain(m *testing.M) { bed.Main(); leaktest.Main(m) }
 //
-// It does not simulate time. What the kernel draws (which packets a lossy path loses) a seed does not reproduce.
+// It does not simulate time. What the kernel draws (which packets a lossy path loses) a seed does
+// not reproduce.
 package bed
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -37,7 +41,9 @@ import (
 )
 
 const (
-	// SeedVar names the environment variable with the seed of a run to repeat.
+	// SeedVar names the environment variable with the seed of Bed.Rand. The value "random" draws a
+	// new seed for each bed. Without the variable the seed is 1, so that every run of a commit
+	// meets the same cases.
 	SeedVar = "WARDEN_BED_SEED"
 
 	dirPrefix = "warden-bed-"
@@ -49,17 +55,20 @@ const (
 
 // Bed is a network and its hosts. It ends with the test, or by End.
 type Bed struct {
-	// Dir holds a folder for each host, and events: what was done to whom and when. It is kept if the test fails.
+	// Dir holds a folder for each host, and events: what was done to whom and when. It is kept if
+	// the test fails.
 	Dir string
-	// Rand draws the random choices of a test; SeedVar repeats them. Only the test's own goroutine uses it.
+	// Rand draws the random choices of a test; SeedVar repeats them. Only the test's own goroutine
+	// uses it.
 	Rand *rand.Rand
 
-	t       testing.TB
-	bin     string
-	isOver  bool
-	lock    *os.File
-	wire    *namespace // with the bridge
-	mu      sync.Mutex // guards what follows; held across nft and ip, so that what one writes is what it saw
+	t      testing.TB
+	bin    string
+	isOver bool
+	lock   *os.File
+	wire   *namespace // with the bridge
+	// guards what follows; held across nft and ip, so that what one writes is what it saw
+	mu      sync.Mutex
 	all     []*Host
 	clients []*Host // not in all
 	faults  map[path]fault
@@ -78,6 +87,7 @@ func New(t testing.TB) *Bed {
 			t.Skipf("needs %s (Debian: iproute2, nftables): hosts are network namespaces: %v", program, err)
 		}
 	}
+	testcluster.TakeSlot(t)
 	removeLeftovers(t)
 	b := &Bed{t: t, bin: testcluster.Bin(t), faults: map[path]fault{}}
 	t.Cleanup(b.End)
@@ -85,7 +95,8 @@ func New(t testing.TB) *Bed {
 	if b.Dir, err = os.MkdirTemp("", dirPrefix); err != nil { // short: paths of sockets are bounded
 		t.Fatal(err)
 	}
-	if b.lock, err = os.Create(filepath.Join(b.Dir, lockFile+".new")); err == nil { // locked when it gets its name
+	// locked when it gets its name
+	if b.lock, err = os.Create(filepath.Join(b.Dir, lockFile+".new")); err == nil {
 		err = errors.Join(unix.Flock(int(b.lock.Fd()), unix.LOCK_EX), os.Rename(b.lock.Name(), filepath.Join(b.Dir, lockFile)))
 	}
 	if err != nil {
@@ -95,7 +106,7 @@ func New(t testing.TB) *Bed {
 		t.Fatal(err)
 	}
 	seed := rand.Uint64()
-	if s := os.Getenv(SeedVar); s != "" {
+	if s := cmp.Or(os.Getenv(SeedVar), "1"); s != "random" {
 		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
 			t.Fatalf("%s = %q: %v", SeedVar, s, err)
 		}
@@ -121,8 +132,8 @@ func (b *Bed) note(format string, args ...any) {
 	fmt.Fprintf(b.events, "%s %s\n", time.Now().UTC().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
-// End collects what a failed test leaves to look at, and ends all hosts with all that runs in them. Calling it again is no
-// error.
+// End collects what a failed test leaves to look at, and ends all hosts with all that runs in them.
+// Calling it again is no error.
 func (b *Bed) End() {
 	b.t.Helper()
 	if b.Dir == "" || b.isOver {
@@ -132,6 +143,9 @@ func (b *Bed) End() {
 	failed := b.t.Failed()
 	if failed {
 		b.collect()
+	}
+	for _, h := range b.all {
+		h.tool.End()
 	}
 	for _, h := range slices.Concat(b.all, b.clients) {
 		h.ns.end()
@@ -227,8 +241,9 @@ func (b *Bed) Networks() (ids []string) {
 	return ids
 }
 
-// Cgroups returns the directories that the daemons of the bed in dir made for their tasks, one for each controller and state
-// directory, whose hash is in its name (executor/process), for their tunnels (network/tunnel), and those of its engines.
+// Cgroups returns the directories that the daemons of the bed in dir made for their tasks, one for
+// each controller and state directory, whose hash is in its name (executor/process), for their
+// tunnels (network/tunnel), and those of its engines.
 func Cgroups(dir string) (all []string) {
 	states, _ := filepath.Glob(filepath.Join(dir, "*", "state"))
 	for _, state := range states {
@@ -248,7 +263,8 @@ func Cgroups(dir string) (all []string) {
 	return all
 }
 
-// removeCgroups removes the cgroups of a bed whose processes have ended: the kernel may take a moment to notice.
+// removeCgroups removes the cgroups of a bed whose processes have ended: the kernel may take a
+// moment to notice.
 func removeCgroups(dir string) error {
 	deadline := time.After(time.Minute)
 	tick := time.NewTicker(10 * time.Millisecond)

@@ -110,7 +110,8 @@ func run(h *bed.Host, args ...string) (string, error) {
 	return h.Run(append([]string{"/proc/self/exe", probeVerb}, args...)...)
 }
 
-// received returns how many of n datagrams from one host reach the other, at least one being sent while it listens.
+// received returns how many of n datagrams from one host reach the other, at least one being sent
+// while it listens.
 func received(t *testing.T, from, to *bed.Host, n, seconds int) int {
 	t.Helper()
 	done := make(chan int, 1)
@@ -176,6 +177,10 @@ func TestLossyPath(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
 	x, y := b.Host("x"), b.Host("y")
+	// Until the link is up and ARP has answered, the kernel keeps only a few hundred datagrams.
+	if got := received(t, x, y, 1, 30); got != 1 {
+		t.Fatal("no datagram comes over a path without faults")
+	}
 	b.Lose(50, []*bed.Host{x}, []*bed.Host{y})
 	if _, err := run(x, "send", y.IP, "1000"); err != nil {
 		t.Fatal(err)
@@ -216,8 +221,8 @@ func TestSlowPath(t *testing.T) {
 	}
 }
 
-// TestPauseAndKill: a paused daemon answers nobody and goes on where it was; a killed one starts again from its disk, and finds
-// its task.
+// TestPauseAndKill: a paused daemon answers nobody and goes on where it was; a killed one starts
+// again from its disk, and finds its task.
 func TestPauseAndKill(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -260,7 +265,8 @@ func TestPauseAndKill(t *testing.T) {
 	m.Start()
 }
 
-// threads returns the state of each thread, a letter (proc(5)), of the processes of a host whose command line begins with the mark.
+// threads returns the state of each thread, a letter (proc(5)), of the processes of a host whose
+// command line begins with the mark.
 func threads(t *testing.T, h *bed.Host, mark string) (states string) {
 	t.Helper()
 	for _, dir := range processes(t, h, mark) {
@@ -278,7 +284,8 @@ func threads(t *testing.T, h *bed.Host, mark string) (states string) {
 	return states
 }
 
-// processes returns the folders in /proc of the processes of a host whose command line begins with the mark.
+// processes returns the folders in /proc of the processes of a host whose command line begins with
+// the mark.
 func processes(t *testing.T, h *bed.Host, mark string) (dirs []string) {
 	t.Helper()
 	found, _ := filepath.Glob(filepath.Join(h.Root(), "proc/[0-9]*/cmdline"))

@@ -12,13 +12,15 @@ import (
 	"testing"
 	"time"
 
+	"warden"
 	"warden/test/bed"
 	"warden/test/testcluster"
 )
 
 const day = 24 * time.Hour
 
-// TestSkew: a daemon goes by its host's clock, from its start on and when that is changed, and no other host does.
+// TestSkew: a daemon goes by its host's clock, from its start on and when that is changed, and no
+// other host does.
 func TestSkew(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -31,7 +33,8 @@ func TestSkew(t *testing.T) {
 		t.Helper()
 		testcluster.Await(t, limit, func() error {
 			n++
-			_, _, _ = h.Try("zone", "create", fmt.Sprintf("zone-%d", n)) // done or refused, it is logged
+			// done or refused, it is logged
+			_, _, _ = h.Try("zone", "create", fmt.Sprintf("zone-%d", n))
 			log, err := os.ReadFile(h.Log)
 			if err != nil {
 				return err
@@ -59,9 +62,10 @@ func TestSkew(t *testing.T) {
 
 var seenAt = regexp.MustCompile(`"SeenAt": "([^"]+)"`)
 
-// TestClocks: the clock of a follower or a worker is hours or months out, ahead and behind; then that of the leader, whom another
-// relieves, and changes go on, also when it is right again. No change that was confirmed is lost, no task ends, no node needs to join again, and
-// with the clock right all is as before.
+// TestClocks: the clock of a follower or a worker is hours or months out, ahead and behind; then
+// that of the leader, whom another relieves, and changes go on, also when it is right again. No
+// change that was confirmed is lost, no task ends, no node needs to join again, and with the clock
+// right all is as before.
 func TestClocks(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -105,6 +109,7 @@ func TestClocks(t *testing.T) {
 			t.Errorf("%s: processes of the task = %v, before %v", when, now, task)
 		}
 	}
+	var killed time.Time
 	for i, c := range []struct {
 		at *bed.Host
 		by time.Duration
@@ -119,17 +124,24 @@ func TestClocks(t *testing.T) {
 			}
 			return nil
 		})
+		killed = time.Now()
 		c.at.Kill()
 		c.at.Start()
-		testcluster.Await(t, limit, func() error { return create(fmt.Sprintf("restarted-%d", i)) }) // it may have come to lead before it was killed
+		// it may have come to lead before it was killed
+		testcluster.Await(t, limit, func() error { return create(fmt.Sprintf("restarted-%d", i)) })
 		testcluster.Await(t, limit, func() error {
 			if out, stderr, _ := c.at.Try("status", "--timeout", "5s"); c.by < 0 && !strings.Contains(out, "this node's certificate is valid from") {
 				return fmt.Errorf("%s: its status does not say so:\n%s%s", when, out, stderr)
 			}
 			return nil
 		})
+		if now := pids(t, w[0], "sleep\x0031536000"); !slices.Equal(now, task) {
+			t.Errorf("%s, after a restart: processes of the task = %v, before %v", when, now, task)
+		}
 		c.at.Skew(0)
-		asBefore(when)
+		if c.at == follower || c.by > 0 { // The last case is checked below.
+			asBefore(when)
+		}
 	}
 
 	// A worker that was started while its clock was behind gets secrets as soon as it is right.
@@ -140,9 +152,21 @@ func TestClocks(t *testing.T) {
 	other.Ctl("secret", "create", "password", secret)
 	other.Ctl("service", "create", "--name", "secretive", "--secret", "password", "host", "sleep", "31536001")
 	testcluster.AwaitRunning(t, other, "secretive", 1)
+	// That worker had no session until its clock was right. On a busy machine this can take so long
+	// that the worker rightly counts as down, and its task is replaced.
+	if time.Since(killed) >= warden.NodeDownAfter-warden.HeartbeatPeriod {
+		testcluster.AwaitRunning(t, other, "app", 1)
+		testcluster.Await(t, limit, func() error {
+			if task = pids(t, w[0], "sleep\x0031536000"); len(task) != 1 {
+				return fmt.Errorf("processes of the task = %v, want one", task)
+			}
+			return nil
+		})
+	}
+	asBefore("the worker was behind")
 
-	// A leader that is ahead, then one that is behind: another takes over, and all goes by the time of the majority, also when that
-	// leader is right again.
+	// A leader that is ahead, then one that is behind: another takes over, and all goes by the time
+	// of the majority, also when that leader is right again.
 	for i, by := range []time.Duration{3 * time.Hour, -3 * time.Hour} {
 		lead = awaitLeader(t, other, m)
 		at := other // who is asked has the right time
@@ -172,7 +196,8 @@ func TestClocks(t *testing.T) {
 	}
 
 	// The clocks of all managers are set forward at once: no worker counts as silent for that.
-	seen := func(ago time.Duration) func() error { // by the clocks of managers, a minute or none behind
+	// by the clocks of managers, a minute or none behind
+	seen := func(ago time.Duration) func() error {
 		return func() error {
 			out, stderr, _ := other.Try("node", "inspect", "w1")
 			if m := seenAt.FindStringSubmatch(out); m != nil {
@@ -194,7 +219,8 @@ func TestClocks(t *testing.T) {
 	asBefore("all managers set forward")
 }
 
-// TestNoCertificateIsValid by the clock of a leader that has to dial another for its time: it hears it, and that one or the third takes over.
+// TestNoCertificateIsValid by the clock of a leader that has to dial another for its time: it hears
+// it, and that one or the third takes over.
 func TestNoCertificateIsValid(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -219,7 +245,8 @@ func TestNoCertificateIsValid(t *testing.T) {
 	}
 }
 
-// saysSkewed reports whether a status says that a host's clock is so far ahead of a manager's, and that of no other host.
+// saysSkewed reports whether a status says that a host's clock is so far ahead of a manager's, and
+// that of no other host.
 func saysSkewed(status string, h *bed.Host, by time.Duration) (says bool) {
 	way := "ahead of"
 	if by < 0 {

@@ -10,11 +10,14 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestReadAfterCut: a manager that was cut off for a while can be read through again within seconds. TCP alone waits about as long again as
-// the cut took before it tries the old connections once more.
+// TestReadAfterCut: a manager that was cut off for a while can be read through again within
+// seconds. TCP alone waits about as long again as the cut took before it tries the old connections
+// once more.
 func TestReadAfterCut(t *testing.T) {
 	t.Parallel()
-	const cut, healed = 30 * time.Second, 8 * time.Second
+	// TCP retransmits about 26 s and 52 s after the cut begins. A read that relied on TCP alone
+	// would return 22 s after the cut has healed.
+	const cut, healed = 30 * time.Second, 16 * time.Second
 	b := bed.New(t)
 	m, _ := b.Cluster(3, 0)
 	lead := awaitLeader(t, m[0], m)
@@ -47,7 +50,8 @@ func TestReadAfterCut(t *testing.T) {
 	}
 }
 
-// TestReadWhileLeaderHangs: a call that a leader has taken and never answers, while its host does, is answered by the next one.
+// TestReadWhileLeaderHangs: a call that a leader has taken and never answers, while its host does,
+// is answered by the next one.
 func TestReadWhileLeaderHangs(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

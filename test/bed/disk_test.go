@@ -13,7 +13,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestFullDisk: a manager whose disk is full says so, loses nothing that it confirmed, and works again with room.
+// TestFullDisk: a manager whose disk is full says so, loses nothing that it confirmed, and works
+// again with room.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -65,7 +66,8 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// TestFullDiskOfTheLeader: a cluster goes on though its leader's disk is full, and with room that one has it all.
+// TestFullDiskOfTheLeader: a cluster goes on though its leader's disk is full, and with room that
+// one has it all.
 func TestFullDiskOfTheLeader(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -22,8 +22,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// engine is a Docker Engine that one host has for itself: data, sockets, network, and the namespaces that outlive it, without
-// which a killed engine's containers lose what it mounted for them.
+// engine is a Docker Engine that one host has for itself: data, sockets, network, and the
+// namespaces that outlive it, without which a killed engine's containers lose what it mounted for
+// them.
 type engine struct {
 	dir, log string
 	args     []string
@@ -45,8 +46,9 @@ func NeedEngine(t testing.TB) {
 	}
 }
 
-// WithEngine gives the host a Docker Engine of its own, on which the daemon runs its tasks. It starts before the daemon does for the
-// first time; call NeedEngine before. args are more arguments of dockerd; the last of a flag counts.
+// WithEngine gives the host a Docker Engine of its own, on which the daemon runs its tasks. It
+// starts before the daemon does for the first time; call NeedEngine before. args are more arguments
+// of dockerd; the last of a flag counts.
 func WithEngine(args ...string) Option {
 	return func(h *Host) error {
 		e := &engine{dir: filepath.Join(h.dir, engineDir), log: filepath.Join(h.dir, "engine.log"), args: args}
@@ -72,7 +74,8 @@ func engineCgroup(dir string) string {
 	return "warden-bed-" + hex.EncodeToString(sum[:6])
 }
 
-// EngineHost returns where the engine answers, as DOCKER_HOST says it; from outside of the host, too.
+// EngineHost returns where the engine answers, as DOCKER_HOST says it; from outside of the host,
+// too.
 func (h *Host) EngineHost() string { return "unix://" + h.engineSock() }
 
 func (h *Host) engineSock() string { return filepath.Join(h.engine.dir, "sock") }
@@ -95,7 +98,8 @@ func (h *Host) startEngine() error {
 	if err := os.WriteFile(config, []byte("{}"), 0o600); err != nil { // not the machine's
 		return err
 	}
-	err = e.start(h, "the engine", Program{Path: path, Log: e.log, Argv: append([]string{"dockerd", "-H", h.EngineHost(), "--data-root", filepath.Join(e.dir, "data"),
+	// containerd writes a stack dump into TMPDIR when dockerd finds it too slow to answer.
+	err = e.start(h, "the engine", Program{Path: path, Log: e.log, Env: []string{"TMPDIR=" + e.dir}, Argv: append([]string{"dockerd", "-H", h.EngineHost(), "--data-root", filepath.Join(e.dir, "data"),
 		"--exec-root", filepath.Join(e.dir, "exec"), "--pidfile", filepath.Join(e.dir, "pid"), "--config-file", config,
 		"--cgroup-parent", "/" + engineCgroup(e.dir), "--live-restore", "--shutdown-timeout", "2"}, e.args...)})
 	if err != nil {
@@ -105,7 +109,8 @@ func (h *Host) startEngine() error {
 	defer tick.Stop()
 	deadline := time.After(time.Minute)
 	for {
-		conn, err := net.Dial("unix", h.engineSock()) // it listens before it serves: who asks waits for the answer
+		// it listens before it serves: who asks waits for the answer
+		conn, err := net.Dial("unix", h.engineSock())
 		if err == nil {
 			return conn.Close()
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,18 +18,6 @@ import (
 
 // appImage is what the containers are of: the program of testdata/app, and nothing else.
 const appImage = "127.0.0.1:5999/warden-bed-app:1"
-
-// app builds the program of the image.
-func app(t *testing.T) (path string) {
-	t.Helper()
-	path = filepath.Join(t.TempDir(), "app")
-	cmd := exec.Command("go", "build", "-trimpath", "-o", path, "./testdata/app")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("building the program of the containers: %v\n%s", err, out)
-	}
-	return path
-}
 
 // dial returns a client of a host's engine.
 func dial(t *testing.T, h *bed.Host) *client.Client {
@@ -58,8 +45,9 @@ func containers(c *client.Client) (ids []string, ended int, err error) {
 	return ids, ended, err
 }
 
-// TestEngines: two workers with a Docker Engine each run a service with a secret in containers; an engine is killed, a worker cut
-// off, and of the service nothing is left when it is removed, of the bed when it ends.
+// TestEngines: two workers with a Docker Engine each run a service with a secret in containers; an
+// engine is killed, a worker cut off, and of the service nothing is left when it is removed, of the
+// bed when it ends.
 func TestEngines(t *testing.T) {
 	t.Parallel()
 	bed.NeedEngine(t)
@@ -69,7 +57,7 @@ func TestEngines(t *testing.T) {
 		b := bed.New(t)
 		m := b.Hosts([]string{"m1", "m2", "m3"})
 		w := b.Hosts([]string{"w1", "w2"}, bed.WithEngine())
-		program := app(t)
+		program := testcluster.Program(t, "test/bed/testdata/app")
 		var engines []*client.Client
 		for _, h := range w {
 			engines = append(engines, dial(t, h))
@@ -83,7 +71,8 @@ func TestEngines(t *testing.T) {
 		}
 		m[0].Ctl("secret", "create", "password", secret)
 		m[0].Ctl("service", "create", "--name", "app", "--replicas", "4", "--secret", "password", appImage, "/app")
-		// settled waits until so many containers run at each engine, and no other ones are there, and returns them.
+		// settled waits until so many containers run at each engine, and no other ones are there,
+		// and returns them.
 		settled := func(when string, want ...int) (at [2][]string) {
 			t.Helper()
 			testcluster.Await(t, limit, func() error {

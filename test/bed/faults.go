@@ -25,7 +25,8 @@ type fault struct {
 	delay, jitter time.Duration
 }
 
-// Cut drops all that goes from these hosts to those, and nothing that comes back: what needs an answer does not get one.
+// Cut drops all that goes from these hosts to those, and nothing that comes back: what needs an
+// answer does not get one.
 func (b *Bed) Cut(from, to []*Host) {
 	b.t.Helper()
 	b.note("cut %s > %s", names(from), names(to))
@@ -59,7 +60,8 @@ func (b *Bed) Lose(percent int, from, to []*Host) {
 	b.change(from, to, func(f *fault) { f.loss = percent })
 }
 
-// Limit drops what goes from each of these hosts to each of those beyond so many KiB a second, and a burst of as many and 128.
+// Limit drops what goes from each of these hosts to each of those beyond so many KiB a second, and
+// a burst of as many and 128.
 func (b *Bed) Limit(kib int, from, to []*Host) {
 	b.t.Helper()
 	b.note("limit %s > %s to %d KiB/s", names(from), names(to), kib)
@@ -111,8 +113,8 @@ func (b *Bed) change(from, to []*Host, change func(*fault)) {
 	b.relay(from)
 }
 
-// apply writes the rules of hosts. They stand where packets arrive: the sender does not learn that they are dropped, as on a
-// real network. b.mu is held.
+// apply writes the rules of hosts. They stand where packets arrive: the sender does not learn that
+// they are dropped, as on a real network. b.mu is held.
 func (b *Bed) apply(hosts []*Host) {
 	b.t.Helper()
 	for _, h := range hosts {
@@ -145,7 +147,8 @@ func dropLost(from string, percent int) string {
 	return fmt.Sprintf("%s numgen random mod 100 < %d counter drop", from, percent)
 }
 
-// The burst of 128 KiB, which the kernel adds to that of a second, holds two packets of the largest size that veths pass on whole.
+// The burst of 128 KiB, which the kernel adds to that of a second, holds two packets of the largest
+// size that veths pass on whole.
 func dropBeyond(from string, kib int) string {
 	return fmt.Sprintf("%s limit rate over %d kbytes/second burst 128 kbytes counter drop", from, kib)
 }
@@ -156,7 +159,8 @@ func table(rules []string) string {
 		strings.Join(rules, "\n") + "\n}\n}\n"
 }
 
-// MTU sets the largest packet, in bytes, that these hosts send. Others keep theirs, and so does the network: what is larger is lost on its way to them.
+// MTU sets the largest packet, in bytes, that these hosts send. Others keep theirs, and so does the
+// network: what is larger is lost on its way to them.
 func (b *Bed) MTU(bytes int, hosts ...*Host) {
 	b.t.Helper()
 	b.note("MTU %d of %s", bytes, names(hosts))
@@ -167,7 +171,8 @@ func (b *Bed) MTU(bytes int, hosts ...*Host) {
 	}
 }
 
-// KillPart ends by SIGKILL the processes of the host that the daemon runs beside itself, from the same program, with that hidden verb.
+// KillPart ends by SIGKILL the processes of the host that the daemon runs beside itself, from the
+// same program, with that hidden verb.
 func (h *Host) KillPart(verb string) {
 	h.b.t.Helper()
 	h.b.note("kill %s of %s", verb, h.Name)
@@ -185,7 +190,8 @@ func (h *Host) KillPart(verb string) {
 	}
 }
 
-// FlushRules removes all rules of the host's packet filter, those of the daemon and of a Docker Engine too, as the restart of a firewall does.
+// FlushRules removes all rules of the host's packet filter, those of the daemon and of a Docker
+// Engine too, as the restart of a firewall does.
 func (h *Host) FlushRules() {
 	h.b.t.Helper()
 	h.b.note("flush the rules of %s", h.Name)

@@ -1,12 +1,11 @@
 package bed
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -31,6 +30,7 @@ type Host struct {
 	ns               *namespace
 	dir, state, sock string
 	clock            *clock
+	tool             *testcluster.Tool
 	port             string // of the bridge, where the host is; guarded by b.mu, as is what follows
 	isRelayed        bool   // it is not at the bridge itself, but at a relay
 	hasOwnDisk       bool
@@ -96,6 +96,7 @@ func (b *Bed) newHost(name string, options []Option) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
+	h.tool = testcluster.NewTool(b.t, h.clock.env())
 	if h.ns, err = newNamespace(unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID); err != nil {
 		return nil, err
 	}
@@ -157,8 +158,8 @@ func (b *Bed) parallel(n int, f func(i int) error) {
 	}
 }
 
-// Cluster makes a cluster of managers m1, m2, … and workers w1, w2, …, all with the same options, and returns them when
-// all are ready.
+// Cluster makes a cluster of managers m1, m2, … and workers w1, w2, …, all with the same options,
+// and returns them when all are ready.
 func (b *Bed) Cluster(managers, workers int, options ...Option) (m, w []*Host) {
 	b.t.Helper()
 	var names []string
@@ -185,7 +186,8 @@ func (b *Bed) Form(m, w []*Host) {
 	b.parallel(len(m)-1, func(i int) error { return m[i+1].join(manager, m[0]) })
 	b.parallel(len(w), func(i int) error { return w[i].join(worker, at[len(m)+i], m[0]) })
 	b.AwaitReady(m[0], len(m)+len(w))
-	testcluster.Await(b.t, time.Minute, func() error { // before, the loss of the leader would be that of the majority
+	// before, the loss of the leader would be that of the majority
+	testcluster.Await(b.t, time.Minute, func() error {
 		out, stderr, _ := m[0].Try("node", "ls", "--format", "{{.ManagerStatus}}")
 		if strings.Count(out, "Leader")+strings.Count(out, "Reachable") != len(m) {
 			return fmt.Errorf("not all managers have a vote:\n%s%s", out, stderr)
@@ -225,16 +227,22 @@ func (h *Host) start() error {
 	defer tick.Stop()
 	deadline := time.After(time.Minute)
 	for {
-		_, stderr, code := h.Try("version")
-		if code == 0 {
-			return nil
+		// Connecting is much cheaper than starting wardenctl.
+		conn, err := net.Dial("unix", h.sock)
+		if err == nil {
+			conn.Close()
+			_, stderr, code := h.Try("version")
+			if code == 0 {
+				return nil
+			}
+			err = errors.New(stderr)
 		}
 		select {
 		case <-h.daemon.ended:
 			log, _ := os.ReadFile(h.Log)
 			return fmt.Errorf("the daemon of %s ended at its start:\n%s", h.Name, log[max(0, len(log)-2000):])
 		case <-deadline:
-			return fmt.Errorf("the daemon of %s does not answer: %s", h.Name, stderr)
+			return fmt.Errorf("the daemon of %s does not answer: %w", h.Name, err)
 		case <-tick.C:
 		}
 	}
@@ -321,8 +329,8 @@ func (h *Host) Kill() { h.b.t.Helper(); h.end(syscall.SIGKILL) }
 // Stop ends the daemon by SIGTERM and waits. Its tasks go on.
 func (h *Host) Stop() { h.b.t.Helper(); h.end(syscall.SIGTERM) }
 
-// Pause stops the daemon until Resume, by SIGSTOP, and waits until it has stopped: the kernel still takes connections for it. Its
-// tasks go on. Pausing a paused one is no error.
+// Pause stops the daemon until Resume, by SIGSTOP, and waits until it has stopped: the kernel still
+// takes connections for it. Its tasks go on. Pausing a paused one is no error.
 func (h *Host) Pause() { h.b.t.Helper(); h.signal(syscall.SIGSTOP) }
 
 // Resume lets a paused daemon go on.
@@ -332,11 +340,12 @@ func (h *Host) signal(s syscall.Signal) { h.b.t.Helper(); h.daemon.signal(h, "th
 
 func (h *Host) end(s syscall.Signal) { h.b.t.Helper(); h.daemon.end(h, "the daemon", s) }
 
-// Run runs a program in the host, and returns what it printed. Errors: it cannot be started, or ended with another status
-// than 0.
+// Run runs a program in the host, and returns what it printed. Errors: it cannot be started, or
+// ended with another status than 0.
 func (h *Host) Run(argv ...string) (string, error) { return h.ns.run("", argv...) }
 
-// Root returns the path, from outside, of the host's root directory: its disk and its /proc show nowhere else.
+// Root returns the path, from outside, of the host's root directory: its disk and its /proc show
+// nowhere else.
 func (h *Host) Root() string { return fmt.Sprintf("/proc/%d/root", h.ns.holder.Process.Pid) }
 
 // State returns the path, from outside, of the daemon's state directory.
@@ -369,14 +378,7 @@ func (h *Host) Try(args ...string) (stdout, stderr string, code int) {
 func (h *Host) tryFor(limit time.Duration, args ...string) (stdout, stderr string, code int) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(h.Programs, "wardenctl"), append([]string{"--host", "unix://" + h.sock}, args...)...)
-	var out, errs bytes.Buffer
-	cmd.Env = append(os.Environ(), h.clock.env())
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Sprintf("%s(%v)\n", errs.String(), err), cmd.ProcessState.ExitCode()
-	}
-	return out.String(), errs.String(), 0
+	return h.tool.Run(ctx, h.Programs, "", append([]string{"--host", "unix://" + h.sock}, args...)...)
 }
 
 // Token mints a join token.

@@ -17,8 +17,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// traced starts a manager that runs a task, and returns the folder of the bed and its processes, each by its directory in /proc
-// and its start: IDs are used again, those of namespaces too.
+// traced starts a manager that runs a task, and returns the folder of the bed and its processes,
+// each by its directory in /proc and its start: IDs are used again, those of namespaces too.
 func traced(t *testing.T) (dir string, processes []string) {
 	t.Helper()
 	b := bed.New(t)
@@ -40,8 +40,11 @@ func processesOf(b *bed.Bed) (processes []string) {
 	found, _ := filepath.Glob("/proc/[0-9]*")
 	for _, proc := range found {
 		network, _ := os.Readlink(filepath.Join(proc, "ns/net"))
-		if slices.Contains(networks, network) {
-			processes = append(processes, proc+"@"+started(proc))
+		if !slices.Contains(networks, network) {
+			continue
+		}
+		if start := started(proc); start != "" { // The process may have ended meanwhile.
+			processes = append(processes, proc+"@"+start)
 		}
 	}
 	return processes
@@ -107,7 +110,8 @@ func TestNothingIsLeft(t *testing.T) {
 // victimVar makes TestNothingOutlivesAKill the process to be killed.
 const victimVar = "WARDEN_BED_VICTIM"
 
-// TestNothingOutlivesAKill: a test process that is killed takes all hosts with it, and the next bed removes the rest.
+// TestNothingOutlivesAKill: a test process that is killed takes all hosts with it, and the next bed
+// removes the rest.
 func TestNothingOutlivesAKill(t *testing.T) {
 	t.Parallel()
 	if os.Getenv(victimVar) != "" {
@@ -155,7 +159,8 @@ func TestNothingOutlivesAKill(t *testing.T) {
 		return fmt.Errorf("after the kill: %w", err)
 	})
 	bed.New(t)
-	testcluster.Await(t, limit, func() error { // that of another test may have come first, and be at it
+	// that of another test may have come first, and be at it
+	testcluster.Await(t, limit, func() error {
 		if err := leftover(dir, processes); err != nil {
 			return fmt.Errorf("after the next bed: %w", err)
 		}
@@ -166,7 +171,8 @@ func TestNothingOutlivesAKill(t *testing.T) {
 // failVar makes TestFailureIsKept the process whose test fails.
 const failVar = "WARDEN_BED_FAIL"
 
-// TestFailureIsKept: logs, state and what was done are there after a test that failed, also for the next bed.
+// TestFailureIsKept: logs, state and what was done are there after a test that failed, also for the
+// next bed.
 func TestFailureIsKept(t *testing.T) {
 	t.Parallel()
 	if os.Getenv(failVar) != "" {
@@ -195,10 +201,12 @@ func TestFailureIsKept(t *testing.T) {
 	}
 }
 
-// TestSeed: the same seed draws the same.
+// TestSeed checks that two beds draw the same numbers, unless a random seed is requested.
 func TestSeed(t *testing.T) {
-	t.Setenv(bed.SeedVar, "42")
-	if x, y := bed.New(t).Rand.Uint64(), bed.New(t).Rand.Uint64(); x != y {
-		t.Errorf("two beds of one seed draw %d and %d", x, y)
+	for seed, same := range map[string]bool{"": true, "42": true, "random": false} {
+		t.Setenv(bed.SeedVar, seed)
+		if x, y := bed.New(t).Rand.Uint64(), bed.New(t).Rand.Uint64(); (x == y) != same {
+			t.Errorf("two beds with the seed %q draw %d and %d", seed, x, y)
+		}
 	}
 }

@@ -23,7 +23,8 @@ const argv0 = "warden-bed-host"
 // isMainCalled is set by Main before any test runs.
 var isMainCalled bool
 
-// Main belongs first in TestMain: in a process that is to hold a namespace it does that, and does not return.
+// Main belongs first in TestMain: in a process that is to hold a namespace it does that, and does
+// not return.
 func Main() {
 	isMainCalled = true
 	if os.Args[0] != argv0 {
@@ -36,7 +37,8 @@ func Main() {
 	os.Exit(0)
 }
 
-// namespace is one set of namespaces, held by a process that is this very binary and does in them what it is asked.
+// namespace is one set of namespaces, held by a process that is this very binary and does in them
+// what it is asked.
 type namespace struct {
 	holder *exec.Cmd
 	client *rpc.Client
@@ -59,7 +61,8 @@ func newNamespace(flags uintptr) (*namespace, error) {
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args = []string{argv0}
 	cmd.Stderr = os.Stderr
-	cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE")) // else all that is built with -race ends a second late
+	// else all that is built with -race ends a second late
+	cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	cmd.ExtraFiles = []*os.File{theirs}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: flags, Setsid: true}
 	if err := cmd.Start(); err != nil {
@@ -77,8 +80,8 @@ func newNamespace(flags uintptr) (*namespace, error) {
 	return n, nil
 }
 
-// end ends the namespaces, and returns when all that ran in them has ended: the kernel kills what is left in a process
-// namespace before it lets its process 1 be waited for.
+// end ends the namespaces, and returns when all that ran in them has ended: the kernel kills what
+// is left in a process namespace before it lets its process 1 be waited for.
 func (n *namespace) end() {
 	_ = n.holder.Process.Kill()
 	_ = n.holder.Wait()
@@ -106,9 +109,11 @@ func (n *namespace) run(stdin string, argv ...string) (string, error) {
 
 // What follows runs in the holder.
 
-// Holder is what a holder can be asked to do: its methods are called by net/rpc, each in a goroutine of its own.
+// Holder is what a holder can be asked to do: its methods are called by net/rpc, each in a
+// goroutine of its own.
 type Holder struct {
-	mu     sync.Mutex // guards what follows; held from fork to entry, so that the end of each child finds its entry
+	// guards what follows; held from fork to entry, so that the end of each child finds its entry
+	mu     sync.Mutex
 	ends   map[int]chan syscall.WaitStatus
 	relays map[string]*relay
 }
@@ -163,7 +168,8 @@ func hold() error {
 	return nil
 }
 
-// leash ends the process when nobody is at the other end any more: ServeConn would wait for calls that are under way first.
+// leash ends the process when nobody is at the other end any more: ServeConn would wait for calls
+// that are under way first.
 type leash struct{ net.Conn }
 
 func (l leash) Read(b []byte) (int, error) {
@@ -174,7 +180,8 @@ func (l leash) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// reap waits for all children that have ended: those that were asked for, and, for process 1, orphans.
+// reap waits for all children that have ended: those that were asked for, and, for process 1,
+// orphans.
 func (h *Holder) reap() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -195,7 +202,9 @@ func (h *Holder) reap() {
 
 // start forks with three files.
 func (h *Holder) start(p Program, files ...*os.File) (int, error) {
-	attr := &syscall.ProcAttr{Env: append(os.Environ(), p.Env...), Sys: &syscall.SysProcAttr{Setsid: true}}
+	// Environ drops duplicates, so that p.Env overrides the variables of the holder.
+	env := (&exec.Cmd{Env: append(os.Environ(), p.Env...)}).Environ()
+	attr := &syscall.ProcAttr{Env: env, Sys: &syscall.SysProcAttr{Setsid: true}}
 	for _, f := range files {
 		attr.Files = append(attr.Files, f.Fd())
 	}
@@ -292,8 +301,9 @@ func (h *Holder) Wait(pid int, status *syscall.WaitStatus) error {
 	return nil
 }
 
-// Kill signals a program that was started and has not been waited for. It returns after SIGSTOP when all threads have stopped: until one of
-// them has taken the signal, which on a busy machine takes a while, they all go on.
+// Kill signals a program that was started and has not been waited for. It returns after SIGSTOP
+// when all threads have stopped: until one of them has taken the signal, which on a busy machine
+// takes a while, they all go on.
 func (h *Holder) Kill(s Signal, _ *int) error {
 	h.mu.Lock() // so that the ID stays the program's
 	defer h.mu.Unlock()
@@ -304,7 +314,8 @@ func (h *Holder) Kill(s Signal, _ *int) error {
 		return err
 	}
 	for {
-		// Not to be told once only (WNOWAIT), so that a program can be stopped again; ECHILD if it has ended.
+		// Not to be told once only (WNOWAIT), so that a program can be stopped again; ECHILD if it
+		// has ended.
 		if err := unix.Waitid(unix.P_PID, s.PID, nil, unix.WSTOPPED|unix.WNOWAIT, nil); !errors.Is(err, unix.EINTR) {
 			return err
 		}

@@ -3,17 +3,18 @@ package bed
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,7 +22,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// Clients are in a network of their own, 10.67.0.0/24 and fd67::/64. The namespace with the bridge is the router between it and the hosts'.
+// Clients are in a network of their own, 10.67.0.0/24 and fd67::/64. The namespace with the bridge
+// is the router between it and the hosts'.
 
 // WithIPv6 gives the host an IPv6 address, too.
 func WithIPv6() Option {
@@ -32,8 +34,8 @@ func WithIPv6() Option {
 	}
 }
 
-// Client makes a machine without a daemon outside of the hosts' network. Hosts reach it, and all else that is not in their own network, by a
-// router, from the first client on.
+// Client makes a machine without a daemon outside of the hosts' network. Hosts reach it, and all
+// else that is not in their own network, by a router, from the first client on.
 func (b *Bed) Client(name string) *Host {
 	b.t.Helper()
 	h, err := b.newClient(name)
@@ -99,6 +101,27 @@ func (h *Host) useRouter() error {
 	return err
 }
 
+// AwaitTasks repeats a call until n different tasks have answered it.
+//
+// Each call reaches a task by chance. A round of 20 calls for each task, without pauses, misses a
+// task that works less than once in 10⁸ rounds, however slow the machine is.
+func AwaitTasks(t testing.TB, limit time.Duration, n int, what string, call func() (Answer, error)) {
+	t.Helper()
+	tasks := map[string]bool{}
+	testcluster.Await(t, limit, func() error {
+		for range 20 * n {
+			a, err := call()
+			if err != nil {
+				return fmt.Errorf("calling %s: %w", what, err)
+			}
+			if tasks[a.Task] = true; len(tasks) >= n {
+				return nil
+			}
+		}
+		return fmt.Errorf("calling %s: only the tasks %v answer, want %d", what, slices.Sorted(maps.Keys(tasks)), n)
+	})
+}
+
 // EchoPath is where hosts and their tasks have the program echo (see its folder) after Bed.Echo.
 const EchoPath = echoDir + "/echo"
 
@@ -106,19 +129,15 @@ const EchoPath = echoDir + "/echo"
 const echoDir = "/usr/local/games"
 
 // EchoVar names the environment variable with the path of an echo that is already built. Without
-// the variable, each bed builds its own.
+// the variable, the first bed builds one.
 const EchoVar = "WARDEN_TEST_ECHO"
 
 // Echo gives these hosts and clients the program echo, and returns its path outside of them.
 func (b *Bed) Echo(hosts ...*Host) string {
 	b.t.Helper()
-	program := cmp.Or(os.Getenv(EchoVar), filepath.Join(b.Dir, "echo"))
-	if _, err := os.Stat(program); err != nil {
-		cmd := exec.Command("go", "build", "-trimpath", "-o", program, "warden/test/bed/echo")
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			b.t.Fatalf("building echo: %v\n%s", err, out)
-		}
+	program := os.Getenv(EchoVar)
+	if program == "" {
+		program = testcluster.Program(b.t, "test/bed/echo")
 	}
 	content, err := os.ReadFile(program)
 	if err != nil {
@@ -153,7 +172,8 @@ func (h *Host) Call(network, address string) (Answer, error) {
 	return parseAnswer(out)
 }
 
-// Server is one that runs on a host: a task, or started by Serve. It does what a test wants to see from inside of it, whatever network it has.
+// Server is one that runs on a host: a task, or started by Serve. It does what a test wants to see
+// from inside of it, whatever network it has.
 type Server struct {
 	Name, Task string
 	PID        int // in the host
@@ -211,7 +231,8 @@ func (s *Server) Call(network, address string) (Answer, error) {
 	return parseAnswer(text)
 }
 
-// Open has the server open a connection and use it. close ends it, and returns an error if it broke before.
+// Open has the server open a connection and use it. close ends it, and returns an error if it broke
+// before.
 func (s *Server) Open(address string) (to Answer, close func() error, err error) {
 	c, err := net.DialTimeout("unix", s.socket, 10*time.Second)
 	if err != nil {
@@ -249,10 +270,11 @@ func (h *Host) Patience(d time.Duration) {
 	h.callerEnv = append(h.callerEnv, "ECHO_TIMEOUT="+d.String())
 }
 
-// Pace has each of the four callers of Load wait this long between two calls, instead of 5 ms.
+// Pace has each of the four callers of Load wait this long between two calls, instead of 25 ms.
 func (h *Host) Pace(d time.Duration) { h.callerEnv = append(h.callerEnv, "ECHO_PACE="+d.String()) }
 
-// Hold opens a connection from the host and uses it. end ends it, and returns an error if it broke before.
+// Hold opens a connection from the host and uses it. end ends it, and returns an error if it broke
+// before.
 func (h *Host) Hold(address string) (end func() error) {
 	h.b.t.Helper()
 	log := filepath.Join(h.dir, fmt.Sprintf("hold-%d", time.Now().UnixNano()))
@@ -286,13 +308,16 @@ type Load struct {
 	Longest  time.Duration
 }
 
-// Load calls a server by TCP, again and again, until end is called.
+// Load calls a server by TCP, again and again, until end is called. A first round of calls is
+// complete when Load returns, and end makes a last round.
 func (h *Host) Load(address string) (end func() Load) {
 	h.b.t.Helper()
 	return h.callers("load", address)
 }
 
-// Crowd keeps n connections to a server open until end is called. Each of them is in use for 10 s, or 10 ms for each of the n if that is longer; then another takes its place. It returns when all are open.
+// Crowd keeps n connections to a server open until end is called. Each of them is in use for 10 s,
+// or 10 ms for each of the n if that is longer; then another takes its place. It returns when all
+// are open.
 func (h *Host) Crowd(address string, n int) (end func() Load) {
 	h.b.t.Helper()
 	return h.callers("crowd", address, strconv.Itoa(n))
@@ -359,7 +384,8 @@ func (s *Server) Crowd(address string, n int) (end func() (Load, error), err err
 	}, nil
 }
 
-// Serve starts a server of echo on the host itself, as a program that has nothing to do with the daemon.
+// Serve starts a server of echo on the host itself, as a program that has nothing to do with the
+// daemon.
 func (h *Host) Serve(name string, ports ...string) {
 	h.b.t.Helper()
 	var p program

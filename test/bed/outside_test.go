@@ -3,13 +3,14 @@ package bed_test
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"warden/test/bed"
 	"warden/test/testcluster"
 )
 
-// TestClient: a client outside reaches hosts by IPv4 and IPv6 and is seen as itself, and hosts reach it; their faults concern both families, and
-// outlive a flush of the rules.
+// TestClient: a client outside reaches hosts by IPv4 and IPv6 and is seen as itself, and hosts
+// reach it; their faults concern both families, and outlive a flush of the rules.
 func TestClient(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -48,6 +49,29 @@ func TestClient(t *testing.T) {
 	calls(y, "tcp", x.IP+":80", y.IP)
 	if l := end(); l.Failures > 0 || l.Callers[c.IP] == 0 || len(l.Callers) != 1 {
 		t.Errorf("load = %+v", l)
+	}
+}
+
+// TestLoadSpansTheChange checks that Load makes calls before a change and after the change, however
+// short the change is.
+func TestLoadSpansTheChange(t *testing.T) {
+	t.Parallel()
+	b := bed.New(t)
+	x, c := b.Host("x"), b.Client("client")
+	b.Echo(x, c)
+	x.Serve("web", "80")
+	testcluster.Await(t, limit, func() error {
+		_, err := c.Call("tcp", x.IP+":80")
+		return err
+	})
+	c.Pace(time.Hour)
+	c.Patience(time.Minute)
+	end := c.Load(x.IP + ":80")
+	if out, err := x.Run("nft", "table inet refuse { chain input { type filter hook input priority 0; tcp dport 80 reject with tcp reset; }; }"); err != nil {
+		t.Fatalf("refusing calls: %v\n%s", err, out)
+	}
+	if l := end(); l.Callers[c.IP] == 0 || l.Failures != 1 {
+		t.Errorf("load = %+v, want answers from before the change and one failure from after it", l)
 	}
 }
 

@@ -12,23 +12,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Delay lets packets from these hosts to those take so much longer, one way. Their order stays. A path as far as a satellite's has
-// packets on their way that Cut and Lose, which work where packets arrive, still take. ARP is not delayed.
+// Delay lets packets from these hosts to those take so much longer, one way. Their order stays. A
+// path as far as a satellite's has packets on their way that Cut and Lose, which work where packets
+// arrive, still take. ARP is not delayed.
 func (b *Bed) Delay(d time.Duration, from, to []*Host) {
 	b.t.Helper()
 	b.note("delay %s > %s by %s", names(from), names(to), d)
 	b.change(from, to, func(f *fault) { f.delay = d })
 }
 
-// Jitter lets each packet from these hosts to those take up to so much longer, drawn by no seed, on top of Delay. Their order stays.
+// Jitter lets each packet from these hosts to those take up to so much longer, drawn by no seed, on
+// top of Delay. Their order stays.
 func (b *Bed) Jitter(d time.Duration, from, to []*Host) {
 	b.t.Helper()
 	b.note("jitter %s > %s up to %s", names(from), names(to), d)
 	b.change(from, to, func(f *fault) { f.jitter = d })
 }
 
-// relay puts a relay between the bridge and each of the hosts from which a path takes longer, and takes away what is not needed
-// any more. b.mu is held.
+// relay puts a relay between the bridge and each of the hosts from which a path takes longer, and
+// takes away what is not needed any more. b.mu is held.
 func (b *Bed) relay(hosts []*Host) {
 	b.t.Helper()
 	for _, h := range hosts {
@@ -61,8 +63,8 @@ func (b *Bed) relay(hosts []*Host) {
 
 // What follows runs in the holder of the bridge.
 
-// Relay is how late what comes from a host's port is passed on, by the address where it goes, to a tap that the relay makes.
-// Without a delay it goes on at once.
+// Relay is how late what comes from a host's port is passed on, by the address where it goes, to a
+// tap that the relay makes. Without a delay it goes on at once.
 type Relay struct {
 	Port, Tap string
 	Delays    map[string]Latency
@@ -71,8 +73,8 @@ type Relay struct {
 // Latency is how long a packet takes at least, and up to how much more.
 type Latency struct{ Delay, Jitter time.Duration }
 
-// relay passes frames on between a port and a tap. Each frame comes with the header that says what the sending kernel has left to
-// do, checksums and segments, and goes on with it.
+// relay passes frames on between a port and a tap. Each frame comes with the header that says what
+// the sending kernel has left to do, checksums and segments, and goes on with it.
 type relay struct {
 	port, tap *os.File
 	quit      chan struct{} // closed to let what waits go at once
@@ -121,8 +123,10 @@ func (h *Holder) Relay(r Relay, _ *int) error {
 	}
 	n := &relay{port: port, tap: tap, quit: make(chan struct{}), delays: delays, queues: map[[4]byte]chan late{}}
 	h.relays[r.Port] = n
-	go n.pass(port, n.later)                                        // these two end when end closes what they read
-	go n.pass(tap, func(frame []byte) { _, _ = port.Write(frame) }) // what can't be sent is lost, as on a wire
+	// these two end when end closes what they read
+	go n.pass(port, n.later)
+	// what can't be sent is lost, as on a wire
+	go n.pass(tap, func(frame []byte) { _, _ = port.Write(frame) })
 	return nil
 }
 

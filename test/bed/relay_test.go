@@ -78,7 +78,8 @@ func ping(ip, count string) error {
 	return nil
 }
 
-// roundTrips returns the shortest and the longest of some round trips from one host to another, at which echo runs.
+// roundTrips returns the shortest and the longest of some round trips from one host to another, at
+// which echo runs.
 func roundTrips(t *testing.T, from, to *bed.Host) (shortest, longest time.Duration) {
 	t.Helper()
 	out, err := run(from, "ping", to.IP, "10")
@@ -91,8 +92,8 @@ func roundTrips(t *testing.T, from, to *bed.Host) (shortest, longest time.Durati
 	return shortest * time.Microsecond, longest * time.Microsecond
 }
 
-// TestDelay: a path takes as much longer as it was told to, one way, and carries all; the others take no longer, and neither
-// does it when healed.
+// TestDelay: a path takes as much longer as it was told to, one way, and carries all; the others
+// take no longer, and neither does it when healed.
 func TestDelay(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -125,7 +126,8 @@ func TestDelay(t *testing.T) {
 	check("changed", x, y, 35*time.Millisecond)
 	check("changed", x, z, 10*time.Millisecond)
 	b.Jitter(200*time.Millisecond, at(x), at(y))
-	if shortest, longest := roundTrips(t, x, y); shortest < 35*time.Millisecond || longest < 65*time.Millisecond { // a draw of ten below 15 %: never
+	// a draw of ten below 15 %: never
+	if shortest, longest := roundTrips(t, x, y); shortest < 35*time.Millisecond || longest < 65*time.Millisecond {
 		t.Errorf("with jitter, a round trip takes %s to %s, want 35ms and up to 200ms more", shortest, longest)
 	}
 	b.Jitter(0, at(x), at(y))
@@ -154,7 +156,8 @@ func TestDelay(t *testing.T) {
 	b.Heal()
 }
 
-// TestFarManagers: a cluster whose managers are 50 ms from each other keeps its leader and commits in a round trip or a few.
+// TestFarManagers: a cluster whose managers are 50 ms from each other keeps its leader and commits
+// in a round trip or a few.
 func TestFarManagers(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -162,7 +165,8 @@ func TestFarManagers(t *testing.T) {
 	b.Delay(50*time.Millisecond, m, m)
 	const changes = 5
 	n := 0
-	testcluster.Await(t, limit, func() error { // a machine that is busy enough costs any leader its lead, once
+	// a machine that is busy enough costs any leader its lead, once
+	testcluster.Await(t, limit, func() error {
 		lead := awaitLeader(t, m[0], m)
 		start := time.Now()
 		for range changes {

@@ -17,9 +17,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestResetTimeAndClone: three managers and a worker run a year ahead, get certificates and an issuing CA
-// of that time, and start again with the right time. One command at a follower brings the cluster back.
-// All those restarts and renewals raise no alarm, but a copy of a worker does.
+// TestResetTimeAndClone: three managers and a worker run a year ahead, get certificates and an
+// issuing CA of that time, and start again with the right time. One command at a follower brings
+// the cluster back. All those restarts and renewals raise no alarm, but a copy of a worker does.
 func TestResetTimeAndClone(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

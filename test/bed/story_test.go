@@ -102,8 +102,8 @@ func TestPartitionedCluster(t *testing.T) {
 	})
 }
 
-// TestEvictedWhileCutOff: a manager that is evicted while it is cut off hears of it once it is not any more, though the others have keys by
-// then that its own replica does not show.
+// TestEvictedWhileCutOff: a manager that is evicted while it is cut off hears of it once it is not
+// any more, though the others have keys by then that its own replica does not show.
 func TestEvictedWhileCutOff(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -13,10 +13,11 @@ import (
 	"warden/store"
 )
 
-// BenchmarkJoin has nodes join one manager, with 1, 16 and 128 clients: TCP, TLS handshake, proof, CSR, leaf, commit, reply.
-// joins/s is with both ends on this machine's cores; ms/join-manager-cpu is what of it the manager's process used. Limit:
-// per join the manager makes two signatures (its own in the handshake and the leaf), verifies one, does a key exchange and
-// waits for the share of an fsync that it has to itself; with one client the latency of fsync and handshake is the limit.
+// BenchmarkJoin has nodes join one manager, with 1, 16 and 128 clients: TCP, TLS handshake, proof,
+// CSR, leaf, commit, reply. joins/s is with both ends on this machine's cores; ms/join-manager-cpu
+// is what of it the manager's process used. Limit: per join the manager makes two signatures (its
+// own in the handshake and the leaf), verifies one, does a key exchange and waits for the share of
+// an fsync that it has to itself; with one client the latency of fsync and handshake is the limit.
 func BenchmarkJoin(b *testing.B) {
 	const batch = 500
 	for _, clients := range []int{1, 16, 128} {
@@ -45,8 +46,9 @@ func BenchmarkJoin(b *testing.B) {
 	}
 }
 
-// BenchmarkJoinToSession takes 1,000 nodes from the token to a live session that the leader knows of, 128 at a time, with one
-// manager. Limit: two handshakes of four signatures each per node, on these cores.
+// BenchmarkJoinToSession takes 1,000 nodes from the token to a live session that the leader knows
+// of, 128 at a time, with one manager. Limit: two handshakes of four signatures each per node, on
+// these cores.
 func BenchmarkJoinToSession(b *testing.B) {
 	const nodes = 1000
 	for b.Loop() {
@@ -73,10 +75,12 @@ func service(name string, replicas int, image string, refs ...*api.SecretReferen
 
 func running(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskState_TASK_RUNNING }
 
-// BenchmarkCreate creates a service of 10,000 tasks and waits until the store shows all of them running, over 100 and over
-// 1,000 nodes, with one manager. MiB-rss is the manager's resident memory then, MiB-peak the most it was on the way. What both
-// ends use of CPU, shared by the cores, is how fast it could be where nothing else runs. Limit: each task is committed twice (made
-// with its placement, and running), so two sealed log entries of 10,000 records, and sent and acknowledged once.
+// BenchmarkCreate creates a service of 10,000 tasks and waits until the store shows all of them
+// running, over 100 and over 1,000 nodes, with one manager. MiB-rss is the manager's resident
+// memory then, MiB-peak the most it was on the way. What both ends use of CPU, shared by the cores,
+// is how fast it could be where nothing else runs. Limit: each task is committed twice (made with
+// its placement, and running), so two sealed log entries of 10,000 records, and sent and
+// acknowledged once.
 func BenchmarkCreate(b *testing.B) {
 	const tasks = 10_000
 	for _, nodes := range []int{100, 1000} {
@@ -112,10 +116,11 @@ func BenchmarkCreate(b *testing.B) {
 	}
 }
 
-// BenchmarkSecretRotate rotates a secret that a task on each of 1,000 nodes has; all tasks are replaced at once. ms/everywhere is
-// from the call until the last node's new task has the new version, s/op until the store shows all new tasks running; with one
-// manager. Limit: per node one set that stops a task, its report, a new task's placement, one set with the value, and its report;
-// each slot is committed three times or four on the way.
+// BenchmarkSecretRotate rotates a secret that a task on each of 1,000 nodes has; all tasks are
+// replaced at once. ms/everywhere is from the call until the last node's new task has the new
+// version, s/op until the store shows all new tasks running; with one manager. Limit: per node one
+// set that stops a task, its report, a new task's placement, one set with the value, and its
+// report; each slot is committed three times or four on the way.
 func BenchmarkSecretRotate(b *testing.B) {
 	const nodes = 1000
 	f := newFleet(b)
@@ -149,9 +154,11 @@ func BenchmarkSecretRotate(b *testing.B) {
 	b.ReportMetric((f.cpu()-nodesUsed).Seconds()/float64(i), "s-nodes-cpu/op")
 }
 
-// BenchmarkRefresh rotates a secret three times in a row that 10,000 tasks on 100 nodes get in place. ms/everywhere is from the last of these calls until
-// the last task has the newest version, s/op until the store shows it, with one manager; told/task is how often a task was told of a new version: once for
-// each that it got, and never of one that it had before. No task is replaced. Limit: a task is committed twice for each version.
+// BenchmarkRefresh rotates a secret three times in a row that 10,000 tasks on 100 nodes get in
+// place. ms/everywhere is from the last of these calls until the last task has the newest version,
+// s/op until the store shows it, with one manager; told/task is how often a task was told of a new
+// version: once for each that it got, and never of one that it had before. No task is replaced.
+// Limit: a task is committed twice for each version.
 func BenchmarkRefresh(b *testing.B) {
 	const nodes, tasks, rotations = 100, 10_000, 3
 	f := newFleet(b)
@@ -196,9 +203,10 @@ func BenchmarkRefresh(b *testing.B) {
 	b.ReportMetric((f.cpu()-nodesUsed).Seconds()/float64(i), "s-nodes-cpu/op")
 }
 
-// BenchmarkDispatch places one task on one of 1,000 nodes at a time. ms/start is from the commit of the placement to the
-// executor's start on the node; ms/running until the store shows it running. Limit: one set, one acknowledgement and two
-// switches of process for the first; one commit with its fsync more for the second.
+// BenchmarkDispatch places one task on one of 1,000 nodes at a time. ms/start is from the commit of
+// the placement to the executor's start on the node; ms/running until the store shows it running.
+// Limit: one set, one acknowledgement and two switches of process for the first; one commit with
+// its fsync more for the second.
 func BenchmarkDispatch(b *testing.B) {
 	f := newFleet(b)
 	c := newCluster(b, 1)
@@ -229,9 +237,10 @@ func BenchmarkDispatch(b *testing.B) {
 	b.ReportMetric(median(runs), "ms/running")
 }
 
-// BenchmarkEvict removes one of 1,000 nodes with sessions over 3 managers at a time. ms/frame is from the commit on the leader
-// to the last byte that the node gets, which is of the Evict frame; ms/call counts from before the proposal. Limit: a
-// follower learns of the commit by the next append, and the frame crosses one connection.
+// BenchmarkEvict removes one of 1,000 nodes with sessions over 3 managers at a time. ms/frame is
+// from the commit on the leader to the last byte that the node gets, which is of the Evict frame;
+// ms/call counts from before the proposal. Limit: a follower learns of the commit by the next
+// append, and the frame crosses one connection.
 func BenchmarkEvict(b *testing.B) {
 	f := newFleet(b)
 	c := newCluster(b, 3)
@@ -260,9 +269,11 @@ func BenchmarkEvict(b *testing.B) {
 	b.ReportMetric(median(calls), "ms/call")
 }
 
-// BenchmarkIdleSession opens 1,000 sessions, of nodes whose records are complete, and leaves them alone. KiB/session is what the manager's resident memory grew by, its program's own pages apart,
-// KiB/session-inuse what its heap and stacks did after a collection; %core is the CPU that it uses then, less what it used
-// without sessions. Limit: a TLS connection and an HTTP/2 client each, and a heartbeat every 3 s: the system calls of one message each way.
+// BenchmarkIdleSession opens 1,000 sessions, of nodes whose records are complete, and leaves them
+// alone. KiB/session is what the manager's resident memory grew by, its program's own pages apart,
+// KiB/session-inuse what its heap and stacks did after a collection; %core is the CPU that it uses
+// then, less what it used without sessions. Limit: a TLS connection and an HTTP/2 client each, and
+// a heartbeat every 3 s: the system calls of one message each way.
 func BenchmarkIdleSession(b *testing.B) {
 	const nodes, span = 1000, 10 * time.Second
 	for b.Loop() {

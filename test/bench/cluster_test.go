@@ -66,7 +66,8 @@ func freePort(b *testing.B) string {
 	return l.Addr().String()
 }
 
-// newCluster makes a cluster of so many managers that serve. It ends with the benchmark, or by close.
+// newCluster makes a cluster of so many managers that serve. It ends with the benchmark, or by
+// close.
 func newCluster(b *testing.B, managers int) *cluster {
 	b.Helper()
 	c := &cluster{b: b, id: warden.NewID()}
@@ -138,7 +139,8 @@ func (c *cluster) addManager() {
 		join.Request{Key: key, Hostname: "m" + strconv.Itoa(len(c.managers)+1), Advertise: h.address}, nil))
 	h.id, h.cert = grant.NodeId, &tls.Certificate{Certificate: grant.Chain, PrivateKey: key}
 	must[*api.Result](c.b)(c.leader().m.Store().Propose(c.b.Context(), &api.Command{Actor: &api.Actor{Kind: "system", Name: "bench"}, RequestId: warden.NewID(),
-		Operations: []*api.Operation{{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{ // as its first session does
+		// as its first session does
+		Operations: []*api.Operation{{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{
 			NodeId: h.id, Description: &api.NodeDescription{ApplyVersion: warden.ApplyVersion},
 		}}}},
 	}))
@@ -234,8 +236,8 @@ func (c *cluster) awaitReady(ids []string) {
 	})
 }
 
-// awaitTasks waits until the predicate holds for the tasks of the service, which it follows by the store's watch: want of
-// them are there, and all satisfy ok.
+// awaitTasks waits until the predicate holds for the tasks of the service, which it follows by the
+// store's watch: want of them are there, and all satisfy ok.
 func (c *cluster) awaitTasks(serviceID string, want int, ok func(*api.Task) bool) {
 	c.b.Helper()
 	s := c.leader().m.Store()
@@ -327,7 +329,8 @@ func status(b *testing.B, name string) float64 {
 	return 0
 }
 
-// resetPeak gives unused memory back and lets the peak of rss count from here on, where the kernel allows it.
+// resetPeak gives unused memory back and lets the peak of rss count from here on, where the kernel
+// allows it.
 func resetPeak() {
 	debug.FreeOSMemory()
 	_ = os.WriteFile("/proc/self/clear_refs", []byte("5"), 0)

@@ -86,8 +86,8 @@ func (f *fleet) call(method string, args, reply any) {
 	}
 }
 
-// join has so many more nodes join, by so many clients at once, and returns how long it took. open: each opens its session
-// once it has joined.
+// join has so many more nodes join, by so many clients at once, and returns how long it took. open:
+// each opens its session once it has joined.
 func (f *fleet) join(c *cluster, nodes, clients int, open bool) time.Duration {
 	f.b.Helper()
 	token := c.mint(api.Role_ROLE_WORKER)
@@ -99,7 +99,8 @@ func (f *fleet) join(c *cluster, nodes, clients int, open bool) time.Duration {
 	return reply.Took
 }
 
-// open opens the sessions of all nodes that have none and waits until each has its first assignment.
+// open opens the sessions of all nodes that have none and waits until each has its first
+// assignment.
 func (f *fleet) open() {
 	f.b.Helper()
 	f.call("Open", 0, new(int))
@@ -141,7 +142,8 @@ func serveNodes(conn io.ReadWriteCloser) {
 	s.ServeConn(conn)
 }
 
-// node is one simulated node: a real agent over a real connection, with an executor that runs nothing.
+// node is one simulated node: a real agent over a real connection, with an executor that runs
+// nothing.
 type node struct {
 	nodes    *Nodes
 	id       string
@@ -160,9 +162,10 @@ type node struct {
 	tasks     map[string]*task
 	started   map[string]int64 // task ID: when, Unix nanoseconds
 	secrets   map[string]bool  // SHA-256 sums of the values that tasks got
-	values    map[string]int   // how many tasks have the value with this sum in place of the one that they started with
-	told      int              // how often a task was told of a new value
-	again     int              // … of one that it had before
+	// how many tasks have the value with this sum in place of the one that they started with
+	values map[string]int
+	told   int // how often a task was told of a new value
+	again  int // … of one that it had before
 }
 
 // Join lets nodes join.
@@ -214,7 +217,8 @@ func (n *Nodes) Join(args JoinArgs, reply *JoinReply) error {
 	return nil
 }
 
-// joinOne joins from a loopback address of the client's own, since a manager bounds what it does for one address.
+// joinOne joins from a loopback address of the client's own, since a manager bounds what it does
+// for one address.
 func joinOne(address string, token tokens.Token, number, client int) (*node, error) {
 	key, err := ca.NewKey()
 	if err != nil {
@@ -236,7 +240,8 @@ func joinOne(address string, token tokens.Token, number, client int) (*node, err
 	return x, nil
 }
 
-// dials bounds the handshakes at once: all nodes dial from one address here, and a manager takes 128 of one.
+// dials bounds the handshakes at once: all nodes dial from one address here, and a manager takes
+// 128 of one.
 var dials = make(chan struct{}, 64)
 
 // open starts the agent. It runs until ctx ends.
@@ -350,7 +355,8 @@ func (n *Nodes) Evicted(id string, at *int64) error {
 	return err
 }
 
-// Started waits until the executor of the node was told to start the task and returns when that was.
+// Started waits until the executor of the node was told to start the task and returns when that
+// was.
 func (n *Nodes) Started(args [2]string, at *int64) error {
 	x := n.byID[args[0]]
 	_, err := n.until(func() bool {
@@ -362,7 +368,8 @@ func (n *Nodes) Started(args [2]string, at *int64) error {
 	return err
 }
 
-// Have waits until tasks of so many nodes got a secret's value with this SHA-256 and returns when that was.
+// Have waits until tasks of so many nodes got a secret's value with this SHA-256 and returns when
+// that was.
 func (n *Nodes) Have(args HaveArgs, at *int64) (err error) {
 	left := map[*node]bool{}
 	for _, x := range n.all {
@@ -398,7 +405,8 @@ func (n *Nodes) Refreshed(args HaveArgs, reply *RefreshedReply) (err error) {
 	return err
 }
 
-// RefreshedReply says when that was, and how often tasks were told of a new value, or of one that they had before, since the start of the process.
+// RefreshedReply says when that was, and how often tasks were told of a new value, or of one that
+// they had before, since the start of the process.
 type RefreshedReply struct {
 	At          int64
 	Told, Again int

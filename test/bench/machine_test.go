@@ -14,9 +14,9 @@ import (
 	"testing"
 )
 
-// BenchmarkMachine measures what the other benchmarks cannot beat here: one ECDSA signature and one verification with P-256
-// (leaves, handshakes), a key exchange by X25519MLKEM768, both ends of it, one write of 4 KiB with its fsync (commits), and one
-// byte there and back over TCP on loopback.
+// BenchmarkMachine measures what the other benchmarks cannot beat here: one ECDSA signature and one
+// verification with P-256 (leaves, handshakes), a key exchange by X25519MLKEM768, both ends of it,
+// one write of 4 KiB with its fsync (commits), and one byte there and back over TCP on loopback.
 func BenchmarkMachine(b *testing.B) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -9,9 +9,11 @@ import (
 	"warden/api"
 )
 
-// BenchmarkUpdate replaces the 10,000 tasks of a service on 1,000 nodes, 100 at a time, with one manager. The time is that of `wardenctl service update`: from the
-// call until the update has completed. That includes warden.UpdateMonitor twice, in which the first and the last new tasks are watched; s/tasks is the time until the
-// last new task runs. Limit: each slot is committed at least three times (replaced, stopped, running), and 100 of 10,000 are under way at most.
+// BenchmarkUpdate replaces the 10,000 tasks of a service on 1,000 nodes, 100 at a time, with one
+// manager. The time is that of `wardenctl service update`: from the call until the update has
+// completed. That includes warden.UpdateMonitor twice, in which the first and the last new tasks
+// are watched; s/tasks is the time until the last new task runs. Limit: each slot is committed at
+// least three times (replaced, stopped, running), and 100 of 10,000 are under way at most.
 func BenchmarkUpdate(b *testing.B) {
 	const nodes, tasks, parallelism = 1000, 10_000, 100
 	f := newFleet(b)
@@ -41,8 +43,9 @@ func BenchmarkUpdate(b *testing.B) {
 	s.report(b, i)
 }
 
-// BenchmarkDrain drains one of 100 nodes that run 100 tasks each, of 100 services, with one manager: from the call until 100 others run elsewhere. Limit: each task is committed twice (replaced by a
-// placed one, and running), each with an fsync.
+// BenchmarkDrain drains one of 100 nodes that run 100 tasks each, of 100 services, with one
+// manager: from the call until 100 others run elsewhere. Limit: each task is committed twice
+// (replaced by a placed one, and running), each with an fsync.
 func BenchmarkDrain(b *testing.B) {
 	const nodes, services = 100, 100
 	f := newFleet(b)

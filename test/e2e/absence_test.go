@@ -30,8 +30,9 @@ func pass(total time.Duration, off []*bed.Host, on ...*bed.Host) {
 	}
 }
 
-// TestNodeBackAfterAYear: a worker whose certificate ended more than 90 days ago waits with nothing in hand until it is approved, and is the node then
-// that it was. One that was removed meanwhile stays out.
+// TestNodeBackAfterAYear: a worker whose certificate ended more than 90 days ago waits with nothing
+// in hand until it is approved, and is the node then that it was. One that was removed meanwhile
+// stays out.
 func TestNodeBackAfterAYear(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -44,7 +45,8 @@ func TestNodeBackAfterAYear(t *testing.T) {
 	id := strings.TrimSpace(m.Ctl("node", "ls", "-q", "--filter", "name="+w.Name))
 	w.Stop()
 	removed.Stop()
-	for passed := 170 * day; passed < 400*day; passed += 170 * day { // the manager renews each time, as it was off for 80 days after the end of its certificate
+	// the manager renews each time, as it was off for 80 days after the end of its certificate
+	for passed := 170 * day; passed < 400*day; passed += 170 * day {
 		pass(passed, workers, m)
 		testcluster.Await(t, limit, func() error {
 			if out, _, _ := m.Try("node", "ls", "--format", "{{.Hostname}} {{.Status}}"); !strings.Contains(out, m.Name+" Ready") {
@@ -113,7 +115,7 @@ func TestClusterBackAfterHalfAYear(t *testing.T) {
 	for _, h := range managers {
 		h.Ctl("swarm", "unlock", "--key-file", key)
 	}
-	awaitOutput(t, m, `(?s)Waiting.*Waiting`, "node", "ls")
+	testcluster.AwaitOutput(t, m, `(?s)Waiting.*Waiting`, "node", "ls")
 	m.Ctl("node", "approve", "--all")
 	b.AwaitReady(m, len(all))
 	testcluster.AwaitRunning(t, m, "app", 2)

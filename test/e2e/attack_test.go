@@ -41,8 +41,9 @@ func intruder(t *testing.T, at *testcluster.Host, token string) thief.Member {
 	return m
 }
 
-// TestFloodOfSessions: whoever has a worker's key opens sessions as fast as it can, and fills each with frames that no node
-// sends. Others are still told what to run, and the manager keeps no more of it than of one node.
+// TestFloodOfSessions: whoever has a worker's key opens sessions as fast as it can, and fills each
+// with frames that no node sends. Others are still told what to run, and the manager keeps no more
+// of it than of one node.
 func TestFloodOfSessions(t *testing.T) {
 	_, m, _ := newPair(t)
 	flooder := intruder(t, m, m.Token("worker"))
@@ -115,8 +116,8 @@ func TestFloodOfSessions(t *testing.T) {
 	}
 }
 
-// TestFloodWithoutACertificate: from many addresses someone begins handshakes, and joins, and says no more. Meanwhile nodes
-// join, and those that are there are told what to run.
+// TestFloodWithoutACertificate: from many addresses someone begins handshakes, and joins, and says
+// no more. Meanwhile nodes join, and those that are there are told what to run.
 func TestFloodWithoutACertificate(t *testing.T) {
 	c, m, _ := newPair(t)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -156,7 +157,8 @@ func TestFloodWithoutACertificate(t *testing.T) {
 		return nil
 	})
 	for n := range 3 {
-		c.Host(fmt.Sprint("late", n)).Join(m.Token("worker"), m) // asks again, as every joiner does, where its handshake made room for another
+		// asks again, as every joiner does, where its handshake made room for another
+		c.Host(fmt.Sprint("late", n)).Join(m.Token("worker"), m)
 		m.Ctl("service", "create", "--name", fmt.Sprint("app", n), "--constraint", "node.hostname==w1", "host", "sleep", "1000")
 		testcluster.AwaitRunning(t, m, fmt.Sprint("app", n), 1)
 	}

@@ -20,8 +20,9 @@ func run(t *testing.T, h *bed.Host, script string) {
 	}
 }
 
-// TestHostsChange: published ports and tunnels follow a node whose address or clock changes, while it runs and while it is down; a port of nodes that a service gets
-// later moves its tasks apart; and tasks are refused a further address of a node once an operator has added it.
+// TestHostsChange: published ports and tunnels follow a node whose address or clock changes, while
+// it runs and while it is down; a port of nodes that a service gets later moves its tasks apart;
+// and tasks are refused a further address of a node once an operator has added it.
 func TestHostsChange(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)
@@ -95,8 +96,9 @@ func TestHostsChange(t *testing.T) {
 	}
 }
 
-// TestHostsDiffer: a task that is bound to a node which cannot connect it names a command that helps, and two nodes without a common family of addresses are named,
-// while each of them reaches a third one that has both.
+// TestHostsDiffer: a task that is bound to a node which cannot connect it names a command that
+// helps, and two nodes without a common family of addresses are named, while each of them reaches a
+// third one that has both.
 func TestHostsDiffer(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -16,7 +16,8 @@ import (
 // canary is planted in secrets; no output, log, file or mount may show it.
 const canary = testcluster.Canary
 
-// six is a cluster of three managers and three workers: w1 and w2 in the default zone, w3 in zone pci.
+// six is a cluster of three managers and three workers: w1 and w2 in the default zone, w3 in zone
+// pci.
 type six struct {
 	*testcluster.Cluster
 	m         [3]*testcluster.Host
@@ -28,7 +29,13 @@ type six struct {
 func newThree(t *testing.T, initArgs ...string) *six {
 	t.Helper()
 	testcluster.Root(t)
-	c := &six{Cluster: testcluster.New(t)}
+	return addManagers(t, testcluster.New(t), initArgs...)
+}
+
+// addManagers starts three managers in an empty cluster.
+func addManagers(t *testing.T, empty *testcluster.Cluster, initArgs ...string) *six {
+	t.Helper()
+	c := &six{Cluster: empty}
 	for i := range c.m {
 		c.m[i] = c.Host(fmt.Sprintf("m%d", i+1))
 	}
@@ -60,7 +67,12 @@ func newPair(t *testing.T) (c *six, m, w *testcluster.Host) {
 // newSix returns a cluster of three managers and three workers, the third in zone pci.
 func newSix(t *testing.T, initArgs ...string) *six {
 	t.Helper()
-	c := newThree(t, initArgs...)
+	return newThree(t, initArgs...).addWorkers(t)
+}
+
+// addWorkers starts the three workers and joins them.
+func (c *six) addWorkers(t *testing.T) *six {
+	t.Helper()
 	for i := range c.w {
 		c.w[i] = c.Host(fmt.Sprintf("w%d", i+1))
 	}
@@ -110,7 +122,8 @@ func taskPid(mark string) []int {
 		if err != nil {
 			continue
 		}
-		_, after, _ := strings.Cut(string(stat), ") ") // what follows the program's name: state, parent
+		// what follows the program's name: state, parent
+		_, after, _ := strings.Cut(string(stat), ") ")
 		var state string
 		var pid, parent int
 		if _, err := fmt.Sscan(after, &state, &parent); err != nil {
@@ -122,7 +135,8 @@ func taskPid(mark string) []int {
 	}
 	var pids []int
 	for pid, parent := range parents {
-		if _, forked := parents[parent]; !forked { // one that a shell has just forked still has the shell's words
+		// one that a shell has just forked still has the shell's words
+		if _, forked := parents[parent]; !forked {
 			pids = append(pids, pid)
 		}
 	}
@@ -130,11 +144,32 @@ func taskPid(mark string) []int {
 	return pids
 }
 
-// TestCore is the whole story: join by token, autolock, a secret on tmpfs in its zone, a real server that takes its password
-// from it, refusal in the wrong zone, the leader killed, everything restarted and unlocked, a node evicted.
+// awaitPids waits until taskPid finds n programs, and returns their process IDs. A task counts as
+// running a moment before /proc shows its command line.
+func awaitPids(t testing.TB, mark string, n int) (pids []int) {
+	t.Helper()
+	testcluster.Await(t, limit, func() error {
+		if pids = taskPid(mark); len(pids) != n {
+			return fmt.Errorf("the processes of %s are %v, want %d", mark, pids, n)
+		}
+		return nil
+	})
+	return pids
+}
+
+// TestCore is the whole story: join by token, autolock, a secret on tmpfs in its zone, a real
+// server that takes its password from it, refusal in the wrong zone, the leader killed, everything
+// restarted and unlocked, a node evicted.
+//
+// Its programs have the limits and timers of a release. Its daemons are built with the race
+// detector and use all processors, and each command is a new process.
 func TestCore(t *testing.T) {
 	t.Parallel()
-	c := newSix(t, "--autolock")
+	testcluster.Root(t)
+	bin := testcluster.RaceBin(t)
+	empty := testcluster.New(t)
+	empty.Bin, empty.Env = bin, []string{"GOMAXPROCS="}
+	c := addManagers(t, empty, "--autolock").addWorkers(t)
 	if c.unlockKey == "" {
 		t.Fatal("swarm init --autolock showed no unlock key")
 	}
@@ -153,7 +188,8 @@ func TestCore(t *testing.T) {
 	}
 
 	// A real server in the right one.
-	at, _, err := net.SplitHostPort(testcluster.Address(2378)) // an IP of its own: elsewhere a connection may have the port
+	// an IP of its own: elsewhere a connection may have the port
+	at, _, err := net.SplitHostPort(testcluster.Address(2378))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +203,7 @@ func TestCore(t *testing.T) {
 	}
 	// A client that proves it: a task of its own, with the same secret.
 	m.Ctl("service", "create", "--name", "client", "--zone", "pci", "--restart-condition", "none", "--secret", "source=redis-password,target=password", "host",
-		"sh", "-c", `until redis-cli -h `+at+` ping 2>&1 | grep -q NOAUTH; do :; done; REDISCLI_AUTH="$(cat /run/secrets/password)" redis-cli -h `+at+` set proof 42; stat -f -c %T /run/secrets; stat -c %a /run/secrets/password`)
+		"sh", "-c", `until redis-cli -h `+at+` ping 2>&1 | grep -q NOAUTH; do sleep 0.1; done; REDISCLI_AUTH="$(cat /run/secrets/password)" redis-cli -h `+at+` set proof 42; stat -f -c %T /run/secrets; stat -c %a /run/secrets/password`)
 	testcluster.Await(t, 40*time.Second, func() error {
 		out, stderr, _ := m.Try("service", "logs", "client")
 		for _, want := range []string{"OK", "tmpfs", "400"} {

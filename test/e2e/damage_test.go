@@ -18,9 +18,10 @@ import (
 type cost int
 
 const (
-	nothing   cost = iota // The task keeps running.
-	theTask               // The task ends, and its service replaces it.
-	elsewhere             // Another test harms it, or it holds other rows, or it is a task's own data.
+	nothing cost = iota // The task keeps running.
+	theTask             // The task ends, and its service replaces it.
+	// Another test harms it, or it holds other rows, or it is a task's own data.
+	elsewhere
 )
 
 // costs has the parts of a worker's state directory. TASK is the ID of its task, and N a number.
@@ -48,7 +49,7 @@ func TestDamageAndExpiry(t *testing.T) {
 	m, w := managers[0], workers[0]
 	// The lock in the volume lets the task start only when its predecessor has ended.
 	m.Ctl("service", "create", "--name", "app", "--restart-delay", "0s", "--constraint", "node.role==worker", "--publish", "8080:80",
-		"--mount", "type=volume,source=data,target=/mnt", "--health-cmd", "test -e /mnt/lock", "--health-interval", "200ms",
+		"--mount", "type=volume,source=data,target=/mnt", "--health-cmd", "test -e /mnt/lock", "--health-interval", "200ms", "--health-start-period", "1m",
 		"host", "sh", "-c", "echo started; exec flock -n /mnt/lock sleep 1000")
 	running := func(not string) (id string) {
 		t.Helper()
@@ -67,7 +68,7 @@ func TestDamageAndExpiry(t *testing.T) {
 	task := running("")
 	path := func(row string) string { return filepath.Join(w.State(), strings.Replace(row, "TASK", task, 1)) }
 	found := map[cost][]string{}
-	succeed(t, fs.WalkDir(os.DirFS(w.State()), ".", func(name string, entry fs.DirEntry, err error) error {
+	classify := func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
 		}
@@ -81,7 +82,12 @@ func TestDamageAndExpiry(t *testing.T) {
 			return fs.SkipDir
 		}
 		return nil
-	}))
+	}
+	// A walk may meet a temporary file, for example while the task's health is being recorded.
+	testcluster.Await(t, limit, func() error {
+		clear(found)
+		return fs.WalkDir(os.DirFS(w.State()), ".", classify)
+	})
 
 	for _, harm := range []func(path string) error{cutShort, os.RemoveAll} {
 		w.Stop()
@@ -101,7 +107,8 @@ func TestDamageAndExpiry(t *testing.T) {
 		task = running(task)
 	}
 
-	// The advice for a node that has lost its key keeps the volume, and leaves a network that works.
+	// The advice for a node that has lost its key keeps the volume, and leaves a network that
+	// works.
 	w.Stop()
 	m.Ctl("node", "rm", "--force", w.Name)
 	succeed(t, errors.Join(os.RemoveAll(path("identity")), os.WriteFile(path("unfinished"), nil, 0o644)))
@@ -110,12 +117,7 @@ func TestDamageAndExpiry(t *testing.T) {
 	succeed(t, err)
 	w.Join(m.Token("worker"), m)
 	running(task)
-	testcluster.Await(t, limit, func() error {
-		if out, stderr, code := m.Try("network", "check"); code != 0 {
-			return errors.New(out + stderr)
-		}
-		return nil
-	})
+	awaitNoProblems(t, m)
 
 	pass(3700*day, workers, managers...)
 	var leader, follower *bed.Host

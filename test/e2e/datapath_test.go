@@ -19,6 +19,7 @@ func TestDataPath(t *testing.T) {
 	m, w := hosts[0], hosts[1]
 	b.Echo(m, w, client)
 	w.Serve("vpn", "4000")
+	callers(t, w, "udp", w.IP+":4000", 1, w.IP) // The server vpn must bind the port first.
 	m.Ctl("swarm", "init", "--data-path-port", "4000", "--availability", "active")
 	w.Join(m.Token("worker"), m)
 	says := func(want string, args ...string) {

@@ -13,12 +13,14 @@ import (
 // firewallFiles is where `make setup` puts them.
 const firewallFiles = "../../bin/firewalls"
 
-// unpack gives a host the files of the firewalls, as if their packages were installed there. What the host changes of its settings is on a tmpfs.
+// unpack gives a host the files of the firewalls, as if their packages were installed there. What
+// the host changes of its settings is on a tmpfs.
 const unpack = `mount -t tmpfs t "$0" && mkdir "$0/etc" "$0/work" "$0/local" && mount --rbind /usr/local "$0/local" &&
 mount -t overlay o -o "lowerdir=$1/usr:/usr" /usr && mount --rbind "$0/local" /usr/local &&
 mount -t overlay o -o "lowerdir=$1/etc:/etc,upperdir=$0/etc,workdir=$0/work" /etc && `
 
-// firewalls start one on a host, with the defaults of its Debian package but for the ports that docs/operating.md has operators open.
+// firewalls start one on a host, with the defaults of its Debian package but for the ports that
+// docs/firewalls.md has operators open.
 var firewalls = []struct{ program, start, reload string }{
 	{"ufw", `ufw allow 2377/tcp && ufw allow 51820:51821/udp && ufw --force enable`, "ufw reload"},
 	{"firewalld", `mkdir -p /run/dbus && mount -t tmpfs t /run/dbus &&
@@ -27,8 +29,8 @@ for i in $(seq 300); do firewall-cmd --state && break; sleep 0.1; done
 firewall-cmd --permanent --add-port=2377/tcp --add-port=51820-51821/udp && firewall-cmd --reload`, "firewall-cmd --reload"},
 }
 
-// TestBesideFirewalls: behind the firewalls of Debian, published ports answer as they do with Docker, and a firewall that is loaded anew breaks no
-// connection. A rule of the operator holds.
+// TestBesideFirewalls: behind the firewalls of Debian, published ports answer as they do with
+// Docker, and a firewall that is loaded anew breaks no connection. A rule of the operator holds.
 func TestBesideFirewalls(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Abs(firewallFiles)
@@ -49,7 +51,8 @@ func TestBesideFirewalls(t *testing.T) {
 		reloads[h] = f.reload
 	}
 	serve(m, "web", 3, "-p", "80:80")
-	client.Patience(time.Minute) // TCP sends again what a firewall drops while it is loaded: see docs/operating.md
+	// TCP sends again what a firewall drops while it is loaded: see docs/firewalls.md
+	client.Patience(time.Minute)
 	var held []func() error
 	for _, h := range hosts {
 		callers(t, client, "tcp", h.IP+":80", 3, client.IP)
@@ -70,7 +73,7 @@ func TestBesideFirewalls(t *testing.T) {
 			t.Errorf("a connection by way of %s: %v", hosts[i].Name, err)
 		}
 	}
-	m.Ctl("network", "check")
+	awaitNoProblems(t, m)
 
 	// A firewalld that owns its table lets tasks through in no other way.
 	for _, settings := range []string{"", "--permanent"} {

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Puts the files of Debian's firewalls into the folder OUT, for tests that start them on hosts of their own: firewalls.sh OUT. Their packages are not
-# installed, since their services would then start on this machine; what they need is.
+# Puts the files of Debian's firewalls into the folder OUT, for tests that start them on hosts of
+# their own: firewalls.sh OUT. Their packages are not installed, since their services would then
+# start on this machine; what they need is.
 set -euo pipefail
 OUT=$1; [ ! -e "$OUT" ] || exit 0
-missing() { echo "setup: $1. Tests that need firewalls are skipped"; exit 0; }
+missing() { echo "setup: $1. Tests that need firewalls cannot run"; exit 0; }
 [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || missing "getting ufw and firewalld needs root and apt-get"
 if ! { command -v iptables && command -v dbus-daemon && [ -x /usr/lib/polkit-1/polkitd ] && /usr/bin/python3 -c 'import dbus, gi'; } >/dev/null 2>&1; then
   apt-get update -qq && DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends iptables dbus-daemon polkitd python3-dbus python3-gi >/dev/null ||

@@ -8,14 +8,17 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestFirstService does what `swarm init` says: until then no task runs, and a command that waits for one says why.
+// TestFirstService does what `swarm init` says: until then no task runs, and a command that waits
+// for one says why.
 func TestFirstService(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
 	c := testcluster.New(t)
 	m, w := c.Host("m1"), c.Host("w1")
 	advice := m.Ctl("swarm", "init")
-	_, stderr, code := m.Try("--timeout", "2s", "service", "create", "--detach=false", "--name", "web", "host", "sleep", "1000")
+	// The timeout must allow for two commits and a list. No node fits, so the command always runs
+	// until the timeout.
+	_, stderr, code := m.Try("--timeout", "6s", "service", "create", "--detach=false", "--name", "web", "host", "sleep", "1000")
 	if code != 1 || !strings.Contains(stderr, "no suitable node (1 node paused or drained): let one take tasks with `wardenctl node update --availability active m1`") {
 		t.Errorf("service create on a fresh cluster = exit %d, %s, want 1 and the reason", code, stderr)
 	}
@@ -37,7 +40,7 @@ func TestFirstService(t *testing.T) {
 	m.Ctl("service", "create", "--detach=false", "--name", "here", "--constraint", "node.role==manager", "host", "sleep", "1000")
 
 	// What falls over within the monitor time is not up.
-	_, stderr, code = m.Try("service", "create", "--detach=false", "--name", "falls", "--restart-condition", "none", "host", "sh", "-c", "sleep 1; exit 7")
+	_, stderr, code = m.Try("service", "create", "--detach=false", "--name", "falls", "--update-monitor", "30s", "--restart-condition", "none", "host", "sh", "-c", "sleep 1; exit 7")
 	if code != 1 || !strings.Contains(stderr, "0 of 1 tasks run: failed: exit code 7") || !strings.Contains(stderr, "wardenctl service logs falls") {
 		t.Errorf("service create of what ends after 1 s = exit %d, %s, want 1 and the reason", code, stderr)
 	}

@@ -10,7 +10,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestTasksStayWhileAManagerHangs: a manager hangs until a worker has given up its session. The worker is well, and keeps its task.
+// TestTasksStayWhileAManagerHangs: a manager hangs until a worker has given up its session. The
+// worker is well, and keeps its task.
 func TestTasksStayWhileAManagerHangs(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

@@ -3,9 +3,12 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"warden/test/testcluster"
 )
 
-// TestHealthUnderLoad: an update to a version that takes seconds to become healthy fails no request, and one that never does pauses.
+// TestHealthUnderLoad: an update to a version that takes seconds to become healthy fails no
+// request, and one that never does pauses.
 func TestHealthUnderLoad(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)
@@ -16,9 +19,8 @@ func TestHealthUnderLoad(t *testing.T) {
 	}
 	end := client.Load(hosts[1].IP + ":80")
 	m.Ctl("service", "update", "--detach=false", "--health-start-interval", "1s", "--health-cmd", `echo x >> /tmp/checks; test $(wc -l < /tmp/checks) -gt 3`, "web")
-	if out := strings.TrimSpace(m.Ctl("service", "inspect", "--format", "{{.UpdateStatus.State}} {{.UpdateStatus.Completed}}", "web")); out != "completed 2" {
-		t.Errorf("after the update, service inspect says %q", out)
-	}
+	// The command returns when the tasks are up, which may be before the leader has recorded that.
+	testcluster.AwaitOutput(t, m, `^completed 2\n$`, "service", "inspect", "--format", "{{.UpdateStatus.State}} {{.UpdateStatus.Completed}}", "web")
 	_, stderr, code := m.Try("service", "update", "--detach=false", "--health-cmd", "echo no database; exit 1", "--health-interval", "1s", "--health-retries", "2", "web")
 	if code == 0 || !strings.Contains(stderr, "the update is paused") || !strings.Contains(stderr, "unhealthy: the health check ended with code 1: no database") {
 		t.Errorf("update to a version that is never healthy = exit %d, %s", code, stderr)

@@ -16,8 +16,9 @@ import (
 	"warden/tokens"
 )
 
-// TestI4EvictionOfAHostileNode evicts a node whose key and agent are an attacker's: it keeps its connection and heartbeats,
-// ignores the order, dials every other manager, and tries to join with its old key.
+// TestI4EvictionOfAHostileNode evicts a node whose key and agent are an attacker's: it keeps its
+// connection and heartbeats, ignores the order, dials every other manager, and tries to join with
+// its old key.
 func TestI4EvictionOfAHostileNode(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
@@ -46,7 +47,8 @@ func TestI4EvictionOfAHostileNode(t *testing.T) {
 	})
 
 	begin := time.Now()
-	out := m.Ctl("node", "rm", "--force", "--compromised", s.NodeID) // by ID: the attacker may have renamed the node by now
+	// by ID: the attacker may have renamed the node by now
+	out := m.Ctl("node", "rm", "--force", "--compromised", s.NodeID)
 	if !strings.Contains(out, "password") || strings.Contains(out, "elsewhere") {
 		t.Fatalf("node rm --compromised =\n%s\nwant the secret that it held and no other", out)
 	}
@@ -91,8 +93,9 @@ func TestI4EvictionOfAHostileNode(t *testing.T) {
 	})
 }
 
-// orderedAgain wants a manager to give an evicted node that dials it nothing but the same order again, and to end the connection. A manager that
-// lags behind the leader lets nobody in, and who does not answer its order in time is given none: then the node dials again.
+// orderedAgain wants a manager to give an evicted node that dials it nothing but the same order
+// again, and to end the connection. A manager that lags behind the leader lets nobody in, and who
+// does not answer its order in time is given none: then the node dials again.
 func orderedAgain(t *testing.T, s thief.Member, h *testcluster.Host) {
 	t.Helper()
 	testcluster.Await(t, 40*time.Second, func() error {
@@ -168,7 +171,17 @@ func TestDoors(t *testing.T) {
 		return nil
 	})
 	c.awaitReady(t, m1, 3)
-	m1.Ctl("node", "promote", "m2")
+	// The node may have wiped its state before the leader has recorded the end of the demotion.
+	testcluster.Await(t, 40*time.Second, func() error {
+		_, stderr, code := m1.Try("node", "promote", "m2")
+		if code == 0 {
+			return nil
+		}
+		if !strings.Contains(stderr, "its demotion has not finished") {
+			t.Fatalf("node promote = exit %d, %s", code, stderr)
+		}
+		return errors.New(stderr)
+	})
 	c.awaitVoters(t, m1, 2)
 	if err := manager.Refused(m1.Address, warden.DoorPeer); err == nil {
 		t.Error("a key from before the demotion is good again after the promotion")

@@ -9,7 +9,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestRenamedHost gives a host another name: the cluster, its constraints and references go by the new one, whatever its letter case.
+// TestRenamedHost gives a host another name: the cluster, its constraints and references go by the
+// new one, whatever its letter case.
 func TestRenamedHost(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

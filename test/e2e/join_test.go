@@ -20,7 +20,8 @@ import (
 	"warden/tokens"
 )
 
-// TestTokensRefused wants each wrong token refused with its own code and a hint, and nothing left on the joiner's disk.
+// TestTokensRefused wants each wrong token refused with its own code and a hint, and nothing left
+// on the joiner's disk.
 func TestTokensRefused(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

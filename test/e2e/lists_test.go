@@ -8,7 +8,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestListsAreNew: what a command did on one manager, the next list shows, whichever manager is asked.
+// TestListsAreNew: what a command did on one manager, the next list shows, whichever manager is
+// asked.
 func TestListsAreNew(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

@@ -17,7 +17,8 @@ import (
 
 var unlockKeyText = regexp.MustCompile(`WDNKEY-1-[0-9a-z]+-[0-9a-z]+`)
 
-// newKey returns the one unlock key in what a command printed, from here on what the canary search looks for.
+// newKey returns the one unlock key in what a command printed, from here on what the canary search
+// looks for.
 func (c *six) newKey(t testing.TB, out string) string {
 	t.Helper()
 	found := unlockKeyText.FindAllString(out, -1)
@@ -40,7 +41,8 @@ func sealedUnder(h *testcluster.Host) map[string]string {
 	return rows
 }
 
-// awaitSealed waits until all managers are sealed under the cluster's key, with nothing under older ones.
+// awaitSealed waits until all managers are sealed under the cluster's key, with nothing under older
+// ones.
 func (c *six) awaitSealed(t testing.TB, at *testcluster.Host, n int) {
 	t.Helper()
 	testcluster.Await(t, 40*time.Second, func() error {
@@ -78,6 +80,10 @@ func needs(t testing.TB, h *testcluster.Host) string {
 
 func first(s string, _ string, _ int) string { return s }
 
+// loadPause is the pause between two rounds of a test's background writes. Without the pause, the
+// loop would keep one processor busy.
+const loadPause = 100 * time.Millisecond
+
 // load writes through m1 until the returned function is called, which says how often it did.
 func load(c *six, at *testcluster.Host) (stop func() int) {
 	done, writes := make(chan struct{}), 0
@@ -87,7 +93,7 @@ func load(c *six, at *testcluster.Host) (stop func() int) {
 			select {
 			case <-done:
 				return
-			default:
+			case <-time.After(loadPause):
 			}
 			name := fmt.Sprintf("load-%d", i)
 			if _, _, code := at.Try("zone", "create", name); code == 0 {
@@ -99,9 +105,10 @@ func load(c *six, at *testcluster.Host) (stop func() int) {
 	return func() int { close(done); wg.Wait(); return writes }
 }
 
-// I9 on a live cluster: autolock is turned on, the unlock key rotated under load while one manager is down, and again while another is
-// killed; each manager needs the key that its disk was last sealed under, and comes to the last one by itself. DEKs and the
-// issuing CA rotate, too, and no task notices.
+// I9 on a live cluster: autolock is turned on, the unlock key rotated under load while one manager
+// is down, and again while another is killed; each manager needs the key that its disk was last
+// sealed under, and comes to the last one by itself. DEKs and the issuing CA rotate, too, and no
+// task notices.
 func TestI9LockOfALiveCluster(t *testing.T) {
 	t.Parallel()
 	c := newSix(t)
@@ -110,7 +117,7 @@ func TestI9LockOfALiveCluster(t *testing.T) {
 	mark := fmt.Sprintf("lock-%d", os.Getpid())
 	m.Ctl("service", "create", "--name", "app", "--replicas", "4", "--secret", "s", "host", "sh", "-c", "while :; do sleep 1000; done", mark)
 	before := testcluster.AwaitRunning(t, m, "app", 4)
-	pids := fmt.Sprint(taskPid(mark))
+	pids := fmt.Sprint(awaitPids(t, mark, 4))
 	raft := func(h *testcluster.Host) []byte {
 		b, err := os.ReadFile(filepath.Join(h.State, "identity", "node.key"))
 		if err != nil {
@@ -156,7 +163,8 @@ func TestI9LockOfALiveCluster(t *testing.T) {
 	go func() {
 		defer close(killed)
 		testcluster.Await(t, 40*time.Second, func() error {
-			if out, stderr, code := m.Try("swarm", "unlock-key", "-q"); code != 0 || strings.TrimSpace(out) == secondID { // no answer says nothing
+			// no answer says nothing
+			if out, stderr, code := m.Try("swarm", "unlock-key", "-q"); code != 0 || strings.TrimSpace(out) == secondID {
 				return fmt.Errorf("not rotated yet: %s", stderr)
 			}
 			return nil
@@ -176,7 +184,8 @@ func TestI9LockOfALiveCluster(t *testing.T) {
 		t.Error("no write under load succeeded")
 	}
 
-	// The one that was down needs the key that it was sealed under, and asks its peers before its raft starts.
+	// The one that was down needs the key that it was sealed under, and asks its peers before its
+	// raft starts.
 	c.m[2].Start()
 	if id := needs(t, c.m[2]); id != firstID {
 		t.Errorf("m3 needs %s, want %s", id, firstID)

@@ -2,6 +2,9 @@ package e2e
 
 import (
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -9,7 +12,28 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestLogs follows a service from before its first task to its end: over a task that starts later, and a node that dies, which is told.
+// follow starts `service logs -f`. It returns a function that reads the output so far, and a
+// channel that is closed when the command has ended.
+func follow(t *testing.T, at *testcluster.Host, service string) (output func() string, ended <-chan struct{}) {
+	t.Helper()
+	file, err := os.Create(filepath.Join(t.TempDir(), "followed"))
+	succeed(t, err)
+	defer file.Close()
+	cmd := exec.CommandContext(t.Context(), filepath.Join(testcluster.Bin(t), "wardenctl"), "--host", "unix://"+at.Sock, "service", "logs", "-f", service)
+	cmd.Stdout = file
+	succeed(t, cmd.Start())
+	done := make(chan struct{})
+	go func() { _ = cmd.Wait(); close(done) }() // ends with the service, or with the test
+	t.Cleanup(func() { <-done })
+	return func() string {
+		b, err := os.ReadFile(file.Name())
+		succeed(t, err)
+		return string(b)
+	}, done
+}
+
+// TestLogs follows a service from before its first task to its end: over a task that starts later,
+// and a node that dies, which is told.
 func TestLogs(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -17,8 +41,7 @@ func TestLogs(t *testing.T) {
 	m, w := c.Host("m1"), c.Host("w1")
 	m.Ctl("swarm", "init", "--availability", "active")
 	m.Ctl("service", "create", "--name", "chat", "--constraint", "node.labels.ready==yes", "--container-label", "tier=web", "host", "sh", "-c", "while :; do echo said; sleep 0.2; done")
-	followed := make(chan string, 1)
-	go func() { followed <- first(m.Try("service", "logs", "-f", "chat")) }() // ends with the service
+	followed, ended := follow(t, m, "chat")
 	m.Ctl("node", "update", "--label-add", "ready=yes", "m1")
 	testcluster.AwaitRunning(t, m, "chat", 1)
 	w.Join(m.Token("worker"), m)
@@ -44,6 +67,15 @@ func TestLogs(t *testing.T) {
 	if out := m.Ctl("service", "logs", "-n", "1", "--details", "-t", "chat"); strings.Count(out, "Z tier=web said\n") != 2 {
 		t.Errorf("the last line of each task, with details: %q", out)
 	}
+	// The follower asks for the log of a starting task only once a second.
+	testcluster.Await(t, time.Minute, func() error {
+		for _, host := range []string{"m1", "w1"} {
+			if got := followed(); !strings.Contains(got, "@"+host+"    | said\n") {
+				return fmt.Errorf("what was followed has no lines of %s: %.500q", host, got)
+			}
+		}
+		return nil
+	})
 	w.Kill()
 	testcluster.Await(t, time.Minute, func() error {
 		out, errs, code := m.Try("service", "logs", "-n", "1", "chat")
@@ -54,11 +86,10 @@ func TestLogs(t *testing.T) {
 	})
 	m.Ctl("service", "rm", "chat")
 	w.Start() // what is followed there ends with it
-	got := <-followed
-	for _, host := range []string{"m1", "w1"} {
-		if !strings.Contains(got, "@"+host+"    | said\n") {
-			t.Errorf("what was followed has no lines of %s: %.500q", host, got)
-		}
+	select {
+	case <-ended:
+	case <-time.After(90 * time.Second):
+		t.Error("service logs -f outlives its service")
 	}
 
 	const write = `i=0; while [ $i -lt 3000 ]; do i=$((i+1)); printf '%016d' $i; done; printf '\n\377\000\n\nend'`

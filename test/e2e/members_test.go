@@ -14,8 +14,8 @@ import (
 	"warden/test/thief"
 )
 
-// TestManagersComeAndGo grows a cluster to five managers, loses two, is refused what would lose the majority, and shrinks to
-// one, which stays the last.
+// TestManagersComeAndGo grows a cluster to five managers, loses two, is refused what would lose the
+// majority, and shrinks to one, which stays the last.
 func TestManagersComeAndGo(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -50,7 +50,8 @@ func TestManagersComeAndGo(t *testing.T) {
 		testcluster.Await(t, 40*time.Second, func() error {
 			out, stderr, _ := m[0].Try("node", "ls", "--filter", "role=manager", "-q")
 			if n := len(strings.Fields(out)); n != left {
-				_, refusal, _ := m[0].Try("node", "demote", name) // asked again where another was silent just now
+				// asked again where another was silent just now
+				_, refusal, _ := m[0].Try("node", "demote", name)
 				return fmt.Errorf("%d managers, want %d: %s%s", n, left, stderr, refusal)
 			}
 			if _, err := os.Stat(filepath.Join(m[left].State, "raft")); err == nil {
@@ -144,8 +145,8 @@ func TestEvictedManager(t *testing.T) {
 	testcluster.AwaitRunning(t, m, "app", 1)
 }
 
-// TestEvictionReachesAFollowerThatWasDown: it comes back by a snapshot, whose restore fires no watch, and cuts the node all
-// the same; and a lagging follower does catch up by snapshot.
+// TestEvictionReachesAFollowerThatWasDown: it comes back by a snapshot, whose restore fires no
+// watch, and cuts the node all the same; and a lagging follower does catch up by snapshot.
 func TestEvictionReachesAFollowerThatWasDown(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
@@ -157,7 +158,8 @@ func TestEvictionReachesAFollowerThatWasDown(t *testing.T) {
 	s := thief.Steal(t, victim.State)
 	c.m[2].Kill()
 	m.Ctl("node", "rm", "--force", "victim")
-	// Enough commands that the log which the follower lacks is compacted away (the test build compacts early).
+	// Enough commands that the log which the follower lacks is compacted away (the test build
+	// compacts early).
 	for i := range 100 {
 		name := fmt.Sprintf("z%d", i)
 		m.Ctl("zone", "create", name)

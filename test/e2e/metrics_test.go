@@ -94,8 +94,9 @@ func statusJSON(t testing.TB, h *testcluster.Host) (f facts, raw string, code in
 	return f, raw, code
 }
 
-// TestMetrics takes a manager and its nodes from before the cluster to refusals at its doors: what they show to Prometheus is what
-// happened, what `status --json` says too, and nothing secret (I10).
+// TestMetrics takes a manager and its nodes from before the cluster to refusals at its doors: what
+// they show to Prometheus is what happened, what `status --json` says too, and nothing secret
+// (I10).
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -116,7 +117,8 @@ func TestMetrics(t *testing.T) {
 	var all strings.Builder // every page and JSON
 	var p page
 	// What m1 counts itself, while nobody else could have led or have had the worker's session.
-	testcluster.Await(t, 40*time.Second, func() error { // what nodes say of themselves takes a moment
+	// what nodes say of themselves takes a moment
+	testcluster.Await(t, 40*time.Second, func() error {
 		p = scrape(t, atM1)
 		all.WriteString(string(p))
 		return p.differs(map[string]float64{`warden_cluster_tasks{state="running"}`: 2, "warden_raft_leader": 1, "warden_orchestrator_placements_total": 2,
@@ -157,7 +159,8 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 
-	// Refusals: a token with a wrong secret, a worker at a manager's door, no door at all, a manager that was demoted.
+	// Refusals: a token with a wrong secret, a worker at a manager's door, no door at all, a
+	// manager that was demoted.
 	if _, stderr, code := late.Try("swarm", "join", "--token", withSecretOf(t, good, m1.Token("manager")), m1.Address); code == 0 {
 		t.Fatalf("a wrong secret joined: %s", stderr)
 	}
@@ -169,7 +172,8 @@ func TestMetrics(t *testing.T) {
 	if manager.Refused(m1.Address, warden.DoorRaft) == nil {
 		t.Fatal("a demoted manager's certificate stays")
 	}
-	testcluster.Await(t, 40*time.Second, func() error { // who is refused may know it before it is counted
+	// who is refused may know it before it is counted
+	testcluster.Await(t, 40*time.Second, func() error {
 		p = scrape(t, atM1)
 		for _, series := range []string{`{code="wrong-role",door="peer"}`, `{code="invalid",door="none"}`, `{code="wrong-role",door="raft"}`} {
 			if n, _ := p.value("warden_door_refusals_total" + series); n < 1 {
@@ -183,7 +187,8 @@ func TestMetrics(t *testing.T) {
 	// The same facts as JSON.
 	c.awaitReady(t, m1, 3)
 	var f facts
-	testcluster.Await(t, 40*time.Second, func() error { // what changes between the two looks is looked at again
+	// what changes between the two looks is looked at again
+	testcluster.Await(t, 40*time.Second, func() error {
 		var raw string
 		p = scrape(t, atM1)
 		f, raw, _ = statusJSON(t, m1)
@@ -206,7 +211,8 @@ func TestMetrics(t *testing.T) {
 	if f.Facts.Node.State != "running" || f.Facts.Node.LockState != "unlocked" || f.Facts.Node.LeafNotAfter != leaf(t, m1).NotAfter.UTC().Format(time.RFC3339Nano) {
 		t.Errorf("node facts = %+v", f.Facts.Node)
 	}
-	testcluster.Await(t, 40*time.Second, func() error { // its session may have been with the demoted one
+	// its session may have been with the demoted one
+	testcluster.Await(t, 40*time.Second, func() error {
 		if f, raw, code := statusJSON(t, w); code != 0 || f.Facts.Manager != nil || f.Facts.Node.State != "running" {
 			return fmt.Errorf("status --json of a worker = exit %d, %s", code, raw)
 		}
@@ -219,7 +225,8 @@ func TestMetrics(t *testing.T) {
 	}
 	for i, s := range secrets {
 		pages := all.String()
-		if i < len(strings.Fields(task)) || s == "hush-name" { // status may name them; metrics must not
+		// status may name them; metrics must not
+		if i < len(strings.Fields(task)) || s == "hush-name" {
 			pages = string(p) + string(worker)
 		}
 		if strings.Contains(pages, s) {
@@ -231,7 +238,8 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestMetricsOfALockedManager: a locked manager says that it is locked and which key it needs, to Prometheus and in status.
+// TestMetricsOfALockedManager: a locked manager says that it is locked and which key it needs, to
+// Prometheus and in status.
 func TestMetricsOfALockedManager(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -260,7 +268,8 @@ func TestMetricsOfALockedManager(t *testing.T) {
 	m.Ctl("swarm", "unlock", "--key-file", file)
 	testcluster.Await(t, 40*time.Second, func() error {
 		p = scrape(t, at)
-		for _, series := range []string{"warden_raft_leader", "warden_cluster_autolock"} { // it leads before it has applied its log
+		// it leads before it has applied its log
+		for _, series := range []string{"warden_raft_leader", "warden_cluster_autolock"} {
 			if v, _ := p.value(series); v != 1 {
 				return fmt.Errorf("%s of the unlocked manager = %v, want 1", series, v)
 			}

@@ -12,8 +12,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestMoveInSteps moves a node whose task is slow to stop. The steps come in their order, and no file of the task's secret is left on the node when
-// a task of the next zone has its own. What an operator said of the node's availability stays.
+// TestMoveInSteps moves a node whose task is slow to stop. The steps come in their order, and no
+// file of the task's secret is left on the node when a task of the next zone has its own. What an
+// operator said of the node's availability stays.
 func TestMoveInSteps(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -29,21 +30,26 @@ func TestMoveInSteps(t *testing.T) {
 	}
 	secret("old", "default")
 	secret("new", "pci")
-	m.Ctl("node", "update", "--availability", "drain", workers[1].Name) // so that the first worker has the task
+	// so that the first worker has the task
+	m.Ctl("node", "update", "--availability", "drain", workers[1].Name)
 	m.Ctl("service", "create", "--detach=false", "--name", "old", "--secret", "old", "host", "sh", "-c", `trap "sleep 3; exit" TERM; while :; do sleep 0.1; done`)
 	m.Ctl("service", "create", "--name", "new", "--zone", "pci", "--secret", "new", "host", "sleep", "1000")
 	m.Ctl("node", "update", "--availability", "active", workers[1].Name)
 
+	look := func() string {
+		return strings.TrimSpace(m.Ctl("node", "ls", "--filter", "name="+w.Name, "--format", "{{.Zone}} {{.Moving}}"))
+	}
+	w.Pause() // The first step must last until the test has seen it.
 	m.Ctl("node", "update", "--zone", "pci", w.Name)
-	var steps []string
+	steps := []string{look()}
+	w.Resume()
 	testcluster.Await(t, limit, func() error {
 		// The host's own processes: what each of them has as secrets.
 		files, _ := w.Run("sh", "-c", "cat /proc/[0-9]*/root/run/secrets/* 2>/dev/null; true")
 		if strings.Contains(files, "old-value") && strings.Contains(files, "new-value") {
 			t.Errorf("the node has secrets of both zones after %q", steps)
 		}
-		step := strings.TrimSpace(m.Ctl("node", "ls", "--filter", "name="+w.Name, "--format", "{{.Zone}} {{.Moving}}"))
-		if !slices.Contains(steps, step) {
+		if step := look(); !slices.Contains(steps, step) {
 			steps = append(steps, step)
 		}
 		if !strings.Contains(files, "new-value") {
@@ -52,7 +58,8 @@ func TestMoveInSteps(t *testing.T) {
 		return nil
 	})
 	all := []string{"default moving to pci: draining, 1 task left", "default moving to pci: wiping", "pci re-issuing the certificate", "pci"}
-	order := slices.DeleteFunc(slices.Clone(all), func(step string) bool { return !slices.Contains(steps, step) }) // the short ones may pass between two looks
+	// the short ones may pass between two looks
+	order := slices.DeleteFunc(slices.Clone(all), func(step string) bool { return !slices.Contains(steps, step) })
 	if !slices.Equal(steps, order) || steps[0] != all[0] || steps[len(steps)-1] != "pci" {
 		t.Errorf("node ls showed %q, want what there is of %q", steps, all)
 	}

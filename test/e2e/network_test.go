@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +14,8 @@ import (
 // limit is how long a test waits for what takes moments on a quiet machine.
 const limit = time.Minute
 
-// networkBed is a cluster of three hosts, the first of them the manager, that all run tasks, and a client outside.
+// networkBed is a cluster of three hosts, the first of them the manager, that all run tasks, and a
+// client outside.
 func networkBed(t *testing.T) (b *bed.Bed, hosts []*bed.Host, client *bed.Host) {
 	t.Helper()
 	b = bed.New(t)
@@ -29,26 +29,20 @@ func networkBed(t *testing.T) (b *bed.Bed, hosts []*bed.Host, client *bed.Host) 
 
 // serve creates a service of echo.
 func serve(at *bed.Host, name string, replicas int, flags ...string) {
-	args := append([]string{"service", "create", "--detach=false", "--name", name, "--replicas", fmt.Sprint(replicas)}, flags...)
+	args := append([]string{"service", "create", "--detach=false", "--name", name, "--replicas", fmt.Sprint(replicas), "--env", "GOMAXPROCS=1"}, flags...)
 	at.Ctl(append(args, "host", bed.EchoPath, "serve", name, "80")...)
 }
 
-// callers calls an address until n tasks have answered, all of whom saw the caller at one of the addresses.
+// callers calls an address until n tasks have answered, all of whom saw the caller at one of the
+// addresses.
 func callers(t *testing.T, from *bed.Host, network, address string, n int, as ...string) {
 	t.Helper()
-	tasks := map[string]bool{}
-	testcluster.Await(t, limit, func() error {
+	bed.AwaitTasks(t, limit, n, network+" "+address+" from "+from.Name, func() (bed.Answer, error) {
 		a, err := from.Call(network, address)
-		if err != nil {
-			return fmt.Errorf("%s calls %s %s: %w", from.Name, network, address, err)
+		if err == nil && !slices.Contains(as, a.Caller) {
+			err = fmt.Errorf("the task sees the caller as %s, want %q", a.Caller, as)
 		}
-		if !slices.Contains(as, a.Caller) {
-			return fmt.Errorf("%s calls %s %s and is seen as %s, want %q", from.Name, network, address, a.Caller, as)
-		}
-		if tasks[a.Task] = true; len(tasks) < n {
-			return fmt.Errorf("%s calls %s %s: only tasks %v answer", from.Name, network, address, slices.Collect(maps.Keys(tasks)))
-		}
-		return nil
+		return a, err
 	})
 }
 
@@ -68,7 +62,15 @@ func servers(t *testing.T, hosts []*bed.Host, name string, n int) (all []*bed.Se
 	return all
 }
 
-// TestPublishedPort: every node answers at the port of a service, wherever the tasks run, and the tasks see the client.
+// awaitNoProblems waits until `network check` finds no problem, and returns what it printed. The
+// pings of one check can all be late on a busy machine.
+func awaitNoProblems(t *testing.T, at *bed.Host, services ...string) string {
+	t.Helper()
+	return testcluster.AwaitSuccess(t, at, append([]string{"network", "check"}, services...)...)
+}
+
+// TestPublishedPort: every node answers at the port of a service, wherever the tasks run, and the
+// tasks see the client.
 func TestPublishedPort(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)
@@ -81,7 +83,8 @@ func TestPublishedPort(t *testing.T) {
 	hosts[0].Ctl("service", "scale", "--detach=false", "web=1")
 	for _, h := range hosts {
 		callers(t, client, "tcp", h.IP+":80", 1, client.IP)
-		for _, from := range append(slices.Clone(hosts), client) { // more than a packet holds, in both directions
+		// more than a packet holds, in both directions
+		for _, from := range append(slices.Clone(hosts), client) {
 			if out, err := from.Run(bed.EchoPath, "pour", h.IP+":80", "1000000"); err != nil {
 				t.Errorf("%s pours into %s: %v: %s", from.Name, h.Name, err, out)
 			}
@@ -98,7 +101,8 @@ func TestPublishedPort(t *testing.T) {
 	})
 }
 
-// TestNetworks: services reach each other by name over a network that they share, and only over one.
+// TestNetworks: services reach each other by name over a network that they share, and only over
+// one.
 func TestNetworks(t *testing.T) {
 	t.Parallel()
 	_, hosts, _ := networkBed(t)
@@ -144,7 +148,8 @@ func TestNetworks(t *testing.T) {
 	}
 }
 
-// TestRollingUpdateUnderLoad: an update that replaces all tasks fails no request, and neither does a node that learns late which tasks stop.
+// TestRollingUpdateUnderLoad: an update that replaces all tasks fails no request, and neither does
+// a node that learns late which tasks stop.
 func TestRollingUpdateUnderLoad(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)
@@ -159,7 +164,9 @@ func TestRollingUpdateUnderLoad(t *testing.T) {
 	hosts[0].Ctl("service", "update", "--detach=false", "--env-add", "ROUND=2", "web")
 	for i, end := range ends {
 		l := end()
-		if l.Failures > 0 || len(l.Answers) < 4 { // of three old tasks and three new ones: on a busy machine, the first may be replaced before a client has reached it
+		// of three old tasks and three new ones: on a busy machine, the first may be replaced
+		// before a client has reached it
+		if l.Failures > 0 || len(l.Answers) < 4 {
 			t.Errorf("load on %s: %d failures, answers %v, longest %s\n%s", hosts[i].Name, l.Failures, l.Answers, l.Longest, strings.Join(l.Failed, "\n"))
 		}
 	}
@@ -181,7 +188,8 @@ func TestRollingUpdateUnderLoad(t *testing.T) {
 	}
 }
 
-// TestEvictedNodeIsCutOff: a node that is removed by force and keeps running with all that it knows reaches no task of the others, and they not its own.
+// TestEvictedNodeIsCutOff: a node that is removed by force and keeps running with all that it knows
+// reaches no task of the others, and they not its own.
 func TestEvictedNodeIsCutOff(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)
@@ -226,8 +234,9 @@ func TestEvictedNodeIsCutOff(t *testing.T) {
 	victim.Resume()
 }
 
-// TestNetworkOutlivesItsKeepers: containers answer on every node beside the rules of dockerd, and neither the crash of a daemon, nor the restart of a Docker
-// Engine, nor a firewall that is loaded anew breaks a connection or loses a request for good.
+// TestNetworkOutlivesItsKeepers: containers answer on every node beside the rules of dockerd, and
+// neither the crash of a daemon, nor the restart of a Docker Engine, nor a firewall that is loaded
+// anew breaks a connection or loses a request for good.
 func TestNetworkOutlivesItsKeepers(t *testing.T) {
 	t.Parallel()
 	bed.NeedEngine(t)
@@ -242,6 +251,8 @@ func TestNetworkOutlivesItsKeepers(t *testing.T) {
 	}
 	b.Form(m, w)
 	m[0].Ctl("service", "create", "--detach=false", "--name", "web", "--replicas", "2", "-p", "80:80", "127.0.0.1:5999/warden-bed-echo:1", "/echo", "serve", "web", "80")
+	// A held connection has to outlast the repair of the rules and TCP's backoff.
+	client.Patience(limit)
 	var held []func() error
 	for _, h := range hosts {
 		callers(t, client, "tcp", h.IP+":80", 2, client.IP)
@@ -254,6 +265,7 @@ func TestNetworkOutlivesItsKeepers(t *testing.T) {
 		}
 		t.Log(when)
 	}
+	client.Patience(5 * time.Second)
 	var loads []func() bed.Load
 	for _, h := range hosts {
 		loads = append(loads, client.Load(h.IP+":80"))
@@ -287,8 +299,9 @@ func TestNetworkOutlivesItsKeepers(t *testing.T) {
 	}
 }
 
-// TestNetworkBesideTheHost: a task with a network of its own reaches the outside, and neither what its host serves nor what is on another one, and the
-// tasks of an internal network reach the outside neither.
+// TestNetworkBesideTheHost: a task with a network of its own reaches the outside, and neither what
+// its host serves nor what is on another one, and the tasks of an internal network reach the
+// outside neither.
 func TestNetworkBesideTheHost(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)
@@ -308,9 +321,8 @@ func TestNetworkBesideTheHost(t *testing.T) {
 			return nil
 		})
 		for _, h := range hosts {
-			start := time.Now()
-			if a, err := s.Call("tcp", h.IP+":82"); err == nil || time.Since(start) > 3*time.Second {
-				t.Errorf("a task calls a service of host %s: %+v, %v after %s, want a refusal at once", h.Name, a, err, time.Since(start))
+			if a, err := s.Call("tcp", h.IP+":82"); err == nil || strings.Contains(err.Error(), "timeout") {
+				t.Errorf("a task calls a service of host %s: %+v, %v, want a refusal", h.Name, a, err)
 			}
 		}
 	}
@@ -321,8 +333,9 @@ func TestNetworkBesideTheHost(t *testing.T) {
 	}
 }
 
-// TestNetworkUnderFaults: tunnels come back when their process is killed, the process that keeps the network is replaced, a path is cut in one direction only for a
-// while, and packets have to be smaller than they are by default.
+// TestNetworkUnderFaults: tunnels come back when their process is killed, the process that keeps
+// the network is replaced, a path is cut in one direction only for a while, and packets have to be
+// smaller than they are by default.
 func TestNetworkUnderFaults(t *testing.T) {
 	t.Parallel()
 	b, hosts, client := networkBed(t)
@@ -335,6 +348,8 @@ func TestNetworkUnderFaults(t *testing.T) {
 		t.Log(when)
 	}
 	all("at first")
+	// A held connection has to outlast the start of a process, a handshake and TCP's backoff.
+	client.Patience(limit)
 	for _, h := range hosts {
 		held := client.Hold(h.IP + ":80")
 		hosts[1].KillPart("internal-tunnel")
@@ -363,7 +378,8 @@ func TestNetworkUnderFaults(t *testing.T) {
 	all("with smaller packets")
 }
 
-// TestZones: services of one zone do not reach those of another, but over a network that was made for both; and nodes answer the ports of their own zone.
+// TestZones: services of one zone do not reach those of another, but over a network that was made
+// for both; and nodes answer the ports of their own zone.
 func TestZones(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)

@@ -32,7 +32,7 @@ func TestNetworkCheck(t *testing.T) {
 		})
 	}
 	check("at first", "")
-	if out := m.Ctl("network", "check"); !strings.Contains(out, "node "+w.Name+": the process that encrypts the traffic to other nodes has no memory cgroup") {
+	if out := awaitNoProblems(t, m); !strings.Contains(out, "node "+w.Name+": the process that encrypts the traffic to other nodes has no memory cgroup") {
 		t.Errorf("network check says nothing of a host without cgroups:\n%s", out)
 	}
 	if out, err := w.Run("nft", "add table ip closed; add chain ip closed input { type filter hook input priority -200; policy accept; }; add rule ip closed input udp dport 51820-51821 drop"); err != nil {

@@ -14,7 +14,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// holds returns the secrets of the programs on a host whose command line has the mark, as root there can read them.
+// holds returns the secrets of the programs on a host whose command line has the mark, as root
+// there can read them.
 func holds(h *bed.Host, mark string) (secrets []string) {
 	found, _ := filepath.Glob(filepath.Join(h.Root(), "proc/[0-9]*/cmdline"))
 	for _, path := range found {
@@ -49,8 +50,9 @@ func secretFile(t *testing.T) string {
 	return path
 }
 
-// TestOfflineLimit: a node that is cut off for longer than its zone allows has neither tasks nor secrets any more, also after a restart of its daemon, and not
-// before that time. When it is back, it works again.
+// TestOfflineLimit: a node that is cut off for longer than its zone allows has neither tasks nor
+// secrets any more, also after a restart of its daemon, and not before that time. When it is back,
+// it works again.
 func TestOfflineLimit(t *testing.T) {
 	t.Parallel()
 	const offline = 20 * time.Second
@@ -62,8 +64,8 @@ func TestOfflineLimit(t *testing.T) {
 	m[0].Ctl("service", "create", "--detach=false", "--name", "app", "--mode", "global", "--secret", "s", "host", "sh", "-c", "while :; do sleep 1000; done", mark)
 	awaitHolds(t, mark, []string{canary}, w...)
 
-	b.Isolate(w[0])
 	start := time.Now()
+	b.Isolate(w[0])
 	w[0].Skew(time.Hour) // which counts for nothing
 	awaitHolds(t, mark, nil, w[0])
 	if took := time.Since(start); took < offline-5*time.Second { // it was heard some 3 s before
@@ -89,8 +91,9 @@ func TestOfflineLimit(t *testing.T) {
 	testcluster.AwaitRunning(t, m[0], "app", 2)
 }
 
-// TestOfflineLimitOfAllNodes: if the only manager is down and then locked for longer than the limit, all tasks end, its own too. When it is unlocked, the
-// service gets its tasks again and says why they had ended.
+// TestOfflineLimitOfAllNodes: if the only manager is down and then locked for longer than the
+// limit, all tasks end, its own too. When it is unlocked, the service gets its tasks again and says
+// why they had ended.
 func TestOfflineLimitOfAllNodes(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,10 +10,10 @@ import (
 	"time"
 
 	"warden/test/bed"
-	"warden/test/testcluster"
 )
 
-// away is how long managers are dead, and then locked: longer than it takes for a node to count as down.
+// away is how long managers are dead, and then locked: longer than it takes for a node to count as
+// down.
 const away = 20 * time.Second
 
 // tracked returns how many connections the kernel of a host keeps track of.
@@ -28,8 +27,8 @@ func tracked(t *testing.T, h *bed.Host) int {
 	return n
 }
 
-// TestCrowdOverAnUpdate: while all tasks are replaced, thousands of connections stay open until their callers end them, by virtual IP and by published port, and no
-// new one fails.
+// TestCrowdOverAnUpdate: while all tasks are replaced, thousands of connections stay open until
+// their callers end them, by virtual IP and by published port, and no new one fails.
 func TestCrowdOverAnUpdate(t *testing.T) {
 	t.Parallel()
 	size := func(variable string, usual int) int {
@@ -44,7 +43,8 @@ func TestCrowdOverAnUpdate(t *testing.T) {
 	m := hosts[0]
 	m.Ctl("network", "create", "inner")
 	serve(m, "caller", 1, "--network", "inner")
-	grace := 30*time.Second + time.Duration(max(crowd, within))*20*time.Millisecond // twice as long as a connection lives
+	// twice as long as a connection lives
+	grace := 30*time.Second + time.Duration(max(crowd, within))*20*time.Millisecond
 	serve(m, "web", 3, "--network", "inner", "-p", "80:80", "--stop-grace-period", grace.String())
 	caller := servers(t, hosts, "caller", 1)[0]
 	servers(t, hosts, "web", 3)
@@ -66,7 +66,8 @@ func TestCrowdOverAnUpdate(t *testing.T) {
 	}
 	t.Logf("%d connections are open after %s; the hosts track %d", 3*crowd+within, time.Since(start), before)
 	start = time.Now()
-	m.CtlFor(3*grace+time.Minute, "service", "update", "--detach=false", "--env-add", "ROUND=2", "web") // one task after the other
+	// one task after the other
+	m.CtlFor(3*grace+time.Minute, "service", "update", "--detach=false", "--env-add", "ROUND=2", "web")
 	t.Logf("the update took %s", time.Since(start))
 	for _, h := range hosts {
 		t.Logf("%s tracks %d", h.Name, tracked(t, h))
@@ -86,17 +87,13 @@ func TestCrowdOverAnUpdate(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("virtual IP", l)
-	testcluster.Await(t, limit, func() error { // the tunnels have the ends of all connections to carry first
-		out, stderr, code := m.Try("network", "check")
-		if code != 0 {
-			return fmt.Errorf("network check = exit %d:\n%s%s", code, out, stderr)
-		}
-		return nil
-	})
-	m.Ctl("network", "check", "caller", "web")
+	// the tunnels have the ends of all connections to carry first
+	awaitNoProblems(t, m)
+	awaitNoProblems(t, m, "caller", "web")
 }
 
-// TestNetworkWithoutManagers: when all managers die at once, services go on. When the managers are back, and their operator has unlocked them, nodes learn what changes.
+// TestNetworkWithoutManagers: when all managers die at once, services go on. When the managers are
+// back, and their operator has unlocked them, nodes learn what changes.
 func TestNetworkWithoutManagers(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -147,5 +144,5 @@ func TestNetworkWithoutManagers(t *testing.T) {
 	if l, err := inside(); err != nil || l.Failures > 0 {
 		t.Errorf("connections between tasks: %v, %d failures\n%s", err, l.Failures, strings.Join(l.Failed, "\n"))
 	}
-	m[0].Ctl("network", "check")
+	awaitNoProblems(t, m[0])
 }

@@ -10,8 +10,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestAddressPoolsUsedUp: nodes that still have addresses get the tasks, the others are named with the command that helps, and after it what waited runs and is
-// reached on all nodes.
+// TestAddressPoolsUsedUp: nodes that still have addresses get the tasks, the others are named with
+// the command that helps, and after it what waited runs and is reached on all nodes.
 func TestAddressPoolsUsedUp(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -20,7 +20,8 @@ func TestAddressPoolsUsedUp(t *testing.T) {
 	b.Echo(append(slices.Clone(hosts), client)...)
 	m := hosts[0]
 	m.Ctl("swarm", "init", "--availability", "active", "--default-addr-pool", "10.199.0.0/28", "--default-addr-pool-mask-length", "29")
-	for i, h := range hosts[1:] { // one after the other: two nodes get a block of 8 addresses, and the last one none
+	// one after the other: two nodes get a block of 8 addresses, and the last one none
+	for i, h := range hosts[1:] {
 		h.Join(m.Token("worker"), m)
 		b.AwaitReady(m, i+2)
 	}
@@ -44,5 +45,5 @@ func TestAddressPoolsUsedUp(t *testing.T) {
 	for _, h := range hosts {
 		callers(t, client, "tcp", h.IP+":80", room+1, client.IP)
 	}
-	m.Ctl("network", "check")
+	awaitNoProblems(t, m)
 }

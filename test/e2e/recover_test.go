@@ -57,8 +57,9 @@ func recovererTyped(t *testing.T, h *testcluster.Host, key string, args ...strin
 	return stdout.String() + stderr.String(), cmd.ProcessState.ExitCode()
 }
 
-// TestRecover loses two of three locked managers, goes on with the third, and has the two come back with a majority of their own: no node that
-// has spoken to the recovered cluster follows them, whatever term they have reached.
+// TestRecover loses two of three locked managers, goes on with the third, and has the two come back
+// with a majority of their own: no node that has spoken to the recovered cluster follows them,
+// whatever term they have reached.
 func TestRecover(t *testing.T) {
 	t.Parallel()
 	c := newThree(t, "--autolock")
@@ -130,7 +131,8 @@ func TestRecover(t *testing.T) {
 	if now := m[0].Line("service", "ps", "app", "--filter", "desired-state=running", "-q"); now != task {
 		t.Errorf("the task was replaced: %s, it was %s", now, task)
 	}
-	testcluster.Await(t, time.Minute, func() error { // keys that the old managers had are replaced once all nodes are back
+	// keys that the old managers had are replaced once all nodes are back
+	testcluster.Await(t, time.Minute, func() error {
 		if out, stderr, _ := m[0].Try("status", "--format", "{{.Notes}}{{.Unwell}}"); strings.Contains(out, "recovered") {
 			return fmt.Errorf("status = %s%s", out, stderr)
 		}
@@ -174,7 +176,7 @@ func TestRecover(t *testing.T) {
 		}
 		return nil
 	})
-	if out := m[0].Ctl("zone", "ls"); strings.Contains(out, "old") {
+	if out := m[0].Ctl("zone", "ls", "--format", "{{.Name}}"); strings.Contains(out, "old") {
 		t.Errorf("a change of the old managers got in: %s", out)
 	}
 	// One of them begins anew.

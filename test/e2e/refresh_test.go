@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"math/big"
-	"net"
 	"net/http"
 	"os/exec"
 	"strings"
@@ -21,7 +20,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// nginxTLS is an nginx.conf that serves TLS at an address with a key and a certificate from one secret.
+// nginxTLS is an nginx.conf that serves TLS at an address with a key and a certificate from one
+// secret.
 const nginxTLS = `daemon off;
 user root;
 pid /tmp/nginx.pid;
@@ -61,18 +61,14 @@ func keyPair(t *testing.T, serial int64) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})) + string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}))
 }
 
-// refreshUnderLoad: nginx gets new keys and certificates, and another configuration, while it answers. No request fails, no task is replaced, and what
-// was rotated while the daemon of its node was away comes when that is back.
+// refreshUnderLoad: nginx gets new keys and certificates, and another configuration, while it
+// answers. No request fails, no task is replaced, and what was rotated while the daemon of its node
+// was away comes when that is back.
 func refreshUnderLoad(t *testing.T, c *six, m, w *testcluster.Host) {
 	if _, err := exec.LookPath("nginx"); err != nil {
 		t.Skip("nginx is missing: `make setup` installs it")
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := l.Addr().String()
-	l.Close()
+	address := testcluster.Address(2378)
 	m.CtlIn(keyPair(t, 1), "secret", "create", "tls.pem", "-")
 	m.CtlIn(fmt.Sprintf(nginxTLS, address, "one"), "config", "create", "nginx.conf", "-")
 	m.Ctl("service", "create", "--detach=false", "--name", "proxy", "--secret", "source=tls.pem,on-change=signal:HUP", "--config", "source=nginx.conf,on-change=signal:hup",
@@ -112,7 +108,7 @@ func refreshUnderLoad(t *testing.T, c *six, m, w *testcluster.Host) {
 				case <-end:
 					t.Logf("%d requests", n)
 					return
-				default:
+				case <-time.After(10 * time.Millisecond):
 				}
 				if _, _, err := get(); err != nil {
 					t.Errorf("request %d failed: %v", n, err)

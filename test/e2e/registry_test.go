@@ -86,8 +86,8 @@ func (p *private) push(tag, command string) string {
 	return ref.String()
 }
 
-// TestPrivateRegistry: with a login, both executors run what a tag named when the service was created, whatever it names later. Nobody sees the password
-// (searchCanary).
+// TestPrivateRegistry: with a login, both executors run what a tag named when the service was
+// created, whatever it names later. Nobody sees the password (searchCanary).
 func TestPrivateRegistry(t *testing.T) {
 	testcluster.Root(t)
 	p := newPrivate(t)
@@ -111,7 +111,8 @@ func TestPrivateRegistry(t *testing.T) {
 	says := func(service, what string, times int) {
 		t.Helper()
 		testcluster.Await(t, 60*time.Second, func() error {
-			if out, stderr, _ := m.Try("service", "logs", "--raw", service); strings.Count(out, what) != times { // a task that has not begun has none
+			// a task that has not begun has none
+			if out, stderr, _ := m.Try("service", "logs", "--raw", service); strings.Count(out, what) != times {
 				return errors.New(out + stderr + m.Ctl("service", "ps", service))
 			}
 			return nil

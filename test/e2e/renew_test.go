@@ -36,8 +36,8 @@ func leaf(t testing.TB, h *testcluster.Host) *x509.Certificate {
 	return c
 }
 
-// TestRenewalUnderLoad lets every node renew several times within certificates that live for seconds, while the cluster is
-// written to. No task is dropped, no node falls out.
+// TestRenewalUnderLoad lets every node renew several times within certificates that live for
+// seconds, while the cluster is written to. No task is dropped, no node falls out.
 func TestRenewalUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newSix(t, "--cert-expiry", "12s")
@@ -46,7 +46,7 @@ func TestRenewalUnderLoad(t *testing.T) {
 	mark := fmt.Sprintf("renewal-%d", os.Getpid())
 	m.Ctl("service", "create", "--name", "app", "--replicas", "4", "--secret", "s", "host", "sh", "-c", "while :; do sleep 1000; done", mark)
 	testcluster.AwaitRunning(t, m, "app", 4)
-	before := fmt.Sprint(taskPid(mark))
+	before := fmt.Sprint(awaitPids(t, mark, 4))
 
 	// Load, until the end of the test.
 	stop := make(chan struct{})
@@ -57,7 +57,7 @@ func TestRenewalUnderLoad(t *testing.T) {
 			select {
 			case <-stop:
 				return
-			default:
+			case <-time.After(loadPause):
 			}
 			name := fmt.Sprintf("load-%d", i)
 			if _, stderr, code := c.m[1+i%2].Try("zone", "create", name); code != 0 {
@@ -113,11 +113,13 @@ func TestRenewalUnderLoad(t *testing.T) {
 	c.awaitReady(t, m, 6)
 }
 
-// TestExpiredWhileOff turns everything off until all certificates have ended, and on again: nothing is lost. By then managers have other keys than in
-// their last snapshots, and what came after those is applied only once there is a leader.
+// TestExpiredWhileOff turns everything off until all certificates have ended, and on again: nothing
+// is lost. By then managers have other keys than in their last snapshots, and what came after those
+// is applied only once there is a leader.
 func TestExpiredWhileOff(t *testing.T) {
 	t.Parallel()
-	c := newSix(t, "--cert-expiry", "10s") // of which a third is left for a renewal, on a loaded machine
+	// of which a third is left for a renewal, on a loaded machine
+	c := newSix(t, "--cert-expiry", "10s")
 	c.m[0].Ctl("zone", "create", "kept")
 	all := append(c.m[:], c.w[:]...)
 	for range 2 {
@@ -152,8 +154,8 @@ func TestExpiredWhileOff(t *testing.T) {
 	}
 }
 
-// TestLockedAtRest wants no key of a manager readable on its disk, from its first write on, for those that join or are
-// promoted, too.
+// TestLockedAtRest wants no key of a manager readable on its disk, from its first write on, for
+// those that join or are promoted, too.
 func TestLockedAtRest(t *testing.T) {
 	t.Parallel()
 	c := newSix(t, "--autolock")
@@ -188,8 +190,8 @@ func TestLockedAtRest(t *testing.T) {
 	c.awaitReady(t, c.m[0], 6)
 }
 
-// TestForeignAndBrokenState wants a state directory that was tampered with to stop the start, with the name of the file and
-// what can be done, and to be left as it is.
+// TestForeignAndBrokenState wants a state directory that was tampered with to stop the start, with
+// the name of the file and what can be done, and to be left as it is.
 func TestForeignAndBrokenState(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

@@ -9,7 +9,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestNetworkFollowsARestoredManager: the only manager goes back to a backup. Its nodes know a later state, and give it up.
+// TestNetworkFollowsARestoredManager: the only manager goes back to a backup. Its nodes know a
+// later state, and give it up.
 func TestNetworkFollowsARestoredManager(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)

@@ -14,8 +14,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// taskSpaces returns the programs, one for each PID namespace (so for each task), whose command line holds the mark. A program keeps its
-// process, whatever its shell forks in passing.
+// taskSpaces returns the programs, one for each PID namespace (so for each task), whose command
+// line holds the mark. A program keeps its process, whatever its shell forks in passing.
 func taskSpaces(mark string) map[string]int {
 	spaces := map[string]int{}
 	for _, pid := range taskPid(mark) {
@@ -26,17 +26,17 @@ func taskSpaces(mark string) map[string]int {
 	return spaces
 }
 
-// fewest counts the tasks with the mark until done is called, which returns the fewest that there were at once. Tasks come and go while it
-// looks at one process after the other: who runs between two looks is seen by one of them.
+// fewest counts the tasks with the mark until done is called, which returns the fewest that there
+// were at once. Tasks come and go while it looks at one process after the other: who runs between
+// two looks is seen by one of them.
 func fewest(mark string) (done func() int) {
 	stop, ended := make(chan struct{}), make(chan struct{})
 	var least atomic.Int64
 	least.Store(1 << 30)
 	go func() { // ends with stop
 		defer close(ended)
-		tick := time.NewTicker(5 * time.Millisecond)
-		defer tick.Stop()
 		for before := taskSpaces(mark); ; {
+			began := time.Now()
 			now := taskSpaces(mark)
 			either := maps.Clone(before)
 			maps.Copy(either, now)
@@ -45,7 +45,7 @@ func fewest(mark string) (done func() int) {
 			}
 			before = now
 			select {
-			case <-tick.C:
+			case <-time.After(4 * time.Since(began)): // Reading all of /proc is costly.
 			case <-stop:
 				return
 			}
@@ -85,9 +85,10 @@ func awaitSays(t testing.TB, at *testcluster.Host, service, line string, n int) 
 	})
 }
 
-// TestRolling is the story of change: a secret gets a new value and a service a new environment, task by task, through the death
-// of a leader; what pins a version keeps it; what the operator can't want is refused; a version in use stays; a compromised node
-// takes its secrets' values with it.
+// TestRolling is the story of change: a secret gets a new value and a service a new environment,
+// task by task, through the death of a leader; what pins a version keeps it; what the operator
+// can't want is refused; a version in use stays; a compromised node takes its secrets' values with
+// it.
 func TestRolling(t *testing.T) {
 	t.Parallel()
 	c := newSix(t)
@@ -137,7 +138,8 @@ func TestRolling(t *testing.T) {
 	m.Ctl("service", "update", "--secret-rm", "db@1", "--secret-add", "db", "pins")
 	awaitRolled(t, m, "pins", 1)
 	awaitSays(t, m, "pins", "has "+shortSum(two)+" mode pinned", 1)
-	testcluster.Await(t, 40*time.Second, func() error { // when the last task that has it is known to have ended
+	// when the last task that has it is known to have ended
+	testcluster.Await(t, 40*time.Second, func() error {
 		if _, stderr, code := m.Try("secret", "rm", "db@1"); code != 0 {
 			return fmt.Errorf("secret rm db@1 = exit %d, %s", code, stderr)
 		}
@@ -180,7 +182,8 @@ func TestRolling(t *testing.T) {
 	m.Start()
 	c.awaitVoters(t, next, 3)
 
-	// An update whose first task does not come to run is paused: the others stay, that one goes back to what worked, and the lists say so.
+	// An update whose first task does not come to run is paused: the others stay, that one goes
+	// back to what worked, and the lists say so.
 	paused := func(began string) string {
 		t.Helper()
 		testcluster.Await(t, 40*time.Second, func() error {
@@ -196,9 +199,14 @@ func TestRolling(t *testing.T) {
 	}
 	next.Ctl("service", "update", "--update-delay", "0", "web", "--", "nothing")
 	began := paused("")
-	if n := len(taskSpaces(mark(1))); n != 4 {
-		t.Errorf("%d of 4 old tasks run while the update is paused", n)
-	}
+	// The task that was rolled back has only just started, and /proc shows no command line during
+	// an exec.
+	testcluster.Await(t, 40*time.Second, func() error {
+		if n := len(taskSpaces(mark(1))); n != 4 {
+			return fmt.Errorf("%d of 4 old tasks run while the update is paused", n)
+		}
+		return nil
+	})
 	const why = "of web is paused: web.1 failed before it ran"
 	if out, _, code := next.Try("status"); code != 1 || !strings.Contains(out, why) {
 		t.Errorf("status = exit %d\n%s\nwant %q in it", code, out, why)
@@ -226,8 +234,8 @@ func TestRolling(t *testing.T) {
 		t.Errorf("a refused update replaced tasks: %v, then %v", kept, now)
 	}
 
-	// A node is compromised while an update is under way: out, and what it had gets new values. Without a terminal or
-	// --generate nothing happens.
+	// A node is compromised while an update is under way: out, and what it had gets new values.
+	// Without a terminal or --generate nothing happens.
 	next.Ctl("service", "update", "--env-add", "MODE=last", "web")
 	if _, stderr, code := next.Try("node", "rm", "--compromised", "--rotate", "w2"); code != 2 || !strings.Contains(stderr, "--generate") {
 		t.Errorf("node rm --rotate without a terminal = exit %d, %s", code, stderr)
@@ -254,7 +262,8 @@ func TestRolling(t *testing.T) {
 		return nil
 	})
 
-	// A manager had everything: whatever is current gets a new value, under the keyset that was rotated with it.
+	// A manager had everything: whatever is current gets a new value, under the keyset that was
+	// rotated with it.
 	out = next.Ctl("node", "rm", "--compromised", "--rotate", "--generate", "m3")
 	for _, want := range []string{"Every secret", "rotated the cluster keyset", "  db: version 4; tasks are replaced: pins, web\n", "  card: version 2; tasks are replaced: card\n"} {
 		if !strings.Contains(out, want) {

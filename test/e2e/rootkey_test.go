@@ -55,7 +55,7 @@ func (c *six) removeManager(t *testing.T, at *testcluster.Host, name string) str
 	h.Join(at.Token("manager"), at)
 	c.awaitVoters(t, at, 2)
 	out, stderr, _ := at.Try("node", "rm", "--force", name)
-	awaitOutput(t, h, "evicted", "status")
+	testcluster.AwaitOutput(t, h, "evicted", "status")
 	return out + stderr
 }
 
@@ -63,7 +63,7 @@ const exposed = "a removed manager knows the key of the issuing CA: "
 
 func wantExposed(t *testing.T, at *testcluster.Host, command string) {
 	t.Helper()
-	awaitOutput(t, at, exposed+".*"+command, "status")
+	testcluster.AwaitOutput(t, at, exposed+".*"+command, "status")
 	if _, _, code := at.Try("status"); code == 0 {
 		t.Error("status is well with an exposed issuing CA")
 	}
@@ -99,7 +99,8 @@ func TestOfflineRoot(t *testing.T) {
 	testcluster.Root(t)
 	d, c := newDesk(t), &six{Cluster: testcluster.New(t)}
 	m, file, words := c.Host("m1"), d.path("root.pem"), "--passphrase-file="+d.write("words", "\ufeff"+canary+"\r\n")
-	wantRefusal(t, m, "lifetime", "swarm", "init", "--root-out", file, words, "--cert-expiry", "9999d") // and leaves no file
+	// and leaves no file
+	wantRefusal(t, m, "lifetime", "swarm", "init", "--root-out", file, words, "--cert-expiry", "9999d")
 	m.CtlIn(canary+"\n", "swarm", "init", "--root-out", file)
 	root := d.openssl("x509 -in root.pem")
 	d.openssl("pkey -in root.pem -noout -passin pass:" + canary)
@@ -132,10 +133,12 @@ func TestOfflineRoot(t *testing.T) {
 	outsider.Trust{Roots: root, Lists: m.Ctl("swarm", "ca", "crl", "--cross-signed")}.Refuses(t, second, revoked...)
 	d.openssl("verify -CAfile " + d.write("old.pem", root) + " -untrusted " + d.write("cross.pem", m.Ctl("swarm", "ca", "--cross-signed")) + " " + chainFile(m))
 	wantRefusal(t, m, "is not that of the cluster's root", "swarm", "ca", "--rotate", "--root-in", file, words)
-	awaitUnder(t, m, m.Ctl("swarm", "ca", "--rotate", "--store-root-key"), m) // as if the file were lost
+	// as if the file were lost
+	awaitUnder(t, m, m.Ctl("swarm", "ca", "--rotate", "--store-root-key"), m)
 }
 
-// TestOwnCA: a cluster moves under a CA whose key it gets, and then under one that only signs its request.
+// TestOwnCA: a cluster moves under a CA whose key it gets, and then under one that only signs its
+// request.
 func TestOwnCA(t *testing.T) {
 	t.Parallel()
 	d := newDesk(t)
@@ -175,7 +178,7 @@ func TestOwnCA(t *testing.T) {
 	awaitUnder(t, m, org, m, w)
 	d.openssl("verify -CAfile top.pem -untrusted " + chainFile(w) + " " + chainFile(w))
 	acceptsBoth()
-	awaitOutput(t, m, "the issuing CA: its certificate is valid until", "status")
+	testcluster.AwaitOutput(t, m, "the issuing CA: its certificate is valid until", "status")
 
 	c.removeManager(t, m, "m2")
 	wantExposed(t, m, "swarm ca install")

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -14,23 +13,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// commander is a host of either kind of test cluster.
-type commander interface {
-	Try(args ...string) (stdout, stderr string, code int)
-}
-
-// awaitOutput repeats a command until its output matches the pattern.
-func awaitOutput(t *testing.T, at commander, pattern string, args ...string) {
-	t.Helper()
-	testcluster.Await(t, 2*limit, func() error {
-		if out, stderr, _ := at.Try(args...); !regexp.MustCompile(pattern).MatchString(out) {
-			return fmt.Errorf("wardenctl %q = %s%s, want %q", args, out, stderr, pattern)
-		}
-		return nil
-	})
-}
-
-func wantRefusal(t *testing.T, at commander, text string, args ...string) {
+func wantRefusal(t *testing.T, at testcluster.Commander, text string, args ...string) {
 	t.Helper()
 	if out, stderr, code := at.Try(args...); code == 0 || !strings.Contains(stderr, text) {
 		t.Fatalf("wardenctl %q = exit %d, %s%s; want %q", args, code, out, stderr, text)
@@ -39,26 +22,29 @@ func wantRefusal(t *testing.T, at commander, text string, args ...string) {
 
 func chainFile(h *testcluster.Host) string { return filepath.Join(h.State, "identity", "node.crt") }
 
-// awaitUnder waits until the rotation has ended, and the hosts have proved a certificate of the present issuing CA under the root.
+// awaitUnder waits until the rotation has ended, and the hosts have proved a certificate of the
+// present issuing CA under the root.
 func awaitUnder(t *testing.T, at *testcluster.Host, root string, hosts ...*testcluster.Host) {
 	t.Helper()
 	for _, h := range hosts {
-		awaitOutput(t, at, `(?s)Rotation: +(ended|none).* `+h.Name+` +Ready +current`, "swarm", "ca", "--status")
+		testcluster.AwaitOutput(t, at, `(?s)Rotation: +(ended|none).* `+h.Name+` +Ready +current`, "swarm", "ca", "--status")
 		if chain, err := os.ReadFile(chainFile(h)); err != nil || root == "" || !strings.HasSuffix(string(chain), root) {
 			t.Fatalf("the chain of %s = %s, %v; want it to end with\n%s", h.Name, chain, err, root)
 		}
 	}
 }
 
-// TestThreeRootRotations: under load, while nodes join, leave and restart, no task is replaced and no worker with tasks is ever down.
+// TestThreeRootRotations: under load, while nodes join, leave and restart, no task is replaced and
+// no worker with tasks is ever down.
 func TestThreeRootRotations(t *testing.T) {
 	t.Parallel()
 	c := newSix(t)
-	m, restarts, visitor := c.m[0], c.w[2], c.Host("visitor") // w3 is in another zone, and has no tasks
+	// w3 is in another zone, and has no tasks
+	m, restarts, visitor := c.m[0], c.w[2], c.Host("visitor")
 	m.CtlIn(canary, "secret", "create", "s", "-")
 	mark := fmt.Sprintf("roots-%d", os.Getpid())
 	m.Ctl("service", "create", "--name", "app", "--replicas", "4", "--secret", "s", "host", "sh", "-c", "while :; do sleep 1000; done", mark)
-	tasks, pids := testcluster.AwaitRunning(t, m, "app", 4), taskPid(mark)
+	tasks, pids := testcluster.AwaitRunning(t, m, "app", 4), awaitPids(t, mark, 4)
 	stop := sync.OnceValue(load(c, m))
 	defer stop()
 	for round := range 3 {
@@ -69,7 +55,7 @@ func TestThreeRootRotations(t *testing.T) {
 		if both := m.Ctl("swarm", "ca"); both != root+old {
 			t.Errorf("swarm ca during a rotation = %s, want the new root and the old one", both)
 		}
-		awaitOutput(t, m, `(?s)under way.* w3 +\w+ +old root`, "swarm", "ca", "--status")
+		testcluster.AwaitOutput(t, m, `(?s)under way.* w3 +\w+ +old root`, "swarm", "ca", "--status")
 		restarts.Start()
 		awaitUnder(t, m, root, slices.Concat(c.m[:], c.w[:], []*testcluster.Host{visitor})...)
 		visitor.Ctl("swarm", "leave")
@@ -87,7 +73,8 @@ func TestThreeRootRotations(t *testing.T) {
 	}
 }
 
-// TestRotationDeadline: rotations end without nodes that are down. A manager comes back by itself, a worker with an approval or a token, unless it was expelled.
+// TestRotationDeadline: rotations end without nodes that are down. A manager comes back by itself,
+// a worker with an approval or a token, unless it was expelled.
 func TestRotationDeadline(t *testing.T) {
 	t.Parallel()
 	c := newSix(t)
@@ -101,12 +88,12 @@ func TestRotationDeadline(t *testing.T) {
 		root = m.Ctl("swarm", "ca", "--rotate", "-d", "--deadline", "1s")
 		awaitUnder(t, m, root, c.m[:2]...)
 	}
-	awaitOutput(t, m, `w1 +Down +missed the rotation`, "swarm", "ca", "--status")
-	awaitOutput(t, m, "manager m3 has missed the root rotation", "status")
+	testcluster.AwaitOutput(t, m, `w1 +Down +missed the rotation`, "swarm", "ca", "--status")
+	testcluster.AwaitOutput(t, m, "manager m3 has missed the root rotation", "status")
 	c.m[2].Start()
 	for _, h := range []*testcluster.Host{approved, withToken} {
 		h.Start()
-		awaitOutput(t, m, h.Name+` +Waiting +needs approval`, "swarm", "ca", "--status")
+		testcluster.AwaitOutput(t, m, h.Name+` +Waiting +needs approval`, "swarm", "ca", "--status")
 	}
 	m.Ctl("node", "approve", approved.Name)
 	wantRefusal(t, withToken, "is a worker in zone pci", "swarm", "join", "--token", m.Token("worker"), m.Address)
@@ -120,10 +107,11 @@ func TestRotationDeadline(t *testing.T) {
 	root = m.Ctl("swarm", "ca", "--rotate", "-d", "--deadline", "1s", "--on-deadline", "expel")
 	awaitUnder(t, m, root, append(c.m[:], approved, withToken)...)
 	expelled.Start()
-	awaitOutput(t, expelled, "evicted", "status")
+	testcluster.AwaitOutput(t, expelled, "evicted", "status")
 }
 
-// TestRotationInterrupted: a second rotation takes the place of the first, and all managers are killed while they get their certificates.
+// TestRotationInterrupted: a second rotation takes the place of the first, and all managers are
+// killed while they get their certificates.
 func TestRotationInterrupted(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
@@ -139,7 +127,7 @@ func TestRotationInterrupted(t *testing.T) {
 	for _, h := range c.m {
 		h.Start()
 	}
-	awaitOutput(t, m, `(?s)under way.* w1 +Down +old root`, "swarm", "ca", "--status")
+	testcluster.AwaitOutput(t, m, `(?s)under way.* w1 +Down +old root`, "swarm", "ca", "--status")
 
 	w.Start()
 	awaitUnder(t, m, root, append(c.m[:], w)...)
@@ -157,7 +145,7 @@ func TestRotationNamesTheError(t *testing.T) {
 		t.Fatal(err)
 	}
 	root := m.Ctl("swarm", "ca", "--rotate", "-d")
-	awaitOutput(t, m, `w1 +Ready +issued, not proved +installing a leaf.*node.key`, "swarm", "ca", "--status")
+	testcluster.AwaitOutput(t, m, `w1 +Ready +issued, not proved +installing a leaf.*node.key`, "swarm", "ca", "--status")
 	if err := os.Remove(key); err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,8 @@ import (
 	"warden/test/bed"
 )
 
-// TestScaleUnderLoad: a service that grows and shrinks, also at once, and is updated meanwhile, fails no request.
+// TestScaleUnderLoad: a service that grows and shrinks, also at once, and is updated meanwhile,
+// fails no request.
 func TestScaleUnderLoad(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)

@@ -8,8 +8,8 @@ import (
 	"warden/test/bed"
 )
 
-// TestSilentAndLatePorts: a program listens on one published port at once, on another one after 6 s,
-// and on a third one never. The service answers, and its update fails no request at either port.
+// TestSilentAndLatePorts: a program listens on one published port at once, on another one after 6
+// s, and on a third one never. The service answers, and its update fails no request at either port.
 func TestSilentAndLatePorts(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

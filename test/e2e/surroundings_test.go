@@ -18,8 +18,8 @@ import (
 // corporateAddress is the address of every name in the search domain of corporateDNS.
 const corporateAddress = "192.0.2.7"
 
-// corporateDNS gives the host the search domain corp.example, and a DNS server that knows every name
-// in it. The server counts the queries for names that begin with "leak".
+// corporateDNS gives the host the search domain corp.example, and a DNS server that knows every
+// name in it. The server counts the queries for names that begin with "leak".
 func corporateDNS(t *testing.T, h *bed.Host, leaks *atomic.Int32) {
 	t.Helper()
 	conf := filepath.Join(t.TempDir(), "resolv.conf")
@@ -91,7 +91,8 @@ func TestTasksAndTheirNodes(t *testing.T) {
 		}
 	}
 	m.Ctl("service", "create", "--detach=false", "--name", "web", "-p", "80:80", "--update-order", "start-first", "--update-monitor", "1s",
-		"host", "sh", "-c", "sleep 2; exec "+bed.EchoPath+" serve web 80") // a program that is slow to start
+		// a program that is slow to start
+		"host", "sh", "-c", "sleep 2; exec "+bed.EchoPath+" serve web 80")
 
 	for _, h := range hosts {
 		open, internal := servers(t, hosts, "front-"+h.Name, 1)[0], servers(t, hosts, "back-"+h.Name, 1)[0]

@@ -16,8 +16,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestTasksMove: tasks leave a drained node and a node that is down, come to no other zone, and one that fails is replaced
-// later each time. One with a volume stays with its data, and waits for its node.
+// TestTasksMove: tasks leave a drained node and a node that is down, come to no other zone, and one
+// that fails is replaced later each time. One with a volume stays with its data, and waits for its
+// node.
 func TestTasksMove(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -44,6 +45,8 @@ func TestTasksMove(t *testing.T) {
 	m.Ctl("volume", "create", "--node", "w1", "data")
 	m.Ctl("service", "create", "--name", "db", "--mount", "source=data,target=/data", "host", "sh", "-c", "echo line >>/data/file; wc -l </data/file; exec sleep 1000")
 	testcluster.AwaitRunning(t, m, "db", 1)
+	// The task must have written its line before the drain stops it.
+	testcluster.AwaitOutput(t, m, `\| 1\n`, "service", "logs", "db")
 
 	m.Ctl("node", "update", "--availability", "drain", "w1")
 	testcluster.Await(t, 40*time.Second, func() error {
@@ -60,7 +63,8 @@ func TestTasksMove(t *testing.T) {
 		return nil
 	})
 
-	// The daemon of w2 hangs: its tasks go on, but nobody hears of it. They move, and end when it is back.
+	// The daemon of w2 hangs: its tasks go on, but nobody hears of it. They move, and end when it
+	// is back.
 	w[1].Signal(syscall.SIGSTOP)
 	testcluster.Await(t, 60*time.Second, func() error {
 		if nodes := testcluster.AwaitRunning(t, m, "app", 3); slices.Contains(nodes, "w2") {
@@ -143,7 +147,8 @@ func TestTasksMove(t *testing.T) {
 	})
 }
 
-// TestI7SecretsLiveAsLongAsTheTask follows one secret through the death of its task's daemon, supervisor and program.
+// TestI7SecretsLiveAsLongAsTheTask follows one secret through the death of its task's daemon,
+// supervisor and program.
 func TestI7SecretsLiveAsLongAsTheTask(t *testing.T) {
 	t.Parallel()
 	c, m, w := newPair(t)
@@ -151,7 +156,9 @@ func TestI7SecretsLiveAsLongAsTheTask(t *testing.T) {
 	mark := fmt.Sprintf("lives-%d", os.Getpid())
 	m.Ctl("service", "create", "--name", "app", "--restart-condition", "none", "--secret", "s", "host", "sh", "-c", "while :; do sleep 1000; done", mark)
 	testcluster.AwaitRunning(t, m, "app", 1)
-	secret := func() (string, bool) { // as root on the host can: through the task's own mount namespace
+	awaitPids(t, mark, 1)
+	// as root on the host can: through the task's own mount namespace
+	secret := func() (string, bool) {
 		for _, pid := range taskPid(mark) {
 			if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/root/run/secrets/s", pid)); err == nil {
 				return string(b), true
@@ -239,7 +246,8 @@ func TestDev(t *testing.T) {
 	}
 }
 
-// TestNodeChangesZone moves a node: its certificate follows, and only then do tasks and secrets of the new zone come.
+// TestNodeChangesZone moves a node: its certificate follows, and only then do tasks and secrets of
+// the new zone come.
 func TestNodeChangesZone(t *testing.T) {
 	t.Parallel()
 	_, m, w := newPair(t)

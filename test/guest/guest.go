@@ -1,12 +1,16 @@
-// Package guest runs programs on a Linux host of another kind than this machine: a kernel of its own with cgroup v2, with systemd or without.
+// Package guest runs programs on a Linux host of another kind than this machine: a kernel of its
+// own with cgroup v2, with systemd or without.
 //
-// The kernel is user-mode Linux, a program that Debian's package user-mode-linux has; it needs no virtualisation. The host sees this machine's
-// files, and what it changes is in its memory alone (command boot). It has one processor, no network but loopback, and a fraction of this
-// machine's speed. Its kernel has no packet filter for IPv4, so its tasks have no networks.
+// The kernel is user-mode Linux, a program that Debian's package user-mode-linux has; it needs no
+// virtualisation. The host sees this machine's files, and what it changes is in its memory alone
+// (command boot). It has one processor, no network but loopback, and a fraction of this machine's
+// speed. Its kernel has no packet filter for IPv4, so its tasks have no networks.
 //
-// With Own, the guest is a container of this machine's kernel instead: fast, with networks, and without limits for tasks.
+// With Own, the guest is a container of this machine's kernel instead: fast, with networks, and
+// without limits for tasks.
 //
-// Programs are built here and run there. Whoever uses the package skips where Missing says why a guest cannot run.
+// Programs are built here and run there. Whoever uses the package skips where Missing says why a
+// guest cannot run.
 package guest
 
 import (
@@ -36,9 +40,11 @@ const (
 	memory = 1024 << 20
 )
 
-// Guest is a host to boot and what to do there. The folder that it is run in has its programs, with command boot as "boot".
+// Guest is a host to boot and what to do there. The folder that it is run in has its programs, with
+// command boot as "boot".
 type Guest struct {
-	Systemd bool  // boot systemd, which runs the jobs as a service of its own; else process 1 runs them
+	// boot systemd, which runs the jobs as a service of its own; else process 1 runs them
+	Systemd bool
 	Own     bool  // on this machine's kernel, in namespaces
 	Jobs    []Job // run in this order, also after one that failed
 }
@@ -70,8 +76,9 @@ func Missing() string {
 	return ""
 }
 
-// Run boots the guest in the folder dir, runs its jobs and returns when it has ended. console has what its kernel and systemd said; the journal of
-// systemd is in the folder. failed has why a job failed, by name. err is about the guest, not its jobs.
+// Run boots the guest in the folder dir, runs its jobs and returns when it has ended. console has
+// what its kernel and systemd said; the journal of systemd is in the folder. failed has why a job
+// failed, by name. err is about the guest, not its jobs.
 func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, console []byte, err error) {
 	b, err := json.Marshal(g)
 	if err == nil {
@@ -80,9 +87,11 @@ func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, c
 	if err != nil {
 		return nil, nil, err
 	}
-	// Each process of the guest is one of this machine. They end with the kernel, which is the first of their namespace.
+	// Each process of the guest is one of this machine. They end with the kernel, which is the
+	// first of their namespace.
 	attr := &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWPID, Pdeathsig: syscall.SIGKILL, Setsid: !g.Own}
-	// All of a machine is one thread here, and other tests run beside it. With autogroups, a nice value counts only within a session: see sched(7).
+	// All of a machine is one thread here, and other tests run beside it. With autogroups, a nice
+	// value counts only within a session: see sched(7).
 	const favoured = `test ! -e /proc/self/autogroup || echo -5 >/proc/self/autogroup; exec nice -n -5 "$@"`
 	cmd := exec.CommandContext(ctx, "sh", "-c", favoured, "sh", kernel, fmt.Sprintf("mem=%dM", memory>>20), "uml_dir="+dir+"/", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro",
 		"quiet", "con=null", "con0=fd:0,fd:1", "init="+filepath.Join(dir, "boot"), "--", dir)
@@ -101,7 +110,8 @@ func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, c
 	cmd.Env = append(os.Environ(), "TMPDIR="+memoryDir(dir))
 	cmd.SysProcAttr = attr
 	cmd.WaitDelay = 10 * time.Second
-	if err := cmd.Run(); err != nil && (!g.Own || ctx.Err() != nil) { // a container that powers off is killed
+	// a container that powers off is killed
+	if err := cmd.Run(); err != nil && (!g.Own || ctx.Err() != nil) {
 		return nil, out.Bytes(), errors.Join(ctx.Err(), err)
 	}
 	failed = map[string]string{}
@@ -117,7 +127,8 @@ func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, c
 	return failed, out.Bytes(), nil
 }
 
-// ownGroup makes a v2 cgroup for a container. remove takes it away with all that its systemd has made there.
+// ownGroup makes a v2 cgroup for a container. remove takes it away with all that its systemd has
+// made there.
 func ownGroup() (_ *os.File, remove func(), err error) {
 	top := "/sys/fs/cgroup"
 	if _, err := os.Stat(top + "/cgroup.procs"); err != nil {
@@ -136,7 +147,8 @@ func ownGroup() (_ *os.File, remove func(), err error) {
 			return nil
 		})
 		for _, path := range slices.Backward(all) {
-			for end := time.Now().Add(5 * time.Second); unix.Rmdir(path) == unix.EBUSY && time.Now().Before(end); { // its processes are ending
+			// its processes are ending
+			for end := time.Now().Add(5 * time.Second); unix.Rmdir(path) == unix.EBUSY && time.Now().Before(end); {
 				time.Sleep(10 * time.Millisecond)
 			}
 		}

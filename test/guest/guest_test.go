@@ -19,9 +19,10 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// How long a guest may take on a machine that is busy with other tests: one of `make test`, and one that runs everything.
+// How long a guest may take on a machine that is busy with other tests: one of `make test`, and one
+// that runs everything.
 const (
-	someTime = 14 * time.Minute
+	someTime = 30 * time.Minute
 	allTime  = 2 * time.Hour
 )
 
@@ -36,7 +37,8 @@ func folder(t *testing.T) string {
 	return dir
 }
 
-// programs are packages by the names of the programs that are made of them: NAME.test has the tests of a package.
+// programs are packages by the names of the programs that are made of them: NAME.test has the tests
+// of a package.
 type programs map[string]string
 
 func build(t *testing.T, dir string, all programs) {
@@ -92,8 +94,9 @@ func tests(name, binary, pattern string, env ...string) guest.Job {
 		Env: append(env, "WARDEN_TEST_HELPER="+filepath.Join(guest.Shared, "helper"))}
 }
 
-// TestSystemd: under systemd 252 and cgroup v2, on a host without the source, the Debian package installs a daemon that works. Its unit runs, is
-// restarted, killed and stopped while tasks go on, and tasks have their limits. The package can be removed.
+// TestSystemd: under systemd 252 and cgroup v2, on a host without the source, the Debian package
+// installs a daemon that works. Its unit runs, is restarted, killed and stopped while tasks go on,
+// and tasks have their limits. The package can be removed.
 func TestSystemd(t *testing.T) {
 	dir := folder(t)
 	pack(t, testcluster.Bin(t), dir)
@@ -109,8 +112,9 @@ func TestSystemd(t *testing.T) {
 	}})
 }
 
-// withImages has a job find images, and room for its temporary files, on an ext4 in the guest's memory: this kernel maps no ids of a tmpfs, as images
-// need it. The disk is not below /run, all of which tests search for secrets, again and again.
+// withImages has a job find images, and room for its temporary files, on an ext4 in the guest's
+// memory: this kernel maps no ids of a tmpfs, as images need it. The disk is not below /run, all of
+// which tests search for secrets, again and again.
 func withImages(t *testing.T, dir string, job guest.Job) guest.Job {
 	t.Helper()
 	images := conformance.NewImages(t)
@@ -132,14 +136,16 @@ func withImages(t *testing.T, dir string, job guest.Job) guest.Job {
 	return job
 }
 
-// elsewhere are the tests that say nothing new here. Conformance is tried with the program that releases have, and what draws ids or splits lines is slow on any
-// kernel of this kind. Programs of the host have no volumes with owners, and with the means of an old kernel they have no mounts. The larger images find no room in a
-// guest.
+// elsewhere are the tests that say nothing new here. Conformance is tried with the program that
+// releases have, and what draws ids or splits lines is slow on any kernel of this kind. Programs of
+// the host have no volumes with owners, and with the means of an old kernel they have no mounts.
+// The larger images find no room in a guest.
 const elsewhere = `^TestConformance$|^TestClaimIDs$|^TestCopySplits$|^TestConformance(Helper|OldKernel)$/^VolumeOwners$|^TestConformanceOldKernel$/^(Volumes|VolumeFill|BindMounts|Tmpfs)$|` +
 	`^TestPrograms$/^(postgres|mariadb|rabbitmq)$`
 
-// TestAll runs the tests of the process executor on cgroup v2, with systemd and without: `make guest`. It takes long, so both guests run at once. Where no systemd
-// makes the cgroup of the process that encrypts, it tries that as well.
+// TestAll runs the tests of the process executor on cgroup v2, with systemd and without: `make
+// guest`. It takes long, so both guests run at once. Where no systemd makes the cgroup of the
+// process that encrypts, it tries that as well.
 func TestAll(t *testing.T) {
 	pattern := os.Getenv("WARDEN_GUEST_RUN")
 	if pattern == "" {

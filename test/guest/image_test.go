@@ -9,7 +9,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestImage: a container of the image that lacks rights names them and how to give them, and one that has these rights runs tasks.
+// TestImage: a container of the image that lacks rights names them and how to give them, and one
+// that has these rights runs tasks.
 func TestImage(t *testing.T) {
 	if out, err := exec.Command("docker", "version").CombinedOutput(); err != nil {
 		t.Skipf("no Docker Engine answers: %v %s", err, out)
@@ -30,7 +31,8 @@ func TestImage(t *testing.T) {
 	command(t, "docker", "exec", name, "wardenctl", "swarm", "init", "--availability", "active")
 	command(t, "docker", "exec", name, "wardenctl", "service", "create", "--restart-condition", "none", "--name", "version", "host", "warden", "version")
 	await(t, "the task has run", func() bool {
-		out, err := exec.Command("docker", "exec", name, "wardenctl", "service", "logs", "version").CombinedOutput() // an error while no node has the task
+		// an error while no node has the task
+		out, err := exec.Command("docker", "exec", name, "wardenctl", "service", "logs", "version").CombinedOutput()
 		return err == nil && strings.Contains(string(out), "| warden ")
 	})
 }

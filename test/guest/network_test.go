@@ -3,17 +3,20 @@ package guest_test
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"warden/test/guest"
 	"warden/test/testcluster"
 )
 
-// TestNetworks: on a host with systemd, tasks stay connected while the unit is restarted and stopped and while the package is upgraded, and what is
-// left on the host goes with `warden disconnect` or with the package. A host that cannot connect tasks says what it lacks.
+// TestNetworks: on a host with systemd, tasks stay connected while the unit is restarted and
+// stopped and while the package is upgraded, and what is left on the host goes with `warden
+// disconnect` or with the package. A host that cannot connect tasks says what it lacks.
 func TestNetworks(t *testing.T) {
 	testcluster.Root(t)
 	dir, next := t.TempDir(), t.TempDir()
@@ -48,7 +51,8 @@ func awaitDaemon(t *testing.T) {
 	await(t, "the daemon answers", func() bool { return exec.Command("wardenctl", "version").Run() == nil })
 }
 
-// client runs the program echo on the other host until stop is called, which returns what it printed.
+// client runs the program echo on the other host until stop is called, which returns what it
+// printed.
 func client(t *testing.T, args ...string) (stop func() []byte) {
 	t.Helper()
 	var out bytes.Buffer
@@ -87,6 +91,7 @@ func TestConnected(t *testing.T) {
 	await(t, "the tunnel's process has a memory limit", func() bool {
 		return command(t, "sh", "-c", "systemctl show --property=MemoryMax --value 'warden-tunnel-*.scope'") == "536870912\n"
 	})
+	t.Setenv("ECHO_TIMEOUT", "15s") // a busy machine can stall both the client and the task
 	held, load := client(t, "hold", address+":80"), client(t, "load", address+":80")
 	command(t, "systemctl", "restart", "warden")
 	awaitDaemon(t)
@@ -95,9 +100,12 @@ func TestConnected(t *testing.T) {
 	command(t, "systemctl", "restart", "warden")
 	awaitDaemon(t)
 	await(t, "the daemon is well", func() bool { return exec.Command("wardenctl", "status").Run() == nil })
-	if got := ours(t); !strings.Contains(got, "internal-network next") || strings.Contains(got, "internal-network test") {
-		t.Errorf("after the upgrade, these are there:\n%s", got)
-	}
+	testcluster.Await(t, time.Minute, func() error {
+		if got := ours(t); !strings.Contains(got, "internal-network next") || strings.Contains(got, "internal-network test") {
+			return fmt.Errorf("after the upgrade, these are there:\n%s", got)
+		}
+		return nil
+	})
 	command(t, "systemctl", "stop", "warden")
 	if !answers() {
 		t.Error("no task answers after the daemon has stopped")
@@ -132,7 +140,8 @@ func TestConnected(t *testing.T) {
 	command(t, "ip", "netns", "del", "client")
 }
 
-// TestLacking: a node that may not set up networks says so, runs what needs no network, and gets nothing else.
+// TestLacking: a node that may not set up networks says so, runs what needs no network, and gets
+// nothing else.
 func TestLacking(t *testing.T) {
 	inGuest(t)
 	const settings, says = "/run/systemd/system/warden.service.d/lacks.conf", "the daemon lacks the capability NET_ADMIN"

@@ -12,7 +12,8 @@ import (
 	"warden/test/guest"
 )
 
-// sourceVar is an environment variable with the folder of the source, which TestInstall hides from the guest.
+// sourceVar is an environment variable with the folder of the source, which TestInstall hides from
+// the guest.
 const sourceVar = "WARDEN_TEST_SOURCE"
 
 // pack makes the Debian package of the programs in bin and returns its path, which is in out.
@@ -52,7 +53,8 @@ func TestPackageBytes(t *testing.T) {
 	}
 }
 
-// dpkg calls dpkg with a database of its own, which knows the package alone: this machine's takes the guest minutes to read.
+// dpkg calls dpkg with a database of its own, which knows the package alone: this machine's takes
+// the guest minutes to read.
 func dpkg(t *testing.T, args ...string) string {
 	t.Helper()
 	return command(t, append([]string{"dpkg", "--admindir=/run/dpkg", "--force-depends", "--no-triggers"}, args...)...)
@@ -64,7 +66,8 @@ const nodeKey = "/var/lib/warden/identity/node.key"
 func TestInstall(t *testing.T) {
 	inGuest(t)
 	command(t, "mount", "-t", "tmpfs", "none", os.Getenv(sourceVar))
-	command(t, "rm", "-f", "/usr/sbin/policy-rc.d") // with which images for containers keep packages from starting daemons
+	// with which images for containers keep packages from starting daemons
+	command(t, "rm", "-f", "/usr/sbin/policy-rc.d")
 	debs, err := filepath.Glob(guest.Shared + "/warden_*.deb")
 	if err != nil || len(debs) != 1 {
 		t.Fatalf("packages: %q, %v", debs, err)
@@ -75,7 +78,7 @@ func TestInstall(t *testing.T) {
 		t.Errorf("the unit is %q, want enabled", got)
 	}
 	command(t, "systemctl", "start", "warden")
-	await(t, "the daemon has its socket", func() bool { _, err := os.Stat("/run/warden/warden.sock"); return err == nil })
+	awaitDaemon(t) // the socket exists before it has its group
 	if got := command(t, "stat", "-c", "%U %G %a", "/run/warden/warden.sock"); got != "root warden 660\n" {
 		t.Errorf("owner, group and mode of the socket = %q, want root warden 660", got)
 	}
@@ -91,7 +94,8 @@ func TestInstall(t *testing.T) {
 	await(t, "the tasks have ended", func() bool { return len(supervisors(t)) == 0 })
 }
 
-// TestRemove: a package that is removed leaves nothing that runs, and one that is purged leaves the node's keys.
+// TestRemove: a package that is removed leaves nothing that runs, and one that is purged leaves the
+// node's keys.
 func TestRemove(t *testing.T) {
 	inGuest(t)
 	command(t, "systemctl", "stop", "warden")

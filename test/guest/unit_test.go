@@ -1,6 +1,7 @@
 package guest_test
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"warden/test/guest"
+	"warden/test/testcluster"
 )
 
 // command runs a command and returns what it printed.
@@ -26,15 +28,12 @@ func command(t *testing.T, args ...string) string {
 // await waits until ok.
 func await(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.After(5 * time.Minute); !ok(); {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("waited in vain until %s", what)
+	testcluster.Await(t, 5*time.Minute, func() error {
+		if !ok() {
+			return fmt.Errorf("want that %s", what)
 		}
-	}
+		return nil
+	})
 }
 
 // supervisors returns the supervisors of running tasks by the scopes that they are in.
@@ -62,7 +61,8 @@ func inGuest(t *testing.T) {
 	}
 }
 
-// TestUnit is the life of dist/warden.service on a host with systemd and cgroup v2, after TestInstall.
+// TestUnit is the life of dist/warden.service on a host with systemd and cgroup v2, after
+// TestInstall.
 func TestUnit(t *testing.T) {
 	inGuest(t)
 	await(t, "the daemon has its socket", func() bool { _, err := os.Stat("/run/warden/warden.sock"); return err == nil })
@@ -137,7 +137,8 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// withoutScopes leaves the unit's cgroup as a version did that made no scopes: with a task in it, and controllers handed to its children.
+// withoutScopes leaves the unit's cgroup as a version did that made no scopes: with a task in it,
+// and controllers handed to its children.
 func withoutScopes(t *testing.T) {
 	t.Helper()
 	const unit = "/sys/fs/cgroup/system.slice/warden.service"

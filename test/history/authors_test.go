@@ -95,7 +95,8 @@ func (a *authors) is(host, id string) {
 	a.nodes[host][id] = true
 }
 
-// note gives each call that changes something a request ID, unless it has one, and notes who made it.
+// note gives each call that changes something a request ID, unless it has one, and notes who made
+// it.
 func (a *authors) note(h *bed.Host, uid int) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		name, isControl := strings.CutPrefix(method, "/warden.v1.Control/")
@@ -131,8 +132,8 @@ func (a *authors) note(h *bed.Host, uid int) grpc.UnaryClientInterceptor {
 	}
 }
 
-// check returns what is wrong with the author of a command: whoever asked for it, by the manager that was asked, is it, and what nobody
-// asked for is what managers and joiners do by themselves.
+// check returns what is wrong with the author of a command: whoever asked for it, by the manager
+// that was asked, is it, and what nobody asked for is what managers and joiners do by themselves.
 func (a *authors) check(c *api.Command) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -164,8 +165,10 @@ func (a *authors) check(c *api.Command) error {
 			kind = op.GetDelete().GetKind()
 		}
 		switch {
-		case actor.Kind == "uid" && (kind == api.Kind_KIND_CLUSTER || kind == api.Kind_KIND_SECRET_VERSION): // new keys after the removal of a manager
-		case actor.Kind == "node" && (op.GetUseToken() != nil || kind == api.Kind_KIND_NODE && record.GetId() == actor.Name): // its join
+		case actor.Kind == "uid" && (kind == api.Kind_KIND_CLUSTER || kind == api.Kind_KIND_SECRET_VERSION):
+		// new keys after the removal of a manager
+		case actor.Kind == "node" && (op.GetUseToken() != nil || kind == api.Kind_KIND_NODE && record.GetId() == actor.Name):
+		// its join
 		case actor.Kind == "system" && ofSystem(kind, record != nil):
 		default:
 			return fmt.Errorf("%s %s did what nobody asked for: %s", actor.Kind, actor.Name, kind)
@@ -174,7 +177,8 @@ func (a *authors) check(c *api.Command) error {
 	return nil
 }
 
-// ofSystem reports whether managers change this kind of record by themselves. What is no put may remove one, or reports of nodes.
+// ofSystem reports whether managers change this kind of record by themselves. What is no put may
+// remove one, or reports of nodes.
 func ofSystem(kind api.Kind, put bool) bool {
 	switch kind {
 	case api.Kind_KIND_ZONE, api.Kind_KIND_SECRET, api.Kind_KIND_SERVICE, api.Kind_KIND_TOMBSTONE:
@@ -185,8 +189,8 @@ func ofSystem(kind api.Kind, put bool) bool {
 	return true
 }
 
-// wantAuthors: each command in the log of a manager whose daemon has ended has an author, and the same place in two logs has the same
-// command. It returns a copy of the manager's raft directory.
+// wantAuthors: each command in the log of a manager whose daemon has ended has an author, and the
+// same place in two logs has the same command. It returns a copy of the manager's raft directory.
 func (r *run) wantAuthors(m *member) (dir string) {
 	dir = filepath.Join(r.t.TempDir(), "raft")
 	if out, err := exec.Command("cp", "-a", filepath.Join(m.State(), "raft"), dir).CombinedOutput(); err != nil {
@@ -258,8 +262,9 @@ func logEntries(l *sealedlog.Log) func(yield func(*raft.Log, error) bool) {
 var alwaysChange = map[string]bool{"CreateToken": true, "CreateZone": true, "CreateService": true, "CreateSecret": true, "RotateSecret": true,
 	"RemoveZone": true, "RemoveService": true, "RemoveSecret": true, "RemoveNode": true, "RotateDEK": true, "RotateIssuing": true}
 
-// wantResults: a manager's snapshot and log have, for each call that made something and was said to be done, its request ID at the index
-// that the reply named. The results in a snapshot are of the last 10,000 commands.
+// wantResults: a manager's snapshot and log have, for each call that made something and was said to
+// be done, its request ID at the index that the reply named. The results in a snapshot are of the
+// last 10,000 commands.
 func (r *run) wantResults(m *member, dir string) {
 	made, err := r.requests(m, dir)
 	if err != nil {
@@ -291,7 +296,8 @@ func (r *run) wantResults(m *member, dir string) {
 // resultsMax is less than the results that the state keeps.
 const resultsMax = 9000
 
-// requests returns the indexes at which a copy of a manager's raft directory has commands, by the request ID of the call.
+// requests returns the indexes at which a copy of a manager's raft directory has commands, by the
+// request ID of the call.
 func (r *run) requests(m *member, dir string) (map[string][]uint64, error) {
 	id, err := r.openKeyFile(m)
 	if err != nil {

@@ -33,7 +33,8 @@ func TestChecker(t *testing.T) {
 	mint := func(uses uint64) call { return call{Verb: "mint", Number: uses} }
 	worker := nodeState{"active", "worker"}
 	open := lockModel(lockState{DEK: 1})
-	crowd := []event{{1, 2, mint(6), done}, {3, 4, look, saw(tokenState{Max: 6})}} // of joins without an answer, none of which was one
+	// of joins without an answer, none of which was one
+	crowd := []event{{1, 2, mint(6), done}, {3, 4, look, saw(tokenState{Max: 6})}}
 	for i := range int64(9) {
 		crowd = append(crowd, event{5 + i, math.MaxInt64, join(uint64(i + 1)), unknown})
 	}

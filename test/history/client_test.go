@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	patience     = 3 * time.Second  // of a client with a call: shorter than some pauses, so that calls begin in one
+	// of a client with a call: shorter than some pauses, so that calls begin in one
+	patience     = 3 * time.Second
 	longPatience = 20 * time.Second // with a call that waits for managers
 )
 
@@ -47,7 +48,8 @@ func (r *run) connect(h *bed.Host, uid int) connection {
 	return connection{cc, api.NewControlClient(cc), api.NewLocalClient(cc)}
 }
 
-// client makes one call after the other, most of them at one manager, so that all others go on where that one is away.
+// client makes one call after the other, most of them at one manager, so that all others go on
+// where that one is away.
 type client struct {
 	*run
 	n    int
@@ -105,7 +107,8 @@ func (r *run) outcome(err error) (out reply, sent bool) {
 	if err == nil {
 		return reply{}, true
 	}
-	dialled := len(status.Convert(err).Details()) > 0 || !strings.Contains(err.Error(), "while dialing") // a daemon's own errors have details, also those about others
+	// a daemon's own errors have details, also those about others
+	dialled := len(status.Convert(err).Details()) > 0 || !strings.Contains(err.Error(), "while dialing")
 	err = api.FromError(err)
 	text := err.Error()
 	if strings.Contains(text, r.canary) {
@@ -123,7 +126,8 @@ func (r *run) outcome(err error) (out reply, sent bool) {
 		}
 		return reply{Unknown: true}, true
 	default:
-		if code == warden.CodeConflict && strings.Contains(text, "was applied at index") { // at some moment: others have undone it
+		// at some moment: others have undone it
+		if code == warden.CodeConflict && strings.Contains(text, "was applied at index") {
 			return reply{Unknown: true}, true
 		}
 		if code == warden.CodeNotFound && strings.Contains(text, "secret") && strings.Contains(text, "service") {
@@ -133,12 +137,13 @@ func (r *run) outcome(err error) (out reply, sent bool) {
 	}
 }
 
-// mayBeIdle are the calls that change nothing, and that no request ID is kept of, where all is as they ask already: made again later, such a
-// call may have its effect then.
+// mayBeIdle are the calls that change nothing, and that no request ID is kept of, where all is as
+// they ask already: made again later, such a call may have its effect then.
 var mayBeIdle = map[string]bool{"scale": true, "availability": true, "role": true, "ttl": true, "on": true, "off": true, "revoke": true}
 
-// record makes a call and writes it down for an object. A change whose answer was lost is often made again, and so are others that were
-// done: all of them by one request ID, so that there is one effect, which is what is written down.
+// record makes a call and writes it down for an object. A change whose answer was lost is often
+// made again, and so are others that were done: all of them by one request ID, so that there is one
+// effect, which is what is written down.
 func (c *client) record(object string, what call, wait time.Duration, send func(ctx context.Context) (version uint64, state any, err error)) (reply, bool) {
 	id := warden.NewID()
 	once := func() (reply, bool) {
@@ -159,7 +164,8 @@ func (c *client) record(object string, what call, wait time.Duration, send func(
 	}
 	again := what.Verb != read && wait == patience
 	if again && out.Unknown && c.rand.IntN(2) == 0 {
-		if second, sent := once(); sent && second.Code == "" && !second.Unknown { // a refusal says nothing of the first
+		// a refusal says nothing of the first
+		if second, sent := once(); sent && second.Code == "" && !second.Unknown {
 			out = second
 		}
 	}
@@ -232,7 +238,8 @@ func (c *client) readSecrets(at *member, names ...string) bool {
 	}, secretState{})
 }
 
-// readAll reads objects by their names, or where none is named by one list all of the pool; none is the state of what is not there.
+// readAll reads objects by their names, or where none is named by one list all of the pool; none is
+// the state of what is not there.
 func readAll(c *client, at *member, kind api.Kind, prefix string, names []string, p *pool, states func(*api.ListReply) map[string]any, none any) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -321,8 +328,8 @@ func (c *client) service(at *member) bool {
 	}
 }
 
-// spec draws what a service runs: a process that waits, with up to two secrets. forbidden names one that may not enter its zone, which
-// is tried now and then.
+// spec draws what a service runs: a process that waits, with up to two secrets. forbidden names one
+// that may not enter its zone, which is tried now and then.
 func (c *client) spec(p place) (spec *api.ServiceSpec, forbidden string) {
 	task := &api.TaskSpec{Image: "host", Command: []string{"sleep", "31536000"}, Zone: p.zones[0], StopGraceNs: int64(time.Second)}
 	give := func(s place) {
@@ -356,8 +363,8 @@ func (c *client) readServices(at *member, names ...string) bool {
 	}, serviceState{})
 }
 
-// cluster reads or changes the lock of the cluster, its keys, or the life of certificates: each change has managers or all nodes make
-// new keys and get new leaves.
+// cluster reads or changes the lock of the cluster, its keys, or the life of certificates: each
+// change has managers or all nodes make new keys and get new leaves.
 func (c *client) cluster(at *member) bool {
 	change := func(object string, what call, send func(ctx context.Context) error) bool {
 		_, sent := c.record(object, what, patience, func(ctx context.Context) (uint64, any, error) { return 0, nil, send(ctx) })
@@ -403,7 +410,8 @@ func (c *client) cluster(at *member) bool {
 	return c.readCluster(at)
 }
 
-// leafTTLs are lives of certificates: under the shorter ones nodes renew theirs several times in a run.
+// leafTTLs are lives of certificates: under the shorter ones nodes renew theirs several times in a
+// run.
 var leafTTLs = []time.Duration{20 * time.Second, 40 * time.Second, time.Hour}
 
 func (c *client) readCluster(at *member) bool {

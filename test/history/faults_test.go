@@ -79,14 +79,16 @@ var faults = []fault{
 		c.bed.Jitter(time.Duration(c.rand.IntN(50))*time.Millisecond, all, all)
 		c.healed()
 	}},
-	{name: "clocks differ", do: func(c *client) { // by less than what a manager refuses to work with
+	// by less than what a manager refuses to work with
+	{name: "clocks differ", do: func(c *client) {
 		for _, m := range c.members {
 			m.Skew(time.Duration(c.rand.IntN(8000)-4000) * time.Millisecond)
 		}
 		c.hold(c.while())
 		c.skewed(0, c.members...)
 	}},
-	{name: "a clock is out", do: func(c *client) { // while commands are ahead of the others' clocks they refuse, then go on
+	// while commands are ahead of the others' clocks they refuse, then go on
+	{name: "a clock is out", do: func(c *client) {
 		m := c.drawn(c.managers, 1)[0]
 		c.skewed(time.Duration(c.rand.IntN(2)*30-15)*time.Second, m)
 		c.hold(c.while())
@@ -173,8 +175,9 @@ func (r *run) leader() (leader *member) {
 	return leader
 }
 
-// burst begins many calls at once, at other managers than this one, and returns what waits for their end: the answers of some are
-// lost when it is killed a moment later, and the managers ask again for them.
+// burst begins many calls at once, at other managers than this one, and returns what waits for
+// their end: the answers of some are lost when it is killed a moment later, and the managers ask
+// again for them.
 func (c *client) burst(but *member) (wait func()) {
 	var calls sync.WaitGroup
 	for range callsInBurst {
@@ -211,8 +214,9 @@ func (c *client) killed(members ...*member) {
 	}
 }
 
-// paused pauses a daemon for so long that others elect another leader and go on. Many reads wait for the paused one then: it answers
-// them at the moment at which it comes back, when it may still take itself for the leader.
+// paused pauses a daemon for so long that others elect another leader and go on. Many reads wait
+// for the paused one then: it answers them at the moment at which it comes back, when it may still
+// take itself for the leader.
 func (c *client) paused(m *member) {
 	m.Pause()
 	c.hold(patience + c.while()/2)
@@ -282,7 +286,8 @@ func (c *client) removed(n *node) {
 	})
 }
 
-// wantOut: once a host hears that its node was evicted, it stops all that it runs and wipes its keys and its state (I4, I7).
+// wantOut: once a host hears that its node was evicted, it stops all that it runs and wipes its
+// keys and its state (I4, I7).
 func (c *client) wantOut(m *member) {
 	testcluster.Await(c.t, limit, func() error {
 		ctx, cancel := context.WithTimeout(c.t.Context(), patience)
@@ -315,7 +320,9 @@ func (c *client) rejoined(m *member, was *node, role api.Role, home string) {
 	tried := false // the token: the answer may have been lost
 	var joined *api.LocalJoinReply
 	testcluster.Await(c.t, limit, func() error {
-		ctx, cancel := context.WithTimeout(c.t.Context(), longPatience)
+		// The call has to wait for the daemon's answer. A new manager takes a while to become
+		// ready, and refuses a second join.
+		ctx, cancel := context.WithTimeout(c.t.Context(), limit)
 		defer cancel()
 		if token == "" {
 			reply, err := c.up().control.CreateToken(ctx, &api.CreateTokenRequest{Role: role, UsesMax: 1, Zone: home})
@@ -361,7 +368,8 @@ func (r *run) wantAlive() {
 	}
 }
 
-// settle undoes all faults and waits until the cluster is whole: all daemons run, unlocked, ready, with the roles of the beginning.
+// settle undoes all faults and waits until the cluster is whole: all daemons run, unlocked, ready,
+// with the roles of the beginning.
 func (c *client) settle() {
 	c.bed.Heal()
 	for _, m := range c.members {
@@ -375,11 +383,10 @@ func (c *client) settle() {
 		if n.wasManager.Load() {
 			c.demoted(n)
 		}
-		testcluster.Await(c.t, limit, func() error {
-			if !c.setAvailability(c.up(), n, api.Availability_AVAILABILITY_ACTIVE) {
-				return errors.New("no manager")
-			}
-			return nil
+		active := api.Availability_AVAILABILITY_ACTIVE
+		c.sure(n.object, call{Verb: "availability", Word: active.Word()}, func(ctx context.Context, at *member) error {
+			_, err := at.control.UpdateNode(ctx, &api.UpdateNodeRequest{Reference: n.id, Availability: active})
+			return err
 		})
 	}
 	c.bed.AwaitReady(c.up().Host, len(c.members))

@@ -12,7 +12,8 @@ import (
 // soakVar names the environment variable with the time for TestSoak.
 const soakVar = "WARDEN_SOAK"
 
-// TestHistories is a short run: the faults that found most, and two more that are drawn, in an order that is.
+// TestHistories is a short run: the faults that found most, and two more that are drawn, in an
+// order that is.
 func TestHistories(t *testing.T) {
 	r := newRun(t)
 	r.whole(func(c *client) {

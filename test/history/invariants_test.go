@@ -31,7 +31,8 @@ import (
 // file is one secret as a task has it.
 type file struct{ target, value string }
 
-// secretsOn returns the secrets that processes of a host can see, by process: a mount of them shows nowhere else.
+// secretsOn returns the secrets that processes of a host can see, by process: a mount of them shows
+// nowhere else.
 func secretsOn(m *member) map[string][]file {
 	all := map[string][]file{}
 	dirs, _ := filepath.Glob(filepath.Join(m.Root(), "proc/[0-9]*/root"+warden.SecretsDir))
@@ -80,7 +81,8 @@ func (r *run) observe(ctx context.Context) {
 	}
 }
 
-// wantOnlySecretsOfZone: what tasks of a host have are values that somebody wrote, whole, of secrets that may enter its zone (I6).
+// wantOnlySecretsOfZone: what tasks of a host have are values that somebody wrote, whole, of
+// secrets that may enter its zone (I6).
 func (r *run) wantOnlySecretsOfZone(m *member) {
 	zones := m.zones.now() // and then those after it: it may be moved meanwhile
 	seen := secretsOn(m)
@@ -117,7 +119,8 @@ func (r *run) wantCleanProcesses(m *member) {
 	}
 }
 
-// wantNoPorts: a worker opens no TCP port (I5). One that is promoted may. So may a host that joins: only the grant tells it its role.
+// wantNoPorts: a worker opens no TCP port (I5). One that is promoted may. So may a host that joins:
+// only the grant tells it its role.
 func (r *run) wantNoPorts(m *member) {
 	if !slices.Contains(r.workers[1:], m) || len(listeners(m)) == 0 {
 		return
@@ -145,8 +148,9 @@ func listeners(m *member) (all []string) {
 	return all
 }
 
-// wantSoundReplica: what one manager's replica shows at one moment obeys I1 (uses of tokens, zones), I6 (placements) and has each name
-// once. Later lists are at least as new as earlier ones while one daemon runs, which their indexes say.
+// wantSoundReplica: what one manager's replica shows at one moment obeys I1 (uses of tokens,
+// zones), I6 (placements) and has each name once. Later lists are at least as new as earlier ones
+// while one daemon runs, which their indexes say.
 func (r *run) wantSoundReplica(ctx context.Context, m *member) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -231,7 +235,8 @@ func newNeedles(values map[string]string) *needles {
 	return n
 }
 
-// in returns what is in b. It looks at each byte of all disks, which the race detector would make ten times as long.
+// in returns what is in b. It looks at each byte of all disks, which the race detector would make
+// ten times as long.
 //
 //go:norace
 func (n *needles) in(b []byte) (found []string) {
@@ -250,7 +255,8 @@ func (n *needles) in(b []byte) (found []string) {
 	return found
 }
 
-// plantEncoded plants what the canary of secrets looks like in the usual encodings: base64 shows all but its edges, by where it begins.
+// plantEncoded plants what the canary of secrets looks like in the usual encodings: base64 shows
+// all but its edges, by where it begins.
 func (r *run) plantEncoded() {
 	r.plant("the value of a secret, in hex", hex.EncodeToString([]byte(r.canary)))
 	for shift := range 3 {
@@ -259,7 +265,8 @@ func (r *run) plantEncoded() {
 	}
 }
 
-// readEverything reads at each manager all that clients ever used: what was acknowledged is still there.
+// readEverything reads at each manager all that clients ever used: what was acknowledged is still
+// there.
 func (c *client) readEverything() {
 	c.history.end()
 	for _, at := range c.managers {
@@ -326,7 +333,8 @@ func (r *run) wantSameReplicas() {
 	})
 }
 
-// wantSecretsOfTasks waits until on each host the processes see the secrets of the tasks that the state has running there, and no others.
+// wantSecretsOfTasks waits until on each host the processes see the secrets of the tasks that the
+// state has running there, and no others.
 func (r *run) wantSecretsOfTasks() {
 	tags := func(at *member) (map[string]uint64, error) { // "secret ID@version": tag
 		reply, err := at.control.List(r.t.Context(), &api.ListRequest{Kind: api.Kind_KIND_SECRET})
@@ -400,8 +408,9 @@ func show(files map[file]bool) []string {
 	return out
 }
 
-// wantLocked: with autolock on, a manager that was killed opens with the present unlock key alone, and serves nothing before; its key
-// file holds no key in clear (I9). All managers are killed at once: what was acknowledged is on their disks.
+// wantLocked: with autolock on, a manager that was killed opens with the present unlock key alone,
+// and serves nothing before; its key file holds no key in clear (I9). All managers are killed at
+// once: what was acknowledged is on their disks.
 func (c *client) wantLocked() {
 	on, off := true, false
 	old, oldRecipient := c.newUnlockKey()
@@ -487,7 +496,8 @@ func (r *run) awaitSealed(id string) {
 	})
 }
 
-// wantGuestsServed: a manager talks to a guest that has joined; to one that was evicted it says that, at most, and hangs up (I4).
+// wantGuestsServed: a manager talks to a guest that has joined; to one that was evicted it says
+// that, at most, and hangs up (I4).
 func (c *client) wantGuestsServed() {
 	var live, dead []*guest
 	for _, t := range c.tokens.ever() {
@@ -515,7 +525,8 @@ func (c *client) wantGuestsServed() {
 	for _, s := range c.stolen {
 		c.wantShut(s, c.managers...)
 	}
-	for _, g := range live[max(0, len(live)-1):] { // which proves that the above can fail; and a session ends with the eviction
+	// which proves that the above can fail; and a session ends with the eviction
+	for _, g := range live[max(0, len(live)-1):] {
 		at := c.managers[c.rand.IntN(len(c.managers))]
 		var s *session
 		var ended <-chan struct{}
@@ -549,8 +560,8 @@ func (c *client) wantGuestsServed() {
 	}
 }
 
-// wantNewLeaves waits until all hosts have a leaf of the present issuing CA, and managers present it: rotations come to an end, and what
-// expired meanwhile was renewed.
+// wantNewLeaves waits until all hosts have a leaf of the present issuing CA, and managers present
+// it: rotations come to an end, and what expired meanwhile was renewed.
 func (c *client) wantNewLeaves() {
 	testcluster.Await(c.t, limit, func() error {
 		at := c.managers[0]
@@ -582,7 +593,7 @@ func (r *run) wantToldOnly(at *member, nodeID string, from *bed.Host, cert tls.C
 	}
 	select {
 	case <-ended:
-	case <-time.After(limit):
+	case <-time.After(hangUpMax):
 		r.violated("I4", "%s keeps a session with node %s, which was removed", at.Name, nodeID)
 	}
 	stop()
@@ -591,7 +602,8 @@ func (r *run) wantToldOnly(at *member, nodeID string, from *bed.Host, cert tls.C
 	}
 }
 
-// removeServices removes all services, and waits until nothing of their tasks is left on any host (I7).
+// removeServices removes all services, and waits until nothing of their tasks is left on any host
+// (I7).
 func (c *client) removeServices() {
 	for _, p := range c.services.ever() {
 		testcluster.Await(c.t, limit, func() error {
@@ -621,8 +633,9 @@ func (c *client) removeServices() {
 	})
 }
 
-// wantNothingLeft searches, when all daemons have ended, every byte that is left: logs, disks, and all that is in memory as files (I8, I10),
-// and for the keys of nodes elsewhere than where they belong (I3).
+// wantNothingLeft searches, when all daemons have ended, every byte that is left: logs, disks, and
+// all that is in memory as files (I8, I10), and for the keys of nodes elsewhere than where they
+// belong (I3).
 func (r *run) wantNothingLeft() {
 	r.plantEncoded()
 	for _, m := range r.members {
@@ -661,7 +674,8 @@ func (r *run) wantNothingLeft() {
 	}
 }
 
-// searchMax bounds the files of a mount that are searched: larger ones are of others on this machine.
+// searchMax bounds the files of a mount that are searched: larger ones are of others on this
+// machine.
 const searchMax = 256 << 20
 
 // search searches all files of a directory that are on its device.

@@ -20,7 +20,8 @@ import (
 	"warden/test/thief"
 )
 
-// steal copies the identity of a manager that runs, and proves that it is good: it opens the door for managers.
+// steal copies the identity of a manager that runs, and proves that it is good: it opens the door
+// for managers.
 func (r *run) steal(m *member) (s thief.Member) {
 	testcluster.Await(r.t, limit, func() (err error) {
 		if s, err = r.identityOf(m); err != nil {
@@ -40,7 +41,8 @@ func (r *run) steal(m *member) (s thief.Member) {
 	return s
 }
 
-// openKeyFile reads the key file of a host, with the unlock key that it is sealed under where it is.
+// openKeyFile reads the key file of a host, with the unlock key that it is sealed under where it
+// is.
 func (r *run) openKeyFile(m *member) (id autolock.Identity, err error) {
 	kf, err := autolock.ReadKeyFile(filepath.Join(m.State(), "identity/node.key"))
 	if err != nil {
@@ -86,7 +88,8 @@ func knock(s thief.Member, from *bed.Host, at *member, doorName string) error {
 		return err
 	}
 	defer conn.Close()
-	if err := conn.SetReadDeadline(time.Now().Add(limit)); err != nil { // the client's side of the handshake ends before the manager has looked at it
+	// the client's side of the handshake ends before the manager has looked at it
+	if err := conn.SetReadDeadline(time.Now().Add(hangUpMax)); err != nil {
 		return err
 	}
 	if _, err = io.ReadFull(conn, make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -95,7 +98,8 @@ func knock(s thief.Member, from *bed.Host, at *member, doorName string) error {
 	return err
 }
 
-// wantShut: no manager opens a door to the certificate of a manager that was removed, but to tell it that (I4).
+// wantShut: no manager opens a door to the certificate of a manager that was removed, but to tell
+// it that (I4).
 func (r *run) wantShut(s thief.Member, managers ...*member) {
 	for _, at := range managers {
 		for _, name := range []string{warden.DoorPeer, warden.DoorRaft, warden.DoorControl} {
@@ -107,9 +111,10 @@ func (r *run) wantShut(s thief.Member, managers ...*member) {
 	}
 }
 
-// replaced removes a manager, by its eviction or by its demotion before, often while it hangs or, late, is cut off. Nothing of the others is
-// lost by that, and nothing opens to its certificate. Then its host becomes another manager. late: it hears of it
-// when no key of the others is one that it knows.
+// replaced removes a manager, by its eviction or by its demotion before, often while it hangs or,
+// late, is cut off. Nothing of the others is lost by that, and nothing opens to its certificate.
+// Then its host becomes another manager. late: it hears of it when no key of the others is one that
+// it knows.
 func (c *client) replaced(m *member, late bool) {
 	n, home := c.nodeOf(m), m.zones.now()[0]
 	var others []*member

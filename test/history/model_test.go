@@ -68,9 +68,10 @@ func (r reply) String() string {
 // read is the verb of a call that changes nothing and says the whole state.
 const read = "read"
 
-// model returns the checker's model of an object: apply is its sequential specification, what a call makes of a state, the version
-// that it gives, and why it is refused; outside are codes of refusals for reasons that lie in other objects, which change nothing.
-// A call of unknown outcome has its effect at some moment after its begin; that may be after all others, when nobody sees it.
+// model returns the checker's model of an object: apply is its sequential specification, what a
+// call makes of a state, the version that it gives, and why it is refused; outside are codes of
+// refusals for reasons that lie in other objects, which change nothing. A call of unknown outcome
+// has its effect at some moment after its begin; that may be after all others, when nobody sees it.
 func model[S comparable](init S, apply func(S, call) (next S, version uint64, code warden.Code), outside ...warden.Code) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return init },
@@ -168,11 +169,14 @@ const noSecret warden.Code = "not-found: secret"
 type tokenState struct {
 	Max, Uses uint64
 	Revoked   bool
-	keys      string // " 17 18 ", sorted tags of the keys that joined: in whatever order, it is one state; no read sees it
+	// " 17 18 ", sorted tags of the keys that joined: in whatever order, it is one state; no read
+	// sees it
+	keys string
 }
 
-// tokenModel is model but for reads, which see less than there is, and for joins at managers that are behind: these admit and refuse
-// by what they know, and change nothing. A key that joined gets its node again, and takes no use.
+// tokenModel is model but for reads, which see less than there is, and for joins at managers that
+// are behind: these admit and refuse by what they know, and change nothing. A key that joined gets
+// its node again, and takes no use.
 var tokenModel = func() porcupine.Model {
 	m := model(tokenState{}, func(s tokenState, c call) (tokenState, uint64, warden.Code) {
 		key := fmt.Sprintf(" %d ", c.Tag)
@@ -208,9 +212,11 @@ var tokenModel = func() porcupine.Model {
 			seen := s
 			seen.keys = ""
 			return r.State == any(seen), s
-		case c.Verb == "join" && s.Revoked && r.Code == warden.CodeUsedUp: // a manager that has not heard of the revocation
+		case c.Verb == "join" && s.Revoked && r.Code == warden.CodeUsedUp:
+			// a manager that has not heard of the revocation
 			return s.Max > 0 && s.Uses >= s.Max, s
-		case c.Verb == "join" && s.Revoked && r.Code == "" && !r.Unknown: // … and gives a key its node once more
+		case c.Verb == "join" && s.Revoked && r.Code == "" && !r.Unknown:
+			// … and gives a key its node once more
 			return strings.Contains(s.keys, fmt.Sprintf(" %d ", c.Tag)), s
 		}
 		return step(state, input, output)
@@ -223,7 +229,8 @@ type nodeState struct{ Availability, Role string }
 
 const removed = "removed"
 
-// nodeModel begins with the states that a join gives; roles may be refused for what other nodes are.
+// nodeModel begins with the states that a join gives; roles may be refused for what other nodes
+// are.
 func nodeModel(init nodeState) porcupine.Model {
 	return model(init, func(s nodeState, c call) (nodeState, uint64, warden.Code) {
 		switch {
@@ -242,7 +249,8 @@ func nodeModel(init nodeState) porcupine.Model {
 	}, warden.CodeNoQuorum, warden.CodeConflict, warden.CodeInUse, warden.CodeInvalid)
 }
 
-// lockState is the lock of the cluster, and the generation of the keys that managers seal their state with.
+// lockState is the lock of the cluster, and the generation of the keys that managers seal their
+// state with.
 type lockState struct {
 	On    bool
 	KeyID string
@@ -269,8 +277,8 @@ func lockModel(init lockState) porcupine.Model {
 	}, warden.CodeConflict)
 }
 
-// issuingModel is the generation of the issuing CA: it never falls, each rotation raises it, and so does the removal of a manager, which
-// is written down nowhere.
+// issuingModel is the generation of the issuing CA: it never falls, each rotation raises it, and so
+// does the removal of a manager, which is written down nowhere.
 func issuingModel(init uint64) porcupine.Model {
 	m := model(init, func(s uint64, c call) (uint64, uint64, warden.Code) { return s + 1, 0, "" }, warden.CodeConflict)
 	step := m.Step
@@ -313,10 +321,12 @@ func (h *history) object(name string, m porcupine.Model) {
 // now is the time of calls and replies.
 func (h *history) now() int64 { return int64(time.Since(h.start)) }
 
-// readsMax bounds what is recorded of one object for reads' sake, but for those at the end: some live as long as the run.
+// readsMax bounds what is recorded of one object for reads' sake, but for those at the end: some
+// live as long as the run.
 const readsMax = 500
 
-// add records a call that began at the time and has just ended. What a read was refused says nothing.
+// add records a call that began at the time and has just ended. What a read was refused says
+// nothing.
 func (h *history) add(client int, object string, c call, began int64, r reply) {
 	if c.Verb == read && (r.Unknown || r.Code != "") {
 		return
@@ -334,18 +344,20 @@ func (h *history) add(client int, object string, c call, began int64, r reply) {
 	h.calls[object] = append(h.calls[object], porcupine.Operation{ClientId: client, Input: c, Call: began, Output: r, Return: ended})
 }
 
-// size says how many calls were recorded of an object, and of how many nobody knows the outcome: both make the check slow.
+// size says how many calls were recorded of an object, and of how many nobody knows the outcome:
+// both make the check slow.
 func (h *history) size(object string) (calls, doubts int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.calls[object]), h.doubts[object]
 }
 
-// checkFor bounds the check of one object. What takes longer counts as failed: the calls on one object are few enough.
-const checkFor = 30 * time.Second
+// checkFor bounds the check of one object. What takes longer counts as failed: the calls on one
+// object are few enough.
+const checkFor = limit
 
-// check looks for an order of the calls on each object. What has none, or is not found in time, it returns with the reason, and writes
-// to dir as pages to look at.
+// check looks for an order of the calls on each object. What has none, or is not found in time, it
+// returns with the reason, and writes to dir as pages to look at.
 func (h *history) check(dir string) (bad map[string]porcupine.CheckResult, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -63,7 +63,8 @@ func (c *client) network(at *member) bool {
 	return c.release("network/"+name, "unbind", at)
 }
 
-// port has a service publish a port, mostly while another manager is asked to publish the same one, or removes the one that does.
+// port has a service publish a port, mostly while another manager is asked to publish the same one,
+// or removes the one that does.
 func (c *client) port(at *member) bool {
 	name := c.ports.pick(c.rand.IntN).name
 	take := func(c *client, at *member) bool {
@@ -102,7 +103,8 @@ func (c *client) connected(ctx context.Context, at *member, name string, in *api
 	return err
 }
 
-// held writes a call down that has a service hold the object. Where it may have been made, it can be removed from now on.
+// held writes a call down that has a service hold the object. Where it may have been made, it can
+// be removed from now on.
 func (c *client) held(object string, what call, service string, send func(ctx context.Context) error) bool {
 	out, sent := c.record(object, what, patience, func(ctx context.Context) (uint64, any, error) { return 0, nil, send(ctx) })
 	if sent && out.Code == "" {

@@ -99,7 +99,8 @@ func (c *client) token(at *member) bool {
 	}
 }
 
-// joinAtOnce joins by a token at some managers at the same time: none of them knows what the others let in.
+// joinAtOnce joins by a token at some managers at the same time: none of them knows what the others
+// let in.
 func (c *client) joinAtOnce(t *joinToken) bool {
 	var wg sync.WaitGroup
 	var taken atomic.Bool
@@ -154,7 +155,8 @@ func (c *client) mint(at *member) bool {
 	return true
 }
 
-// join joins by a token, from the network of any host: with a new key, or once more with that of again.
+// join joins by a token, from the network of any host: with a new key, or once more with that of
+// again.
 func (c *client) join(at *member, t *joinToken, again *guest) bool {
 	g := again
 	if g == nil {
@@ -184,7 +186,9 @@ func (c *client) join(at *member, t *joinToken, again *guest) bool {
 	out := reply{Code: warden.CodeOf(err)}
 	switch out.Code {
 	case "", warden.CodeUsedUp, warden.CodeRevoked:
-	case warden.CodeWrongRole: // a manager that is demoted has the certificate of a worker a moment before it shuts its port
+	case warden.CodeWrongRole:
+		// a manager that is demoted has the certificate of a worker a moment before it shuts its
+		// port
 		return false
 	case warden.CodeWrongRoot, warden.CodeWrongCluster:
 		c.violated("I2", "%s is not taken for a manager of the cluster: %v", at.Name, err)
@@ -193,7 +197,8 @@ func (c *client) join(at *member, t *joinToken, again *guest) bool {
 		if !dialled || strings.Contains(err.Error(), "shaking hands") {
 			return false
 		}
-		out = reply{Unknown: true} // the outcome is open, or a manager has not followed far enough to know the token
+		// the outcome is open, or a manager has not followed far enough to know the token
+		out = reply{Unknown: true}
 	}
 	g.mu.Lock()
 	if err != nil && g.leaving { // its node may be gone by now: then it does not get it again
@@ -207,7 +212,8 @@ func (c *client) join(at *member, t *joinToken, again *guest) bool {
 	return true
 }
 
-// joined takes a node in that a token gave: role and zone are the token's, and a key has one node, for ever (I1).
+// joined takes a node in that a token gave: role and zone are the token's, and a key has one node,
+// for ever (I1).
 func (r *run) joined(g *guest, grant *api.JoinGrant) {
 	if want := g.token.zone; grant.Role != api.Role_ROLE_WORKER || grant.Zone != want {
 		r.violated("I1", "a token for workers of zone %s let node %s in as %s of zone %s", want, grant.NodeId, grant.Role.Word(), grant.Zone)
@@ -423,7 +429,8 @@ func (g *guest) open(from, at *bed.Host) (s *session, ended <-chan struct{}, sto
 	return openSession(from, at, tls.Certificate{Certificate: grant.Chain, PrivateKey: g.key}, root)
 }
 
-// openSession opens a session with a manager by a certificate. It ends when the manager closes it, or by stop.
+// openSession opens a session with a manager by a certificate. It ends when the manager closes it,
+// or by stop.
 func openSession(from, at *bed.Host, cert tls.Certificate, root *x509.Certificate) (s *session, ended <-chan struct{}, stop func(), err error) {
 	var conn net.Conn
 	err = inNetwork(from, func() error {

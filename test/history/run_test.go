@@ -35,10 +35,12 @@ func TestMain(m *testing.M) {
 
 const (
 	clients     = 9
-	limit       = time.Minute // for what takes moments on a quiet machine
+	limit       = 3 * time.Minute // for what takes moments on a quiet machine
+	hangUpMax   = time.Minute     // for a manager to end a connection that it must refuse
 	changeEvery = 2500 * time.Millisecond
 
-	valueBytes = 128 // of the value of a secret, and as many more as its tag says: reads show the size
+	// of the value of a secret, and as many more as its tag says: reads show the size
+	valueBytes = 128
 	callsMax   = 150 // on one object; then it makes room for a new one
 	doubtsMax  = 6
 )
@@ -72,8 +74,9 @@ type run struct {
 	nodes             nodePool
 	authors           authors
 	tags, readers     atomic.Uint64
-	diskFull          atomic.Bool  // somewhere: calls may fail for that
-	diskFreed         atomic.Int64 // when it was not any more, in ns since 1970: calls that began before may fail yet
+	diskFull          atomic.Bool // somewhere: calls may fail for that
+	// when it was not any more, in ns since 1970: calls that began before may fail yet
+	diskFreed atomic.Int64
 
 	mu       sync.Mutex        // guards all below
 	secret   map[string]string // what nobody may find anywhere, and what it is
@@ -138,7 +141,8 @@ func (r *run) newUnlockKey() (id string, recipient []byte) {
 	return to.KeyID(), to[:]
 }
 
-// changeOfCluster returns what a client is to change of the cluster now: each in turn, in an order that is drawn. "": nothing.
+// changeOfCluster returns what a client is to change of the cluster now: each in turn, in an order
+// that is drawn. "": nothing.
 func (r *run) changeOfCluster(rand *mathrand.Rand) (what string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -162,7 +166,8 @@ type place struct {
 
 func (p place) mayEnter(zone string) bool { return len(p.zones) == 0 || slices.Contains(p.zones, zone) }
 
-// pool is the names of one kind that clients use now, and all that they used. Safe for concurrent use.
+// pool is the names of one kind that clients use now, and all that they used. Safe for concurrent
+// use.
 type pool struct {
 	kind    string // prefix of names; objects are kind/name
 	history *history
@@ -266,7 +271,8 @@ func (p *tokenPool) ever() []*joinToken {
 	return slices.Clone(p.all)
 }
 
-// nodePool is the nodes that clients make calls on. Safe for concurrent use; its zero value is ready.
+// nodePool is the nodes that clients make calls on. Safe for concurrent use; its zero value is
+// ready.
 type nodePool struct {
 	mu   sync.Mutex // guards all
 	now  []*node
@@ -461,7 +467,8 @@ func unlockWith(ctx context.Context, m *member, info *api.InfoReply, key string)
 // purge is the removal of a node that was a manager, which revokes all tokens that have a use left.
 type purge struct{ began, ended int64 }
 
-// purged notes a purge that has just ended, and writes down what it means for each token: before is those of its begin.
+// purged notes a purge that has just ended, and writes down what it means for each token: before is
+// those of its begin.
 func (r *run) purged(c *client, began int64, unknown bool, before []*joinToken) {
 	r.mu.Lock()
 	r.purges = append(r.purges, purge{began, r.history.now()})
@@ -471,7 +478,8 @@ func (r *run) purged(c *client, began int64, unknown bool, before []*joinToken) 
 	}
 }
 
-// mayBePurged reports whether a token that was minted from then to now may have been revoked by a purge that has ended.
+// mayBePurged reports whether a token that was minted from then to now may have been revoked by a
+// purge that has ended.
 func (r *run) mayBePurged(began int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

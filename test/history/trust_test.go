@@ -23,7 +23,8 @@ type impostor struct {
 	cert tls.Certificate
 }
 
-// impostors returns all that there are: a cluster of their own, its manager with our root beside its chain, and a worker of ours.
+// impostors returns all that there are: a cluster of their own, its manager with our root beside
+// its chain, and a worker of ours.
 func (c *client) impostors(t *joinToken) ([]impostor, error) {
 	cluster, now := warden.NewID(), time.Now()
 	root, rootKey, err1 := ca.NewRoot(cluster, now)
@@ -76,7 +77,8 @@ func issue(authority *ca.Authority, key crypto.Signer, now time.Time) ([]byte, e
 	return authority.Issue(vetted)
 }
 
-// misled joins by way of each impostor: the joiner finds that out in the handshake, and has said nothing (I2).
+// misled joins by way of each impostor: the joiner finds that out in the handshake, and has said
+// nothing (I2).
 func (c *client) misled(t *joinToken) {
 	all, err := c.impostors(t)
 	if err != nil {
@@ -101,7 +103,8 @@ func (c *client) misledBy(who impostor, t *joinToken) {
 			return
 		}
 		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(patience))
+		// The joiner must give up first, or a stall would look like a server that has hung up.
+		_ = conn.SetDeadline(time.Now().Add(limit))
 		heard, _ = conn.Read(make([]byte, 1))
 	})
 	_, code := c.stray(l.Addr().String(), t.token)
@@ -113,8 +116,8 @@ func (c *client) misledBy(who impostor, t *joinToken) {
 	}
 }
 
-// strayed joins by way of a manager with a token that pins another root. That it has the right secret must not matter: the history of
-// the token shows no use.
+// strayed joins by way of a manager with a token that pins another root. That it has the right
+// secret must not matter: the history of the token shows no use.
 func (c *client) strayed(at *member, t *joinToken) bool {
 	other := t.token
 	other.RootHash[c.rand.IntN(len(other.RootHash))] ^= 1

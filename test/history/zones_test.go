@@ -24,7 +24,8 @@ type zoneState struct {
 	users    string // " 17 18 ", tags of what names it; no read sees it
 }
 
-// zoneModel: what names a zone comes by a bind, where the zone is declared, and goes by an unbind; until then the zone stays.
+// zoneModel: what names a zone comes by a bind, where the zone is declared, and goes by an unbind;
+// until then the zone stays.
 var zoneModel = func() porcupine.Model {
 	m := model(zoneState{}, func(s zoneState, c call) (zoneState, uint64, warden.Code) {
 		user := fmt.Sprintf(" %d ", c.Tag)
@@ -115,7 +116,8 @@ func (c *client) zone(at *member) bool {
 	return sent
 }
 
-// contend makes something that names the zone, while another manager is asked to remove it, and asks for that again where it is in use.
+// contend makes something that names the zone, while another manager is asked to remove it, and
+// asks for that again where it is in use.
 func (c *client) contend(at *member, zone string) bool {
 	if _, sent := c.declare(at, zone); !sent {
 		return false
@@ -178,7 +180,8 @@ func (c *client) bind(at *member, zone string, secret bool) (reply, bool) {
 	})
 }
 
-// bound writes a call down that makes something which names the zone. Where it may have been made, it can be removed from now on.
+// bound writes a call down that makes something which names the zone. Where it may have been made,
+// it can be removed from now on.
 func (c *client) bound(zone string, user zoneUser, send func(ctx context.Context) error) (reply, bool) {
 	out, sent := c.record("zone/"+zone, call{Verb: "bind", Tag: user.tag}, patience, func(ctx context.Context) (uint64, any, error) {
 		return 0, nil, send(ctx)
@@ -199,7 +202,8 @@ func (c *client) unbind(at *member, zone string, user zoneUser) (reply, bool) {
 	return out, sent
 }
 
-// settlers mints a token for the zone, and a node joins by it: a token keeps no zone, so that it may be gone by then.
+// settlers mints a token for the zone, and a node joins by it: a token keeps no zone, so that it
+// may be gone by then.
 func (c *client) settlers(at *member, zone string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -231,7 +235,8 @@ func (c *client) settlers(at *member, zone string) bool {
 		switch code := warden.CodeOf(err); {
 		case code == "" && (grant.Zone != zone || grant.Role != api.Role_ROLE_WORKER):
 			c.violated("I1", "a token for workers of zone %s let node %s in as %s of zone %s", zone, grant.NodeId, grant.Role.Word(), grant.Zone)
-		case code != "" && code != warden.CodeNotFound: // also refusals for what others did: a purge, a rotation of the issuing CA
+		case code != "" && code != warden.CodeNotFound:
+			// also refusals for what others did: a purge, a rotation of the issuing CA
 			return warden.Errorf(warden.CodeTimeout, "joining", "%v", err)
 		}
 		return err
@@ -249,7 +254,8 @@ func (c *client) readZones(at *member) bool {
 	}, zoneState{})
 }
 
-// wantZonesDeclared: what names a zone in one state names one that is declared. Two lists of one index are of one state.
+// wantZonesDeclared: what names a zone in one state names one that is declared. Two lists of one
+// index are of one state.
 func (r *run) wantZonesDeclared(ctx context.Context, at *member) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -296,8 +302,8 @@ func (c *client) removeZones() {
 	}
 }
 
-// moved has a worker in a zone of its own for a while: it loses the secrets of the old zone, gets one of the new, and the zone stays
-// while anything is there.
+// moved has a worker in a zone of its own for a while: it loses the secrets of the old zone, gets
+// one of the new, and the zone stays while anything is there.
 func (c *client) moved(m *member) {
 	n, home := c.nodeOf(m), m.zones.now()[0]
 	zone := c.zones.more().name

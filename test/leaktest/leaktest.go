@@ -1,5 +1,6 @@
-// Package leaktest looks, when a package's tests are over, at what they left in their process: goroutines and open files.
-// What they left on the machine (processes, mounts, namespaces, containers) tools/testreport looks at.
+// Package leaktest looks, when a package's tests are over, at what they left in their process:
+// goroutines and open files. What they left on the machine (processes, mounts, namespaces,
+// containers) tools/testreport looks at.
 //
 // Each package with tests has a TestMain that calls Main or Run; layout_test.go wants it.
 package leaktest
@@ -19,18 +20,21 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience is how long what ends has to be gone: closing is often asked for and not awaited, and idle connections of HTTP
-// clients (the Docker Engine's, 30 s) end by themselves. Only a process that still has something waits.
+// patience is how long what ends has to be gone: closing is often asked for and not awaited, and
+// idle connections of HTTP clients (the Docker Engine's, 30 s) end by themselves. Only a process
+// that still has something waits.
 const patience = 45 * time.Second
 
-// Main runs the tests and ends the process, with status 1 if a test failed or something is left. Goroutines in these functions may be
-// left: who names one says why.
+// Main runs the tests and ends the process, with status 1 if a test failed or something is left.
+// Goroutines in these functions may be left: who names one says why.
 func Main(m *testing.M, may ...string) { os.Exit(Run(m, may...)) }
 
-// Run runs the tests and returns the status to end with, as Main. Where a test failed nothing is looked for: what it left says little.
+// Run runs the tests and returns the status to end with, as Main. Where a test failed nothing is
+// looked for: what it left says little.
 func Run(m interface{ Run() int }, may ...string) int { return run(m, patience, may) }
 
-// AtEnd has f run once the tests are over, whether they passed or not: for what all tests of a package share.
+// AtEnd has f run once the tests are over, whether they passed or not: for what all tests of a
+// package share.
 func AtEnd(f func()) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -121,7 +125,8 @@ func (before state) left() error {
 	return nil
 }
 
-// files returns what each open file of this process is. The runtime's own (its poller, its wake-up) are not among them.
+// files returns what each open file of this process is. The runtime's own (its poller, its wake-up)
+// are not among them.
 func files() (map[string]string, error) {
 	const dir = "/proc/self/fd"
 	list, err := os.ReadDir(dir)
@@ -131,7 +136,8 @@ func files() (map[string]string, error) {
 	all := map[string]string{}
 	for _, e := range list {
 		target, err := os.Readlink(filepath.Join(dir, e.Name()))
-		if err != nil || strings.HasPrefix(target, "anon_inode:[event") { // the directory itself is closed by now
+		// the directory itself is closed by now
+		if err != nil || strings.HasPrefix(target, "anon_inode:[event") {
 			continue
 		}
 		all[e.Name()] = target

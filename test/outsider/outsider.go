@@ -17,7 +17,8 @@ type Trust struct {
 	Lists string // revocation lists; if there are any, OpenSSL wants one for each CA of the chain
 }
 
-// Accepts fails the test unless both programs accept the chain, leaf first, for clients and servers.
+// Accepts fails the test unless both programs accept the chain, leaf first, for clients and
+// servers.
 func (tr Trust) Accepts(t testing.TB, chain string) {
 	t.Helper()
 	for _, server := range []bool{false, true} {

@@ -15,8 +15,9 @@ import (
 // atCWD is the dirfd of a call that has none: paths begin at the working directory.
 const atCWD = uint64(0xffffffffffffffff - 99)
 
-// decode returns what to do when the call has come to its end without an error, nil if it changes nothing below the root. It knows
-// the calls that Go programs make; others that would change files refuse the trace.
+// decode returns what to do when the call has come to its end without an error, nil if it changes
+// nothing below the root. It knows the calls that Go programs make; others that would change files
+// refuse the trace.
 func (tr *Tracer) decode(tid int, i info) func(result int64) {
 	a := i.args
 	switch i.nr {
@@ -224,7 +225,8 @@ func (tr *Tracer) write(tid int, i info) func(int64) {
 	}
 }
 
-// isNotes reports whether the descriptor of notes is what it was when the process began: those that it starts have another there.
+// isNotes reports whether the descriptor of notes is what it was when the process began: those that
+// it starts have another there.
 func (tr *Tracer) isNotes(tid int) bool {
 	path, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", tid, NoteFD))
 	return err == nil && path == os.DevNull

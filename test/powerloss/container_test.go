@@ -17,8 +17,8 @@ import (
 	"warden/test/powerloss"
 )
 
-// openContainers opens the docker executor of a folder and adopts what is there. The gate that it installs is a small file: the engine runs
-// this program in its place.
+// openContainers opens the docker executor of a folder and adopts what is there. The gate that it
+// installs is a small file: the engine runs this program in its place.
 func openContainers(base, host string) (*docker.Executor, []executor.Task, error) {
 	e, err := docker.New(filepath.Join(state(base), "tasks"), filepath.Join(base, "self"), host, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -45,7 +45,8 @@ func init() {
 		}
 		return life(func() (executor.Task, error) { return e.Start(context.Background(), spec("app", "sleep", "100")) }, note)
 	}
-	// live containers is the next daemon, and another one on the same state whose engine has lost its containers too.
+	// live containers is the next daemon, and another one on the same state whose engine has lost
+	// its containers too.
 	sequences["live containers"] = func(base string, _ func(string, ...any)) error {
 		notes, err := readNotes(base)
 		if err != nil {
@@ -67,8 +68,8 @@ func init() {
 	}
 }
 
-// liveContainers wants the daemon to start, to adopt each task that runs and was not to stop, to leave no container that runs without a record,
-// and to be able to remove all.
+// liveContainers wants the daemon to start, to adopt each task that runs and was not to stop, to
+// leave no container that runs without a record, and to be able to remove all.
 func liveContainers(base string, notes []string) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
@@ -134,8 +135,9 @@ func prepareContainers(t *testing.T, base string) {
 	}
 }
 
-// TestContainers: wherever a daemon is killed or loses power as it starts, stops and removes a container, the next one starts, no container runs
-// without a record, what was started and runs is found, and no secret is on the disk.
+// TestContainers: wherever a daemon is killed or loses power as it starts, stops and removes a
+// container, the next one starts, no container runs without a record, what was started and runs is
+// found, and no secret is on the disk.
 func TestContainers(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "containers", prepare: prepareContainers, check: func(base string, _ []string) error { return hidden(base) },

@@ -55,7 +55,8 @@ type manage struct {
 	stop  func() error
 }
 
-// run starts the daemon of base/state and waits until it answers. The process has a network of its own.
+// run starts the daemon of base/state and waits until it answers. The process has a network of its
+// own.
 func run(base string) (*manage, error) {
 	if err := loopback(); err != nil {
 		return nil, err
@@ -117,9 +118,9 @@ func loopback() error {
 
 // await asks until ask returns nil.
 func await(what string, ask func() error) error {
-	tick := time.NewTicker(10 * time.Millisecond)
+	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
-	late := time.After(time.Minute)
+	late := time.After(limit / 3)
 	for {
 		err := ask()
 		if err == nil {
@@ -138,7 +139,8 @@ func (m *manage) zone(name string) error {
 	return err
 }
 
-// lockIs waits until the one manager has followed the lock to this unlock key, and its node key to this generation of DEKs.
+// lockIs waits until the one manager has followed the lock to this unlock key, and its node key to
+// this generation of DEKs.
 func (m *manage) lockIs(keyID string, dek uint64) error {
 	return await("the manager has followed its lock", func() error {
 		r, err := m.ctl.List(context.Background(), &api.ListRequest{Kind: api.Kind_KIND_NODE})
@@ -156,7 +158,8 @@ func (m *manage) lockIs(keyID string, dek uint64) error {
 	})
 }
 
-// The stages of a manager's lock: what its key file is sealed under. A stage's unlock key is in base/unlockN.
+// The stages of a manager's lock: what its key file is sealed under. A stage's unlock key is in
+// base/unlockN.
 const stageClear, stageOn, stageRotated, stageOff = 0, 1, 2, 3
 
 // newUnlockKey makes the unlock key of a stage.
@@ -293,7 +296,8 @@ func init() {
 		note("left")
 		return m.stop()
 	}
-	// live starts the daemon on what a crash left, unlocks it, and wants it to follow its lock and take changes. The notes come in a file.
+	// live starts the daemon on what a crash left, unlocks it, and wants it to follow its lock and
+	// take changes. The notes come in a file.
 	sequences["live"] = func(base string, _ func(string, ...any)) error {
 		notes, err := readNotes(base)
 		if err != nil {
@@ -319,7 +323,8 @@ func (m *manage) check(notes []string) error {
 	switch info.State {
 	case daemon.StateUninitialized:
 		if slices.Contains(notes, "left") || !slices.Contains(notes, "init") && !slices.ContainsFunc(notes, isOfACluster) || isLeaving(notes) {
-			_, err := m.local.Init(ctx, &api.InitRequest{Advertise: address}) // nothing of before is in the way
+			// nothing of before is in the way
+			_, err := m.local.Init(ctx, &api.InitRequest{Advertise: address})
 			return err
 		}
 		return errors.New("the cluster is gone")
@@ -429,7 +434,7 @@ func live(sequence, base string, notes []string) error {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0])
 	cmd.Env = append(os.Environ(), childVar+"="+string(told), "GORACE=atexit_sleep_ms=0")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: syscall.CLONE_NEWNET}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // it says where it is
 	cmd.WaitDelay = limit
 	out, err := cmd.CombinedOutput()
@@ -439,8 +444,9 @@ func live(sequence, base string, notes []string) error {
 	return private(base)
 }
 
-// checkManager opens what a manager left, as its daemon does, without starting it: the key file is as the notes want it, opens log and
-// snapshots, and they hold all zones that were acknowledged; nothing is left under a DEK that was replaced.
+// checkManager opens what a manager left, as its daemon does, without starting it: the key file is
+// as the notes want it, opens log and snapshots, and they hold all zones that were acknowledged;
+// nothing is left under a DEK that was replaced.
 func checkManager(base string, notes []string) error {
 	if err := private(base); err != nil {
 		return err
@@ -598,8 +604,9 @@ func TestInit(t *testing.T) {
 	attack{sequence: "init", check: checkManager, live: liveBy("live"), kills: 6, lives: 4, isOwnNetwork: true}.run(t)
 }
 
-// TestRotations: wherever autolock is cut as it is turned on, as its key is rotated with the DEK and the node's leaf, and as it is turned off,
-// the manager opens its state with the unlock key of before or the one after, goes on, and loses nothing.
+// TestRotations: wherever autolock is cut as it is turned on, as its key is rotated with the DEK
+// and the node's leaf, and as it is turned off, the manager opens its state with the unlock key of
+// before or the one after, goes on, and loses nothing.
 func TestRotations(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "rotations", prepare: prepareBy("init"), check: checkManager, live: liveBy("live"), kills: 8, losses: 200, lives: 6, isOwnNetwork: true}.run(t)

@@ -42,7 +42,8 @@ const (
 	rest  // the last sectors of a page are there
 )
 
-// Kept returns the tree after the first n operations with nothing lost: what a process that is killed leaves.
+// Kept returns the tree after the first n operations with nothing lost: what a process that is
+// killed leaves.
 func (r *Record) Kept(n int) Tree {
 	d := r.disk()
 	d.do(r.Ops[:n], 0, nil)
@@ -63,9 +64,21 @@ func (r *Record) Points(from int) (points []int) {
 	return points
 }
 
-// States returns each distinct tree that a loss of power may leave at the points, what is beside aside, with the highest of them where that
-// can be: the more a process had been told was done, the more must be there. seed draws the combinations where there are too many to try all.
+// States returns each distinct tree that a loss of power may leave at the points, what is beside
+// aside, with the highest of them where that can be: the more a process had been told was done, the
+// more must be there. seed draws the combinations where there are too many to try all.
 func (r *Record) States(points []int, seed uint64) iter.Seq[State] {
+	n, state := r.LazyStates(points, seed)
+	return func(yield func(State) bool) {
+		for i := 0; i < n && yield(state(i)); i++ {
+		}
+	}
+}
+
+// LazyStates is like States, but returns the number of states and a function that builds the state
+// with a given index. It suits callers that try only a sample, because building a tree replays the
+// whole record. The function is safe for concurrent use.
+func (r *Record) LazyStates(points []int, seed uint64) (int, func(i int) State) {
 	type made struct {
 		ops     int
 		pending []piece
@@ -95,15 +108,11 @@ func (r *Record) States(points []int, seed uint64) iter.Seq[State] {
 			states[sum] = made{n, pending, fates}
 		}
 	}
-	return func(yield func(State) bool) {
-		for _, sum := range order {
-			m := states[sum]
-			d := r.disk()
-			d.do(r.Ops[:m.ops], 0, m.fates)
-			if !yield(State{Ops: m.ops, Lost: r.describe(m.pending, m.fates), Tree: d.tree()}) {
-				return
-			}
-		}
+	return len(order), func(i int) State {
+		m := states[order[i]]
+		d := r.disk()
+		d.do(r.Ops[:m.ops], 0, m.fates)
+		return State{Ops: m.ops, Lost: r.describe(m.pending, m.fates), Tree: d.tree()}
 	}
 }
 
@@ -229,7 +238,9 @@ func (r *Record) disk() disk {
 func (d disk) clone() disk {
 	c := make(disk, len(d))
 	for id, n := range d {
-		n.isShared = true
+		if !n.isShared { // goroutines clone the first disk of a record at the same time
+			n.isShared = true
+		}
 		c[id] = n
 	}
 	return c
@@ -239,7 +250,7 @@ func (d disk) clone() disk {
 func (d disk) change(id int) *node {
 	n := d[id]
 	if n.isShared {
-		n = &node{mode: n.mode, data: slices.Clone(n.data), names: maps.Clone(n.names)}
+		n = &node{mode: n.mode, data: n.data.clone(), names: maps.Clone(n.names)}
 		d[id] = n
 	}
 	n.sum = nil
@@ -274,7 +285,7 @@ func (d disk) do(ops []Op, number int, fates map[piece]fate) {
 		case Write:
 			n := d.change(o.File)
 			if len(fates) == 0 {
-				n.write(o.Off, o.Data)
+				n.data.write(o.Off, o.Data)
 				continue
 			}
 			for at := 0; at < len(o.Data); {
@@ -284,7 +295,7 @@ func (d disk) do(ops []Op, number int, fates map[piece]fate) {
 			}
 		case Truncate:
 			if done(i) {
-				d.change(o.File).resize(o.Size)
+				d.change(o.File).data.resize(o.Size)
 			}
 		case Chmod:
 			if done(i) {
@@ -295,38 +306,22 @@ func (d disk) do(ops []Op, number int, fates map[piece]fate) {
 	}
 }
 
-func (n *node) resize(size int64) {
-	if size <= int64(len(n.data)) {
-		n.data = n.data[:size:size]
-		return
-	}
-	n.data = append(n.data, make([]byte, size-int64(len(n.data)))...)
-}
-
-func (n *node) write(off int64, data []byte) {
-	if end := off + int64(len(data)); end > int64(len(n.data)) {
-		n.resize(end)
-	}
-	copy(n.data[off:], data)
-}
-
 // writePiece writes at most one page.
 func (n *node) writePiece(off int64, data []byte, f fate) {
-	half := len(data) / sectorSize / 2 * sectorSize // 0: less than two sectors, of which the first is there or not
+	// 0: less than two sectors, of which the first is there or not
+	half := len(data) / sectorSize / 2 * sectorSize
 	switch f {
 	case kept:
-		n.write(off, data)
+		n.data.write(off, data)
 	case sized:
-		if end := off + int64(len(data)); end > int64(len(n.data)) {
-			n.resize(end)
-		}
+		n.data.grow(off + int64(len(data)))
 	case torn:
 		if half == 0 {
 			half = min(sectorSize, len(data))
 		}
-		n.write(off, data[:half])
+		n.data.write(off, data[:half])
 	case rest:
-		n.write(off+int64(half), data[half:])
+		n.data.write(off+int64(half), data[half:])
 	}
 }
 
@@ -345,7 +340,7 @@ func (d disk) walk(f func(path string, id int)) {
 
 func (d disk) tree() Tree {
 	t := Tree{}
-	d.walk(func(path string, id int) { t[path] = File{Mode: d[id].mode, Data: d[id].data} })
+	d.walk(func(path string, id int) { t[path] = File{Mode: d[id].mode, Data: d[id].data.bytes()} })
 	return t
 }
 
@@ -358,8 +353,7 @@ func (d disk) sum(beside map[int]bool) (sum [32]byte) {
 		}
 		n := d[id]
 		if n.sum == nil {
-			of := sha256.Sum256(n.data)
-			n.sum = of[:]
+			n.sum = n.data.sum()
 		}
 		fmt.Fprintf(h, "%q %v %x ", path, n.mode, n.sum)
 	})

@@ -48,7 +48,8 @@ func init() {
 	}
 }
 
-// TestModel: a file that is replaced in the right way is the old one or the new, and each step that is left out shows in its own way.
+// TestModel: a file that is replaced in the right way is the old one or the new, and each step that
+// is left out shows in its own way.
 func TestModel(t *testing.T) {
 	for step, want := range map[string]string{"nothing": "", "fsync": "neither", "fsync of the directory": "lost", "rename": "neither"} {
 		s := &scene{t: t, dir: scratch(t)}
@@ -77,7 +78,8 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestModelTears: a page that is not synced may be there in part, and a file may have grown without its data.
+// TestModelTears: a page that is not synced may be there in part, and a file may have grown without
+// its data.
 func TestModelTears(t *testing.T) {
 	s := &scene{t: t, dir: scratch(t)}
 	s.base = s.folder()

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,8 +26,9 @@ import (
 	"warden/internal/durable"
 )
 
-// engine answers like a Docker Engine, as far as the docker executor asks. Its containers are processes that outlive it, and what it knows of
-// them is in base/engine.json: the next engine of that folder goes on with it. It loses nothing but what runs.
+// engine answers like a Docker Engine, as far as the docker executor asks. Its containers are
+// processes that outlive it, and what it knows of them is in base/engine.json: the next engine of
+// that folder goes on with it. It loses nothing but what runs.
 type engine struct {
 	base string
 
@@ -116,7 +118,8 @@ func (e *engine) routes() http.Handler {
 		for _, m := range asked.HostConfig.Mounts {
 			c.Mounts = append(c.Mounts, m.Source, m.Target)
 		}
-		c.Scratch = slices.Sorted(maps.Keys(asked.HostConfig.Tmpfs)) // a folder comes before those in it
+		// a folder comes before those in it
+		c.Scratch = slices.Sorted(maps.Keys(asked.HostConfig.Tmpfs))
 		id := warden.NewID()
 		e.containers[id] = c
 		if err := e.save(); err != nil {
@@ -124,7 +127,8 @@ func (e *engine) routes() http.Handler {
 		}
 		return http.StatusCreated, container.CreateResponse{ID: id}
 	})
-	on("GET /{v}/containers/json", func(r *http.Request) (int, any) { // the mark of the state directory is not looked at: tests move it
+	// the mark of the state directory is not looked at: tests move it
+	on("GET /{v}/containers/json", func(r *http.Request) (int, any) {
 		list := []container.Summary{}
 		for id, c := range e.containers {
 			filter := r.FormValue("filters")
@@ -237,7 +241,8 @@ func (c *box) kill() {
 	}
 }
 
-// ticks returns when a process began, "" for one that has ended: fields 22 and 3 of proc_pid_stat(5).
+// ticks returns when a process began, "" for one that has ended: fields 22 and 3 of
+// proc_pid_stat(5).
 func ticks(pid int) string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
@@ -250,8 +255,13 @@ func ticks(pid int) string {
 const boxVar = "WARDEN_POWERLOSS_BOX"
 
 func init() {
-	// container makes this process one, in its mount namespace: a root with the host's programs and what the engine was told to mount. Then it
-	// runs the gate, which is this program too.
+	// A container runs the gate from its main thread. During an exec from another thread, /proc
+	// shows the process as a zombie, and the engine would report that the container has ended.
+	if os.Getenv(boxVar) != "" {
+		runtime.LockOSThread()
+	}
+	// container makes this process one, in its mount namespace: a root with the host's programs and
+	// what the engine was told to mount. Then it runs the gate, which is this program too.
 	sequences["container"] = func(root string, _ func(string, ...any)) error {
 		var c box
 		if err := json.Unmarshal([]byte(os.Getenv(boxVar)), &c); err != nil {

@@ -19,14 +19,18 @@ import (
 	"warden/executor/process"
 	"warden/test/leaktest"
 	"warden/test/powerloss"
+	"warden/test/testcluster"
 )
 
-// allVar names the environment variable that has every state tried, and a kill after every call, where `make test` draws some.
+// allVar names the environment variable that has every state tried, and a kill after every call,
+// where `make test` draws some.
 const allVar = "WARDEN_POWERLOSS_ALL"
 
 const seed = 1
 
-const limit = 3 * time.Minute // of a child
+// limit bounds the life of a child. A traced child stops at every system call, so on busy
+// processors the start of one task can take minutes.
+const limit = 10 * time.Minute
 
 const childVar = "WARDEN_POWERLOSS_CHILD"
 
@@ -41,8 +45,8 @@ func TestMain(m *testing.M) {
 		if err := json.Unmarshal([]byte(told), &c); err != nil {
 			panic(err)
 		}
-		// Only a traced child is given NoteFD. In other children, the Go runtime has a file of its own
-		// there, which an os.File would close when it is collected.
+		// Only a traced child is given NoteFD. In other children, the Go runtime has a file of its
+		// own there, which an os.File would close when it is collected.
 		note := func(format string, args ...any) {
 			_, _ = syscall.Write(powerloss.NoteFD, fmt.Appendf(nil, format, args...))
 		}
@@ -56,7 +60,8 @@ func TestMain(m *testing.M) {
 	leaktest.Main(m)
 }
 
-// sequences is what a child can do: it works in base/state, and notes what is acknowledged. What it finds in base besides is the test's.
+// sequences is what a child can do: it works in base/state, and notes what is acknowledged. What it
+// finds in base besides is the test's.
 var sequences = map[string]func(base string, note func(string, ...any)) error{}
 
 func state(base string) string { return filepath.Join(base, "state") }
@@ -66,9 +71,11 @@ type attack struct {
 	sequence string
 	// prepare fills the folder before: base/state is there, empty.
 	prepare func(t *testing.T, base string)
-	// check opens base/state with the product's code. notes is what was acknowledged before the crash.
+	// check opens base/state with the product's code. notes is what was acknowledged before the
+	// crash.
 	check func(base string, notes []string) error
-	// live is a check that takes long. It comes after every kill, and after as many losses of power as lives says; -1: none.
+	// live is a check that takes long. It comes after every kill, and after as many losses of power
+	// as lives says; -1: none.
 	live  func(base string, notes []string) error
 	lives int
 	// kills and losses are how many kills and losses of power are tried; 0: all.
@@ -76,9 +83,11 @@ type attack struct {
 	isOwnNetwork  bool // of the processes
 	isShared      bool // other processes write there too: nothing is known of losses of power
 	isFollowed    bool // other processes, which it starts, write there too and lose power with it
-	// beside is a folder of base that is another machine's, or "": a loss of power in base/state finds it as it was then.
+	// beside is a folder of base that is another machine's, or "": a loss of power in base/state
+	// finds it as it was then.
 	beside string
-	// again is a sequence that runs after as many of the kills, on what they left, before power is lost. "": none.
+	// again is a sequence that runs after as many of the kills, on what they left, before power is
+	// lost. "": none.
 	again  string
 	agains int // 0: after all
 }
@@ -86,6 +95,9 @@ type attack struct {
 // run crashes the sequence.
 func (a attack) run(t *testing.T) {
 	t.Parallel()
+	if a.live != nil {
+		testcluster.TakeSlot(t)
+	}
 	s := &scene{t: t, attack: a, dir: scratch(t)}
 	s.base = s.folder()
 	if a.prepare != nil {
@@ -128,7 +140,8 @@ type scene struct {
 	n  int
 }
 
-// scratch returns a folder that is in memory where that can be had: what is durable is what the model says.
+// scratch returns a folder that is in memory where that can be had: what is durable is what the
+// model says.
 func scratch(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "warden-powerloss-")
 	if err != nil {
@@ -170,7 +183,7 @@ func (s *scene) trace(sequence, base string, killAt int, after *powerloss.Tracer
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	how := powerloss.Trace{Argv: []string{os.Args[0]}, Env: append(os.Environ(), childVar+"="+string(told), "GORACE=atexit_sleep_ms=0"), Root: state(base), KillAt: killAt,
+	how := powerloss.Trace{Argv: []string{os.Args[0]}, Env: append(os.Environ(), childVar+"="+string(told), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE")), Root: state(base), KillAt: killAt,
 		IsShared: s.isShared, IsOwnNetwork: s.isOwnNetwork, IsFollowed: s.isFollowed, Limit: limit, After: after}
 	if s.beside != "" && killAt == 0 {
 		how.Root, how.Beside = base, filepath.Join(base, s.beside)
@@ -221,7 +234,8 @@ func some(n, want int) []int {
 	return all
 }
 
-// kills runs the sequence anew for each of its operations, kills it after that, and checks what is left.
+// kills runs the sequence anew for each of its operations, kills it after that, and checks what is
+// left.
 func (s *scene) kills(ops []powerloss.Op) (n int) {
 	at := some(len(ops), s.attack.kills)
 	for i, o := range ops { // names are where a restart finds what is not durable
@@ -283,14 +297,14 @@ func (s *scene) lossesFrom(before string, tr *powerloss.Tracer, base string, fro
 			points = []int{points[0], points[last]} // the rest is between
 		}
 	}
-	states := slices.Collect(tr.Record.States(points, seed))
-	pick := some(len(states), want)
+	of, build := tr.Record.LazyStates(points, seed)
+	pick := some(of, want)
 	var alive []int
 	if s.lives >= 0 {
 		alive = some(len(pick), s.lives)
 	}
 	work := func(i int) bool {
-		st := states[pick[i]-1]
+		st := build(pick[i] - 1)
 		dir := s.copyWith(base, st.Tree)
 		defer func() { os.RemoveAll(dir) }()
 		notes := tr.Record.Notes(st.Ops)
@@ -317,21 +331,45 @@ func (s *scene) lossesFrom(before string, tr *powerloss.Tracer, base string, fro
 	} else {
 		s.each(len(pick), work)
 	}
-	return len(pick), len(states)
+	return len(pick), of
 }
 
 // copyWith returns a copy of the folder with another tree in the place of what was recorded.
 func (s *scene) copyWith(base string, tree powerloss.Tree) string {
 	s.t.Helper()
-	to := s.copy(base)
+	to := s.folder()
 	root := state(to)
 	if s.beside != "" {
 		root = to
+	} else if err := copyOthers(base, to); err != nil {
+		s.t.Fatal(err)
 	}
 	if err := errors.Join(os.RemoveAll(root), tree.WriteTree(root)); err != nil {
 		s.t.Fatal(err)
 	}
 	return to
+}
+
+// copyOthers copies all entries of base but the state directory into the directory to.
+func copyOthers(base, to string) error {
+	entries, err := os.ReadDir(base)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		from := filepath.Join(base, e.Name())
+		if from == state(base) {
+			continue
+		}
+		tree, err := powerloss.ReadTree(from)
+		if err == nil {
+			err = tree.WriteTree(filepath.Join(to, e.Name()))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 const errorsMax = 8 // of one attack are shown
@@ -340,7 +378,7 @@ const errorsMax = 8 // of one attack are shown
 func (s *scene) each(n int, f func(i int) (ok bool)) {
 	workers := 2
 	if s.live != nil {
-		workers = 6 // they wait more than they work
+		workers = 3 // Live checks spend much of their time waiting.
 	}
 	next := make(chan int)
 	var wg sync.WaitGroup

@@ -20,8 +20,8 @@ import (
 	"warden/internal/sensitive"
 )
 
-// A node's key file is made, gets a renewed leaf, is sealed, and gets another DEK and unlock key: keySteps. Before, base has the
-// identities as key files in clear, and two unlock keys.
+// A node's key file is made, gets a renewed leaf, is sealed, and gets another DEK and unlock key:
+// keySteps. Before, base has the identities as key files in clear, and two unlock keys.
 var keySteps = []string{"made", "renewed", "sealed", "rotated"}
 
 func init() {
@@ -106,8 +106,9 @@ func findKeyFile(base string) (int, error) {
 	return 0, fmt.Errorf("the key file is none that was written: %q", kf.KeyID)
 }
 
-// checkKeyFile wants the last key file that was acknowledged, or the one after; nothing open to others; no key in clear where the file is sealed and that
-// is acknowledged; and a next write that succeeds and leaves nothing else.
+// checkKeyFile wants the last key file that was acknowledged, or the one after; nothing open to
+// others; no key in clear where the file is sealed and that is acknowledged; and a next write that
+// succeeds and leaves nothing else.
 func checkKeyFile(base string, notes []string) error {
 	acked := 0
 	if len(notes) > 0 {
@@ -232,7 +233,8 @@ func writeUnlockKey(t *testing.T, path string, key autolock.UnlockKey) {
 	}
 }
 
-// TestKeyFile: wherever the making and replacing of a key file is cut, there is the old one or the new.
+// TestKeyFile: wherever the making and replacing of a key file is cut, there is the old one or the
+// new.
 func TestKeyFile(t *testing.T) {
 	attack{sequence: "key file", prepare: prepareKeyFile, check: checkKeyFile, kills: 15, again: "key file"}.run(t)
 }

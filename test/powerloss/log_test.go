@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -71,7 +72,8 @@ func set(key string, value uint64) logStep {
 	return logStep{fmt.Sprintf("set %s to %d", key, value), func(l *sealedlog.Log) error { return l.SetUint64([]byte(key), value) }, func(c *content) { c.stable[key] = value }}
 }
 
-// logSteps: votes, appends, a conflict, the format that has a journal, a compaction, a rotation of the DEK, and a log that a snapshot replaced.
+// logSteps: votes, appends, a conflict, the format that has a journal, a compaction, a rotation of
+// the DEK, and a log that a snapshot replaced.
 var logSteps = []logStep{
 	{"open", func(*sealedlog.Log) error { return nil }, func(*content) {}},
 	set("CurrentTerm", 1), appended(1, 3, 1, 10), appended(4, 20, 1, 1000), set("LastVoteTerm", 2), deleted(15, 20), appended(15, 17, 2, 10),
@@ -84,19 +86,20 @@ var logSteps = []logStep{
 
 var rotateStep = slices.IndexFunc(logSteps, func(s logStep) bool { return s.name == "rotate" })
 
-// contentAfter returns what is there after n steps.
-func contentAfter(n int) content {
+// contents returns the content of the log after each step.
+var contents = sync.OnceValue(func() (all []content) {
 	c := content{terms: map[uint64]uint64{}, stable: map[string]uint64{}}
-	for _, s := range logSteps[:n] {
+	for _, s := range logSteps {
 		s.expect(&c)
 		c.first, c.last = 0, 0
 		if len(c.terms) > 0 {
-			all := slices.Sorted(maps.Keys(c.terms))
-			c.first, c.last = all[0], all[len(all)-1]
+			indexes := slices.Sorted(maps.Keys(c.terms))
+			c.first, c.last = indexes[0], indexes[len(indexes)-1]
 		}
+		all = append(all, content{c.first, c.last, maps.Clone(c.terms), maps.Clone(c.stable)})
 	}
-	return c
-}
+	return all
+})
 
 // contentOf reads a log.
 func contentOf(l *sealedlog.Log) (c content, err error) {
@@ -152,9 +155,9 @@ func openLog(base string, s sealedlog.Sealer) (*sealedlog.Log, error) {
 
 // matches returns after how many steps a log may be that holds c.
 func matches(c content) (at []int) {
-	for n := 1; n <= len(logSteps); n++ {
-		if contentAfter(n).equal(c) {
-			at = append(at, n)
+	for i, want := range contents() {
+		if want.equal(c) {
+			at = append(at, i+1)
 		}
 	}
 	return at
@@ -168,7 +171,8 @@ func init() {
 		}
 		sealer := autolock.NewSealer(before)
 		l, err := openLog(base, sealer)
-		if warden.CodeOf(err) == warden.CodeCorrupt { // rotated by a process before, which had said so in its key file
+		// rotated by a process before, which had said so in its key file
+		if warden.CodeOf(err) == warden.CodeCorrupt {
 			sealer.Swap(both)
 			l, err = openLog(base, sealer)
 		}
@@ -205,7 +209,8 @@ func lastStep(notes []string) (n int, err error) {
 	return n, err
 }
 
-// checkLog wants all that was acknowledged and at most the next step, whole; and a log that can be written, resealed and opened again.
+// checkLog wants all that was acknowledged and at most the next step, whole; and a log that can be
+// written, resealed and opened again.
 func checkLog(base string, notes []string) error {
 	acked, err := lastStep(notes)
 	if err != nil {
@@ -261,7 +266,8 @@ func checkLog(base string, notes []string) error {
 	return again.Close()
 }
 
-// TestLog: wherever a log is cut, what was acknowledged is there, and what was not is there whole or not at all.
+// TestLog: wherever a log is cut, what was acknowledged is there, and what was not is there whole
+// or not at all.
 func TestLog(t *testing.T) {
 	attack{sequence: "log", prepare: prepareKeyFile, check: checkLog, kills: 25, losses: 200, again: "log"}.run(t)
 }

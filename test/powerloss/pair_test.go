@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/test/testcluster"
 )
 
 func init() {
-	// forgotten makes a cluster of two managers, of which the one with the longer log does not have the other on its list, and starts both.
+	// forgotten makes a cluster of two managers, of which the one with the longer log does not have
+	// the other on its list, and starts both.
 	sequences["forgotten"] = func(base string, _ func(string, ...any)) error {
 		ctx := context.Background()
 		list := filepath.Join(base, "manager", "identity", "managers.json")
@@ -68,15 +70,23 @@ func init() {
 		if m, node, err = both(base); err != nil {
 			return err
 		}
-		return errors.Join(await("there is a leader", func() error { return m.zone("again") }), node.stop(), m.stop())
+		// Minting a token proves that there is a leader. Creating a zone could exceed the limit of
+		// zones, and cannot be repeated after a lost answer.
+		err = await("there is a leader", func() error {
+			_, err := m.ctl.CreateToken(ctx, &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER})
+			return err
+		})
+		return errors.Join(err, node.stop(), m.stop())
 	}
 }
 
-// TestManagersFindEachOther: power is lost in a cluster of two managers before the list of managers got to the one that has more in its log, as
-// in the moment of a promotion or a demotion. They elect a leader all the same.
+// TestManagersFindEachOther: power is lost in a cluster of two managers before the list of managers
+// got to the one that has more in its log, as in the moment of a promotion or a demotion. They
+// elect a leader all the same.
 func TestManagersFindEachOther(t *testing.T) {
 	needRoot(t)
 	t.Parallel()
+	testcluster.TakeSlot(t)
 	s := &scene{t: t, dir: scratch(t)}
 	base := s.folder()
 	prepareBy("manager")(t, base)

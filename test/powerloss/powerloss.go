@@ -1,28 +1,35 @@
-// Package powerloss attacks what writes files: it traces a process, records every call that changes a file below one
-// directory, ends the process by SIGKILL after any of them, and from the record makes the trees that a loss of power could
-// leave behind. A test opens each with the product's own code.
+// Package powerloss attacks what writes files: it traces a process, records every call that changes
+// a file below one directory, ends the process by SIGKILL after any of them, and from the record
+// makes the trees that a loss of power could leave behind. A test opens each with the product's own
+// code.
 //
-// The model of a disk is stricter than any one file system, and follows what fsync(2) promises and nothing more:
+// The model of a disk is stricter than any one file system, and follows what fsync(2) promises and
+// nothing more:
 //
-//   - The content, size and mode of a file are durable after fsync of the file, content and size after fdatasync. A name in a
-//     directory (made, removed, renamed) is durable after fsync of that directory: neither the fsync of the file nor that of a
-//     directory above makes it so.
-//   - What is not durable may be there or not, each piece for itself and in any order: data without its name, a name without
-//     its data, a later name without an earlier one. Of a write each page of 4 KiB of the file is a piece, and of one page
-//     some sectors of 512 bytes may be there alone. A file may have grown and hold zeros where its data is missing.
-//   - A rename is one step: both of its names change, or neither. An fsync that was acknowledged keeps its word; a sector is
-//     whole. Lost data is zeros or what was there before, never what another file held.
+//   - The content, size and mode of a file are durable after fsync of the file, content and size
+//     after fdatasync. A name in a directory (made, removed, renamed) is durable after fsync of
+//     that directory: neither the fsync of the file nor that of a directory above makes it so.
+//   - What is not durable may be there or not, each piece for itself and in any order: data without
+//     its name, a name without its data, a later name without an earlier one. Of a write each page
+//     of 4 KiB of the file is a piece, and of one page some sectors of 512 bytes may be there
+//     alone. A file may have grown and hold zeros where its data is missing.
+//   - A rename is one step: both of its names change, or neither. An fsync that was acknowledged
+//     keeps its word; a sector is whole. Lost data is zeros or what was there before, never what
+//     another file held.
 //
-// A second folder below the root can be another machine's disk (Trace.Beside), of which nothing is lost.
+// A second folder below the root can be another machine's disk (Trace.Beside), of which nothing is
+// lost.
 //
-// It deliberately does not simulate disks that lie about a flush, and knows neither symlinks, extended attributes, renames
-// between directories nor files that are mapped for writing: a trace that has one is an error.
+// It deliberately does not simulate disks that lie about a flush, and knows neither symlinks,
+// extended attributes, renames between directories nor files that are mapped for writing: a trace
+// that has one is an error.
 //
-// References: fsync(2), rename(2); Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014), for what file
-// systems do with what is not synced.
+// References: fsync(2), rename(2); Pillai et al., "All File Systems Are Not Created Equal" (OSDI
+// 2014), for what file systems do with what is not synced.
 package powerloss
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -38,21 +45,23 @@ type Kind int
 
 // Kinds of operations.
 const (
-	Create   Kind = iota // File gets the name Name in Dir; new, of Mode; or one more name, if it is known already
-	Unlink               // Name in Dir, which was File's, goes
-	Rename               // Name in Dir, which was File's, becomes To, which may have been another's
-	Write                // Data at Off of File
-	Truncate             // File gets Size
-	Chmod                // File gets Mode
-	Sync                 // fsync of File, which may be a directory
-	DataSync             // fdatasync of File
-	SyncAll              // sync or syncfs
-	Note                 // the process says Text to the tracer
+	// File gets the name Name in Dir; new, of Mode; or one more name, if it is known already
+	Create   Kind = iota
+	Unlink        // Name in Dir, which was File's, goes
+	Rename        // Name in Dir, which was File's, becomes To, which may have been another's
+	Write         // Data at Off of File
+	Truncate      // File gets Size
+	Chmod         // File gets Mode
+	Sync          // fsync of File, which may be a directory
+	DataSync      // fdatasync of File
+	SyncAll       // sync or syncfs
+	Note          // the process says Text to the tracer
 )
 
 var kindNames = [...]string{"create", "unlink", "rename", "write", "truncate", "chmod", "fsync", "fdatasync", "sync", "note"}
 
-// Op is one operation that has been done. Files and directories are numbered; 0 is the root of the record.
+// Op is one operation that has been done. Files and directories are numbered; 0 is the root of the
+// record.
 type Op struct {
 	Kind     Kind
 	File     int
@@ -124,7 +133,7 @@ func (r *Record) Notes(n int) (notes []string) {
 // node is a file or a directory.
 type node struct {
 	mode  fs.FileMode
-	data  []byte
+	data  pages
 	names map[string]int // of a directory
 
 	isShared bool   // among disks: nobody changes it
@@ -206,7 +215,7 @@ func (t Tree) Diff(o Tree) string {
 			return path + " is missing"
 		case f.Mode != t[path].Mode:
 			return fmt.Sprintf("%s has mode %v, want %v", path, f.Mode, t[path].Mode)
-		case !slices.Equal(f.Data, t[path].Data):
+		case !bytes.Equal(f.Data, t[path].Data):
 			return fmt.Sprintf("%s differs, %d bytes and %d", path, len(f.Data), len(t[path].Data))
 		}
 	}
@@ -237,7 +246,9 @@ func newRecord(root, beside string) (*Record, map[ident]int, error) {
 		}
 		id, n := len(r.start), &node{mode: info.Mode() & modeBits, names: map[string]int{}}
 		if info.Mode().IsRegular() {
-			n.data, err = os.ReadFile(path)
+			var data []byte
+			data, err = os.ReadFile(path)
+			n.data.write(0, data)
 		}
 		r.start = append(r.start, n)
 		r.beside[id] = isBelow(path, beside)

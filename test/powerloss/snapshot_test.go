@@ -18,7 +18,8 @@ import (
 	"warden/store/sealedlog"
 )
 
-// snapshotSteps are the indexes of snapshots, the newest of which must be there after each; 0 is a rotation of the DEK.
+// snapshotSteps are the indexes of snapshots, the newest of which must be there after each; 0 is a
+// rotation of the DEK.
 var snapshotSteps = []uint64{10, 20, 30, 40, 0, 50}
 
 const snapshotsKept = 2
@@ -101,8 +102,8 @@ func init() {
 	}
 }
 
-// checkSnapshots wants the newest snapshot that was acknowledged, or the next one; all that are there whole; and snapshots that can be
-// resealed and taken.
+// checkSnapshots wants the newest snapshot that was acknowledged, or the next one; all that are
+// there whole; and snapshots that can be resealed and taken.
 func checkSnapshots(base string, notes []string) error {
 	_, both, fresh, err := rings(base)
 	if err != nil {
@@ -161,7 +162,8 @@ func checkSnapshots(base string, notes []string) error {
 	return nil
 }
 
-// TestSnapshots: wherever the taking, keeping and resealing of snapshots is cut, the newest one that was acknowledged is there, and whole.
+// TestSnapshots: wherever the taking, keeping and resealing of snapshots is cut, the newest one
+// that was acknowledged is there, and whole.
 func TestSnapshots(t *testing.T) {
 	attack{sequence: "snapshots", prepare: prepareKeyFile, check: checkSnapshots, kills: 20, losses: 100, again: "snapshots"}.run(t)
 }

@@ -20,8 +20,8 @@ import (
 	"warden/store/storetest"
 )
 
-// pair is a follower whose state is in base/state, and a leader that keeps its own in memory. The follower has no vote, so that the
-// leader stays one however busy the machine is.
+// pair is a follower whose state is in base/state, and a leader that keeps its own in memory. The
+// follower has no vote, so that the leader stays one however busy the machine is.
 type pair struct {
 	base     string
 	ids      []string // cluster, follower, leader
@@ -166,7 +166,8 @@ func checkFollower(base string, notes []string) error {
 	return c.follower().Close(gone)
 }
 
-// TestFollower: wherever a follower is cut, as it appends, compacts its log and installs a snapshot from the leader, it has what it said it has.
+// TestFollower: wherever a follower is cut, as it appends, compacts its log and installs a snapshot
+// from the leader, it has what it said it has.
 func TestFollower(t *testing.T) {
 	attack{sequence: "follower", prepare: func(t *testing.T, base string) {
 		prepareKeyFile(t, base)

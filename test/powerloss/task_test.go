@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"warden/internal/sensitive"
 	"warden/taskspec"
 	"warden/test/powerloss"
+	"warden/test/testcluster"
 )
 
 // canary is the secret of every task.
@@ -36,12 +36,10 @@ func hidden(base string) error {
 	return err
 }
 
-// prepareTasks builds what supervisors run: without the race detector, with which each would take a second to end.
+// prepareTasks gives supervisors a helper without the race detector, which would delay each exit by
+// a second.
 func prepareTasks(t *testing.T, base string) {
-	helper := filepath.Join(t.TempDir(), "helper")
-	if out, err := exec.Command("go", "build", "-o", helper, "warden/executor/process/helper").CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v: %s", err, out)
-	}
+	helper := testcluster.Program(t, "executor/process/helper")
 	if err := os.WriteFile(filepath.Join(base, "self"), []byte(helper), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +86,8 @@ func spec(image string, command ...string) executor.Spec {
 		Secrets: []executor.SecretFile{{Target: "s", Mode: 0o400, Data: sensitive.New([]byte(canary))}}}
 }
 
-// tasks is a life of the process executor. With survives, a start whose supervisor dies may fail: then nothing is left of it, and the next one works.
+// tasks is a life of the process executor. With survives, a start whose supervisor dies may fail:
+// then nothing is left of it, and the next one works.
 func tasks(survives bool) func(string, func(string, ...any)) error {
 	return func(base string, note func(string, ...any)) error {
 		e, _, err := openTasks(base)
@@ -125,7 +124,8 @@ func leftTasks(base string) ([]executor.Task, error) {
 	return tasks, err
 }
 
-// checkTasks wants the next daemon to find the tasks that were started and not removed, to end them, and to leave nothing.
+// checkTasks wants the next daemon to find the tasks that were started and not removed, to end
+// them, and to leave nothing.
 func checkTasks(base string, notes []string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
@@ -176,8 +176,9 @@ func noTasks(base string) error {
 	return nil
 }
 
-// checkLostTasks wants the next daemon to start, to find nothing but tasks that have ended, and to be able to remove them. A task of which
-// nothing is found is one that the manager is told is lost, as nothing runs after a loss of power.
+// checkLostTasks wants the next daemon to start, to find nothing but tasks that have ended, and to
+// be able to remove them. A task of which nothing is found is one that the manager is told is lost,
+// as nothing runs after a loss of power.
 func checkLostTasks(base string, _ []string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
@@ -198,14 +199,16 @@ func checkLostTasks(base string, _ []string) error {
 	return noTasks(base)
 }
 
-// TestTasks: wherever a daemon is killed as it starts, stops and removes a task, the next one finds the task, or nothing of it.
+// TestTasks: wherever a daemon is killed as it starts, stops and removes a task, the next one finds
+// the task, or nothing of it.
 func TestTasks(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "tasks", prepare: prepareTasks, check: checkTasks, kills: 10, isShared: true}.run(t)
 }
 
-// TestLostTasks: wherever power is lost, or a supervisor is killed, as a task is started, stopped and removed, the next daemon starts, finds
-// tasks that have ended or nothing of them, and no secret is on the disk. What is recorded is the daemon's and the supervisors'.
+// TestLostTasks: wherever power is lost, or a supervisor is killed, as a task is started, stopped
+// and removed, the next daemon starts, finds tasks that have ended or nothing of them, and no
+// secret is on the disk. What is recorded is the daemon's and the supervisors'.
 func TestLostTasks(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "tasks and supervisors", prepare: prepareTasks, check: checkLostTasks, kills: 10, losses: 60, isFollowed: true}.run(t)

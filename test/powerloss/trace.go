@@ -23,17 +23,21 @@ const NoteFD = 3
 // Trace is a process to be traced.
 type Trace struct {
 	Argv, Env []string
-	Root      string        // what is recorded: the directory and all below it, which must be absolute and free of symlinks
-	KillAt    int           // after so many operations the process that did the last one is killed; 0: none
-	Limit     time.Duration // it is killed after this long
-	// IsShared says that other processes write below the root too: what is not known is numbered when it is met, and the record does not
-	// tell what is on the disk.
+	// what is recorded: the directory and all below it, which must be absolute and free of symlinks
+	Root string
+	// after so many operations the process that did the last one is killed; 0: none
+	KillAt int
+	Limit  time.Duration // it is killed after this long
+	// IsShared says that other processes write below the root too: what is not known is numbered
+	// when it is met, and the record does not tell what is on the disk.
 	IsShared bool
 	// IsOwnNetwork gives the process a network of its own, in which nothing is up. It needs root.
 	IsOwnNetwork bool
-	// Beside is a folder below the root that is another machine's disk, or "": what is done there is recorded and never lost.
+	// Beside is a folder below the root that is another machine's disk, or "": what is done there
+	// is recorded and never lost.
 	Beside string
-	// IsFollowed says that the processes which it starts are recorded with it; when it ends they are killed, and it alone may write notes.
+	// IsFollowed says that the processes which it starts are recorded with it; when it ends they
+	// are killed, and it alone may write notes.
 	IsFollowed bool
 	After      *Tracer // nil, or an earlier process on the same tree, whose record goes on
 }
@@ -45,20 +49,22 @@ type Tracer struct {
 	Killed bool // by KillAt, and not one that it started
 	Said   []byte
 
-	t      Trace
-	ids    map[ident]int
-	mu     sync.Mutex // guards Record.Ops
-	pid    int
-	err    error
-	inside map[int]func(result int64) // threads in a system call that changes something; at most one
-	held   []int                      // threads that are about to enter one
-	seen   map[int]bool               // threads that have been stopped and are not gone
-	ended  bool                       // the process has: what it started does nothing more
+	t   Trace
+	ids map[ident]int
+	mu  sync.Mutex // guards Record.Ops
+	pid int
+	err error
+	// threads in a system call that changes something; at most one
+	inside map[int]func(result int64)
+	held   []int        // threads that are about to enter one
+	seen   map[int]bool // threads that have been stopped and are not gone
+	ended  bool         // the process has: what it started does nothing more
 }
 
-// Run runs the process to its end. Below the root its threads do one operation at a time, so that the record has their order. It
-// returns when nothing of the process is left. Errors: of the process, unless it was killed by KillAt; a call that changes
-// files in a way that the model does not know.
+// Run runs the process to its end. Below the root its threads do one operation at a time, so that
+// the record has their order. It returns when nothing of the process is left. Errors: of the
+// process, unless it was killed by KillAt; a call that changes files in a way that the model does
+// not know.
 func (t Trace) Run() (*Tracer, error) {
 	tr := &Tracer{t: t, inside: map[int]func(int64){}, seen: map[int]bool{}}
 	if t.After != nil {
@@ -76,8 +82,9 @@ func (t Trace) Run() (*Tracer, error) {
 	return tr, <-failed
 }
 
-// onThread calls f in a goroutine, on a thread of its own that has no children and ends with f: all of ptrace is one thread's, and what it
-// waits for is its children. It is not the main thread, which never ends and inherits the children of others.
+// onThread calls f in a goroutine, on a thread of its own that has no children and ends with f: all
+// of ptrace is one thread's, and what it waits for is its children. It is not the main thread,
+// which never ends and inherits the children of others.
 func onThread(f func()) {
 	go func() {
 		runtime.LockOSThread()
@@ -115,7 +122,8 @@ func (tr *Tracer) run() error {
 	}
 	defer said.Close()
 	defer os.Remove(said.Name())
-	attr := &syscall.SysProcAttr{Ptrace: true, Setpgid: true}
+	// A session of its own gives the process a fair share of the processors, as a daemon has.
+	attr := &syscall.SysProcAttr{Ptrace: true, Setsid: true}
 	if tr.t.IsOwnNetwork {
 		attr.Cloneflags = syscall.CLONE_NEWNET
 	}
@@ -199,7 +207,8 @@ func (tr *Tracer) stopped(tid int, ws unix.WaitStatus) {
 	}
 }
 
-// resume lets a thread go on to its next system call, or the end of this one. One that is dying cannot.
+// resume lets a thread go on to its next system call, or the end of this one. One that is dying
+// cannot.
 func (tr *Tracer) resume(tid, sig int) { _ = unix.PtraceSyscall(tid, sig) }
 
 // syscall handles the entry to a system call, or the exit from one.
@@ -210,7 +219,7 @@ func (tr *Tracer) syscall(tid int) {
 	}
 	switch {
 	case info.op == syscallEntry && tr.err == nil:
-		done := tr.decode(tid, info)
+		done := tr.decodeAlive(tid, info)
 		switch {
 		case done == nil:
 			tr.resume(tid, 0)
@@ -243,13 +252,29 @@ func (tr *Tracer) syscall(tid int) {
 	}
 }
 
-// isOwn reports whether the thread is one of the process that was started, not of one that this has started.
+// decodeAlive is like decode, but ignores a thread that is killed while its call is decoded. The
+// memory of such a thread cannot be read, and the kernel does not run the call.
+func (tr *Tracer) decodeAlive(tid int, i info) func(result int64) {
+	before := tr.err
+	done := tr.decode(tid, i)
+	if before == nil && tr.err != nil {
+		if _, err := syscallInfo(tid); errors.Is(err, unix.ESRCH) {
+			tr.err = nil
+			return nil
+		}
+	}
+	return done
+}
+
+// isOwn reports whether the thread is one of the process that was started, not of one that this has
+// started.
 func (tr *Tracer) isOwn(tid int) bool {
 	_, err := os.Stat(fmt.Sprintf("/proc/%d/task/%d", tr.pid, tid))
 	return err == nil
 }
 
-// release lets the next thread that waits in. After the end of the process none waits: all are killed, once what one has begun is done.
+// release lets the next thread that waits in. After the end of the process none waits: all are
+// killed, once what one has begun is done.
 func (tr *Tracer) release() {
 	if tr.ended && len(tr.inside) == 0 {
 		for tid := range tr.seen {
@@ -264,7 +289,7 @@ func (tr *Tracer) release() {
 		if err != nil {
 			continue
 		}
-		if done := tr.decode(tid, info); done != nil { // anew: the files have changed
+		if done := tr.decodeAlive(tid, info); done != nil { // anew: the files have changed
 			tr.inside[tid] = done
 		}
 		tr.resume(tid, 0)
@@ -332,7 +357,8 @@ func (tr *Tracer) refuse(format string, args ...any) {
 	}
 }
 
-// path returns the absolute path that a system call names, and whether it is below the root, or the root.
+// path returns the absolute path that a system call names, and whether it is below the root, or the
+// root.
 func (tr *Tracer) path(tid int, dirfd, at uint64) (string, bool) {
 	path := tr.text(tid, at)
 	if !filepath.IsAbs(path) {

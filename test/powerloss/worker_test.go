@@ -22,14 +22,16 @@ import (
 	"warden/daemon"
 )
 
-// The stages of a node's life, each of which gives its key file another certificate, or takes it away.
+// The stages of a node's life, each of which gives its key file another certificate, or takes it
+// away.
 var nodeStages = []string{"joined", "moved to a zone", "promoted", "demoted", "evicted"}
 
 const managerAddress, nodeAddress = "127.0.0.2:2377", "127.0.0.3:2377"
 
 var errNoNode = errors.New("the manager knows no other node")
 
-// nodeRecord returns what the manager has of the other node. Errors: errNoNode; others say nothing of it.
+// nodeRecord returns what the manager has of the other node. Errors: errNoNode; others say nothing
+// of it.
 func (m *manage) nodeRecord() (*api.Node, error) {
 	r, err := m.ctl.List(context.Background(), &api.ListRequest{Kind: api.Kind_KIND_NODE})
 	if err != nil {
@@ -155,8 +157,9 @@ func init() {
 		note("%s", nodeStages[4])
 		return errors.Join(node.stop(), m.stop())
 	}
-	// live node starts the manager and the node anew, and wants the node to end up as its record says. It was off for an hour: the manager may
-	// have another key by now, which a node that was off for less than ten minutes would not take.
+	// live node starts the manager and the node anew, and wants the node to end up as its record
+	// says. It was off for an hour: the manager may have another key by now, which a node that was
+	// off for less than ten minutes would not take.
 	sequences["live node"] = func(base string, _ func(string, ...any)) error {
 		long := time.Now().Add(-time.Hour)
 		if err := os.Chtimes(filepath.Join(state(base), "identity", "managers.json"), long, long); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -182,7 +185,8 @@ func both(base string) (m, node *manage, err error) {
 	return m, node, err
 }
 
-// settles wants the node to be what its record says; nobody where there is none, or where it did not learn that it had joined.
+// settles wants the node to be what its record says; nobody where there is none, or where it did
+// not learn that it had joined.
 func settles(base string, m, node *manage) error {
 	ctx := context.Background()
 	var n *api.Node // nil: removed, or never there
@@ -216,8 +220,8 @@ func settles(base string, m, node *manage) error {
 	}
 }
 
-// checkNode opens what a node left: its key file is of the stage that was acknowledged or the next, knows where to dial, and opens the state
-// of a manager.
+// checkNode opens what a node left: its key file is of the stage that was acknowledged or the next,
+// knows where to dial, and opens the state of a manager.
 func checkNode(base string, notes []string) error {
 	if err := private(base); err != nil {
 		return err
@@ -286,8 +290,8 @@ func leafOf(id autolock.Identity) (ca.Identity, error) {
 	return ca.Read(cert)
 }
 
-// TestNode: wherever a node is cut, as it joins, gets other certificates, becomes a manager and a worker again, and is evicted, it comes back as
-// what its record says.
+// TestNode: wherever a node is cut, as it joins, gets other certificates, becomes a manager and a
+// worker again, and is evicted, it comes back as what its record says.
 func TestNode(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "node", prepare: prepareBy("manager"), check: checkNode, live: liveBy("live node"), lives: 8, kills: 10, isOwnNetwork: true, beside: "manager"}.run(t)

@@ -14,7 +14,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestPage runs the commands of docs/proxy.md on a cluster, and calls the services from outside, on every node, also while they are updated.
+// TestPage runs the commands of docs/proxy.md on a cluster, and calls the services from outside, on
+// every node, also while they are updated.
 func TestPage(t *testing.T) {
 	testcluster.Root(t)
 	for _, program := range []string{"haproxy", "nginx", "redis-server", "redis-cli", "curl", "python3"} {
@@ -30,12 +31,12 @@ func TestPage(t *testing.T) {
 	m, w := b.Cluster(1, 2)
 	client := b.Client("client")
 	run := func(text string) {
-		for _, line := range regexp.MustCompile(`(?m)^# wardenctl (.*)$`).FindAllStringSubmatch(text, -1) {
+		for _, line := range regexp.MustCompile(`(?m)^wardenctl (.*)$`).FindAllStringSubmatch(text, -1) {
 			args := strings.Fields(strings.ReplaceAll(line[1], "''", "\x00"))
 			for i, a := range args {
 				args[i] = strings.Trim(a, "\x00")
 			}
-			if last := len(args) - 1; args[0] == "secret" { // its file is on the page
+			if last := len(args) - 1; args[0] == "config" { // its file is on the page
 				args[last] = write(t, filepath.Base(args[last]))
 			}
 			m[0].Ctl(args...)
@@ -56,8 +57,11 @@ func TestPage(t *testing.T) {
 
 	text, rest, _ := strings.Cut(string(page), "\n## ")
 	run(text)
+	// No request may fail during the update, so all tasks must be ready before it, and each proxy
+	// must have found the shop. Each of the 16 connections reaches one of the proxies by chance.
+	m[0].Ctl("service", "scale", "--detach=false", "shop=2", "proxy=2")
 	for _, at := range w {
-		answers("Directory listing", "curl", "-sS", "-m", "5", "-H", shop, "http://"+at.IP+"/")
+		answers("Directory listing", "curl", "-sSf", "--fail-early", "-m", "5", "-H", shop, "-H", "Connection: close", "http://"+at.IP+"/?[1-16]")
 		answers("PONG", "redis-cli", "-h", at.IP, "ping")
 	}
 

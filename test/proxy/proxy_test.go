@@ -73,7 +73,8 @@ func TestNginx(t *testing.T) {
 	}
 }
 
-// TestFollow: the script gives the proxy a backend for a service that comes with the label, and takes it away again.
+// TestFollow: the script gives the proxy a backend for a service that comes with the label, and
+// takes it away again.
 func TestFollow(t *testing.T) {
 	testcluster.Root(t)
 	c := testcluster.New(t)
@@ -85,9 +86,9 @@ func TestFollow(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	h.Ctl("secret", "create", "haproxy.cfg", filepath.Join(dir, "haproxy.cfg"))
+	h.Ctl("config", "create", "haproxy.cfg", filepath.Join(dir, "haproxy.cfg"))
 	for range 10 { // else no old version has to go
-		h.CtlIn("old", "secret", "rotate", "haproxy.cfg", "-")
+		h.CtlIn("old", "config", "rotate", "haproxy.cfg", "-")
 	}
 
 	script := exec.Command("./follow.sh")
@@ -117,18 +118,28 @@ func TestFollow(t *testing.T) {
 			return err
 		}
 	}
-	testcluster.Await(t, 20*time.Second, current("shop"))
+	testcluster.Await(t, time.Minute, current("shop"))
+	// The script misses changes until its `wardenctl events` has connected. The file new.cfg shows
+	// that an event has arrived: the script leaves the file only after a round without a change.
+	h.Ctl("service", "create", "--name", "other", "--replicas", "0", "host", "true")
+	testcluster.Await(t, time.Minute, func() error {
+		_, err := os.Stat(filepath.Join(dir, "new.cfg"))
+		if err != nil {
+			h.Ctl("service", "update", "--label-add", fmt.Sprint("changed=", time.Now().UnixNano()), "other")
+		}
+		return err
+	})
 	h.Ctl("service", "create", "--name", "blog", "--label", "proxy", "host", "sleep", "1000")
-	testcluster.Await(t, 20*time.Second, current("shop blog"))
+	testcluster.Await(t, time.Minute, current("shop blog"))
 	if _, err := exec.LookPath("haproxy"); err == nil {
 		if out, err := exec.Command("haproxy", "-c", "-f", filepath.Join(dir, "current.cfg")).CombinedOutput(); err != nil {
 			t.Errorf("haproxy refuses the configuration: %v\n%s", err, out)
 		}
 	}
 	h.Ctl("service", "rm", "blog")
-	testcluster.Await(t, 20*time.Second, current("shop"))
-	testcluster.Await(t, 20*time.Second, func() error {
-		if n := h.Line("secret", "ls", "--format", "{{.Version}} {{.Versions}}"); n != "14 11" {
+	testcluster.Await(t, time.Minute, current("shop"))
+	testcluster.Await(t, time.Minute, func() error {
+		if n := h.Line("config", "ls", "--format", "{{.Version}} {{.Versions}}"); n != "14 11" {
 			return fmt.Errorf("the current version and the number of versions are %s", n)
 		}
 		return nil

@@ -1,4 +1,5 @@
-// Package proxy_test tries the files of docs/proxy.md: a proxy in a namespace of its own asks the names server, and follows what changes.
+// Package proxy_test tries the files of docs/proxy.md: a proxy in a namespace of its own asks the
+// names server, and follows what changes.
 package proxy_test
 
 import (
@@ -16,6 +17,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -54,8 +56,8 @@ func file(t *testing.T, name string) string {
 	return text + "\n"
 }
 
-// world is the namespace of a proxy, with two networks: web has the service shop, and data has db. The tasks are servers in the same
-// namespace, at addresses of the loopback device.
+// world is the namespace of a proxy, with two networks: web has the service shop, and data has db.
+// The tasks are servers in the same namespace, at addresses of the loopback device.
 type world struct {
 	t     *testing.T
 	netns string
@@ -118,7 +120,8 @@ func (w *world) tell(net, service, address string, ready bool) {
 	w.take(scope)
 }
 
-// serve starts a web server of a task that answers with its address, or with the database's word. It returns what ends it as tasks end.
+// serve starts a web server of a task that answers with its address, or with the database's word.
+// It returns what ends it as tasks end.
 func (w *world) serve(address, port string) (stop func()) {
 	w.t.Helper()
 	var l net.Listener
@@ -211,7 +214,8 @@ func (w *world) sees(port, host string, want ...string) {
 	})
 }
 
-// follow tries a proxy that listens at 8080: it follows tasks and services as they come and go, and no request fails meanwhile.
+// follow tries a proxy that listens at 8080: it follows tasks and services as they come and go, and
+// no request fails meanwhile.
 func (w *world) follow() {
 	t := w.t
 	first := w.serve("127.2.0.2", "8000")
@@ -222,6 +226,9 @@ func (w *world) follow() {
 
 	var failed atomic.Value
 	var asked atomic.Int64
+	// The old task ends between two requests, as a drained task does. Shutdown would drop a request
+	// that the server has not read yet.
+	var asking sync.Mutex
 	end, ended := make(chan struct{}), make(chan struct{})
 	go func() { // ends with end
 		defer close(ended)
@@ -231,17 +238,24 @@ func (w *world) follow() {
 				return
 			default:
 			}
+			asking.Lock()
 			if _, err := w.get("8080", "shop.example.org"); err != nil {
 				failed.Store(err)
 			}
+			asking.Unlock()
 			asked.Add(1)
 		}
 	}()
-	// A task is replaced: the new one is ready, the old one gets no new connections, and ends half a second later.
+	// A task is replaced: the new one is ready, the old one gets no new connections, and ends half
+	// a second later.
 	w.serve("127.2.0.4", "8000")
 	w.tell("web", "shop", "127.2.0.4", true)
 	w.tell("web", "shop", "127.2.0.2", false)
-	time.AfterFunc(500*time.Millisecond, first)
+	time.AfterFunc(500*time.Millisecond, func() {
+		asking.Lock()
+		defer asking.Unlock()
+		first()
+	})
 	w.sees("8080", "shop.example.org", "127.2.0.3", "127.2.0.4")
 	close(end)
 	<-ended

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Open returns both ends of a new pseudo-terminal, open until the test ends: what the user's keyboard and screen are, and what a
-// program gets.
+// Open returns both ends of a new pseudo-terminal, open until the test ends: what the user's
+// keyboard and screen are, and what a program gets.
 func Open(t *testing.T) (user, program *os.File) {
 	t.Helper()
 	user, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)

@@ -1,4 +1,5 @@
-// Package softhsm gives a test a SoftHSM2 token of its own, and a warden-kms that is built from this tree.
+// Package softhsm gives a test a SoftHSM2 token of its own, and a warden-kms that is built from
+// this tree.
 package softhsm
 
 import (
@@ -21,8 +22,9 @@ const (
 	PIN    = "pin-5c1e08d7a4"
 )
 
-// Token makes an empty token that ends with the test, or skips the test if SoftHSM2 is missing. uri returns the URI of a key there,
-// with the PIN. env has the variables that a daemon needs, as NAME=VALUE. remove makes the token disappear in one step.
+// Token makes an empty token that ends with the test, or skips the test if SoftHSM2 is missing. uri
+// returns the URI of a key there, with the PIN. env has the variables that a daemon needs, as
+// NAME=VALUE. remove makes the token disappear in one step.
 func Token(t testing.TB) (uri func(object string) string, env []string, remove func()) {
 	t.Helper()
 	if _, err := exec.LookPath("softhsm2-util"); err != nil {

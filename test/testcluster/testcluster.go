@@ -1,11 +1,14 @@
-// Package testcluster runs real daemons for tests: each host is a process of its own with its own state directory, socket
-// and loopback address, driven through the real wardenctl. Nothing in it is faked.
+// Package testcluster runs real daemons for tests: each host is a process of its own with its own
+// state directory, socket and loopback address, driven through the real wardenctl. Nothing in it is
+// faked, but one process of wardenctl runs many commands (see Tool).
 //
-// The binaries come from WARDEN_TEST_BIN, which `make test` sets to the test build; without it they are built once.
+// The binaries come from WARDEN_TEST_BIN, which `make test` sets to the test build; without it they
+// are built once.
 package testcluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,45 +24,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"warden/test/leaktest"
 )
 
-var (
-	buildOnce sync.Once
-	buildDir  string
-	buildErr  error
-	hosts     atomic.Int32
-)
-
-// Bin returns the folder with warden and wardenctl, of the test build.
-func Bin(t testing.TB) string {
-	t.Helper()
-	if dir := os.Getenv("WARDEN_TEST_BIN"); dir != "" {
-		return dir
-	}
-	buildOnce.Do(func() {
-		if buildDir, buildErr = os.MkdirTemp("", "warden-bin-"); buildErr != nil {
-			return
-		}
-		leaktest.AtEnd(func() { os.RemoveAll(buildDir) })
-		mod, err := exec.Command("go", "env", "GOMOD").Output()
-		if err != nil {
-			buildErr = err
-			return
-		}
-		cmd := exec.Command("make", "-C", filepath.Dir(strings.TrimSpace(string(mod))), "TEST_BIN="+buildDir, "bin/test/warden")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			buildErr = fmt.Errorf("building: %v\n%s", err, out)
-		}
-	})
-	if buildErr != nil {
-		t.Fatal(buildErr)
-	}
-	return buildDir
-}
-
-// Root skips the test where it can't run: tasks need root.
+// Root skips the test unless it runs as root, which tasks need.
 func Root(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -67,29 +34,32 @@ func Root(t testing.TB) {
 	}
 }
 
-// Canary is what tests plant in secrets. At the end of each test everything that any command printed, any daemon logged and
-// any state directory holds is searched for it (I10).
+// Canary is a marker that tests put into secrets. At the end of each test, the harness searches for
+// it in all command output, daemon logs and state directories (I10).
 const Canary = "canary-7f3a9e51c2"
 
 // Cluster is a set of hosts that end with the test.
 type Cluster struct {
-	t   testing.TB
-	Dir string
-	Env []string   // further variables of its daemons
-	mu  sync.Mutex // guards all and said
-	all []*Host
-	// said is all that any command or daemon printed, for the search for canaries.
+	t    testing.TB
+	tool *Tool
+	Dir  string
+	Env  []string   // extra environment variables for the daemons
+	Bin  string     // the folder with the programs of new hosts; empty for the test build
+	mu   sync.Mutex // guards all and said
+	all  []*Host
+	// said collects the output of commands and daemons, for the canary search.
 	said bytes.Buffer
 }
 
 // New returns a cluster without hosts.
 func New(t testing.TB) *Cluster {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "warden-test-") // short: paths of sockets are bounded
+	TakeSlot(t)
+	dir, err := os.MkdirTemp("", "warden-test-") // short, because socket paths have a length limit
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{t: t, Dir: dir}
+	c := &Cluster{t: t, Dir: dir, tool: NewTool(t)}
 	t.Cleanup(func() {
 		c.searchCanary()
 		if t.Failed() {
@@ -98,37 +68,44 @@ func New(t testing.TB) *Cluster {
 			}
 		}
 		for _, h := range c.all {
+			c.reportRace(filepath.Join(h.State, "network", "log")) // Leaving may remove this log.
 			h.end()
+			c.reportRace(h.LogPath)
 		}
 		os.RemoveAll(dir)
 	})
 	return c
 }
 
-// Host is one daemon's place: it may run or not.
+// Host is one daemon with its files. The daemon may be running or stopped.
 type Host struct {
 	c                                   *Cluster
 	Name, Address, State, Sock, LogPath string
 	Args                                []string
-	// Daemon and Tool are the folders that its next daemon, and wardenctl, are taken from: empty for Bin.
+	// Daemon is the folder of the warden binary for the next start, and Tool is the folder of
+	// wardenctl. An empty value means Bin.
 	Daemon, Tool string
 	cmd          *exec.Cmd
 	exited       chan struct{}
 }
 
-// Address returns an address on loopback, of an IP that this process gives to nobody else, so that no connection that anybody makes can
-// take the port while a daemon is stopped, as it can where the IP is 127.0.0.1 and the port one that was free a moment ago.
+// hosts counts the addresses that this process has given out.
+var hosts atomic.Int32
+
+// Address returns a loopback address with an IP that this process uses for nothing else. With a
+// free port on 127.0.0.1, an outgoing connection could take the port while the daemon is stopped.
 func Address(port int) string {
 	return fmt.Sprintf("127.%d.%d.%d:%d", 1+os.Getpid()/250%250, 1+os.Getpid()%250, 1+hosts.Add(1)%250, port)
 }
 
-// Host starts a daemon with an address of its own and waits for its socket. args go to `warden run`.
+// Host starts a daemon with an address of its own and waits for its socket. args go to `warden
+// run`.
 func (c *Cluster) Host(name string, args ...string) *Host {
 	c.t.Helper()
-	return c.HostOf("", name, args...)
+	return c.HostOf(c.Bin, name, args...)
 }
 
-// HostOf is Host with the programs of another version, from the folder bin.
+// HostOf is like Host, but takes the programs of another version from the folder bin.
 func (c *Cluster) HostOf(bin, name string, args ...string) *Host {
 	c.t.Helper()
 	base := filepath.Join(c.Dir, name)
@@ -151,18 +128,19 @@ func (c *Cluster) HostOf(bin, name string, args ...string) *Host {
 func (h *Host) Start() {
 	h.c.t.Helper()
 	h.StartOnly()
-	Await(h.c.t, 20*time.Second, func() error {
+	Await(h.c.t, time.Minute, func() error {
 		select {
 		case <-h.exited:
 			h.c.t.Fatalf("%s ended at its start:\n%s", h.Name, tail(h.LogPath, 20))
 		default:
 		}
-		_, stderr, code := h.Try("version")
-		if code != 0 {
+		if _, err := os.Stat(h.Sock); err != nil {
+			return err
+		}
+		if _, stderr, code := h.Try("version"); code != 0 {
 			return errors.New(stderr)
 		}
-		_, err := os.Stat(h.Sock)
-		return err
+		return nil
 	})
 }
 
@@ -175,8 +153,8 @@ func (h *Host) StartOnly() {
 	}
 	os.Remove(h.Sock)
 	args := append([]string{"run", "--state-dir", h.State, "--socket", h.Sock, "--listen", h.Address, "--hostname", h.Name, "--log-level", "debug",
-		"--executor", "process"}, h.Args...) // the last of a flag counts
-	cmd := exec.Command(h.program(h.Daemon, "warden"), args...)
+		"--executor", "process"}, h.Args...) // a later flag overrides an earlier one
+	cmd := exec.Command(filepath.Join(cmp.Or(h.Daemon, Bin(h.c.t)), "warden"), args...)
 	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), h.c.Env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
@@ -185,13 +163,6 @@ func (h *Host) StartOnly() {
 	exited := make(chan struct{})
 	go func() { _ = cmd.Wait(); log.Close(); close(exited) }()
 	h.cmd, h.exited = cmd, exited
-}
-
-func (h *Host) program(bin, name string) string {
-	if bin == "" {
-		bin = Bin(h.c.t)
-	}
-	return filepath.Join(bin, name)
 }
 
 // Exited is closed when the daemon's process has ended.
@@ -219,35 +190,42 @@ func (h *Host) signal(s syscall.Signal) {
 	}
 }
 
-// end stops what still runs, tasks included.
+// end stops the daemon and its tasks.
 func (h *Host) end() {
 	if h.cmd == nil {
 		return
 	}
 	select {
 	case <-h.exited:
-		h.StartOnly() // its tasks outlive it: only a daemon can end them
+		h.StartOnly() // tasks outlive their daemon, and only a daemon can stop them
 	default:
 	}
 	_ = h.cmd.Process.Signal(syscall.SIGCONT)
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	for ctx.Err() == nil { // the socket may not be there yet
-		out, _, code := h.try(ctx, nil, "swarm", "leave", "--force")
-		if code == 0 || strings.Contains(out, "uninitialized") {
-			break
+	for ; ctx.Err() == nil && !isDone(h.exited); <-time.After(20 * time.Millisecond) {
+		if _, err := os.Stat(h.Sock); err != nil {
+			continue
 		}
-		_, stderr, _ := h.try(ctx, nil, "status")
-		if strings.Contains(stderr, "uninitialized") || isDone(h.exited) {
+		// Stopping the tasks may outlast ctx, and a leave that is cut short leaves them running.
+		if _, stderr, code := h.Try("swarm", "leave", "--force"); code == 0 || strings.Contains(stderr, "uninitialized") {
 			break
 		}
 	}
 	_ = h.cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-h.exited:
-	case <-ctx.Done():
+	case <-time.After(20 * time.Second):
 		_ = h.cmd.Process.Kill()
 		<-h.exited
+	}
+}
+
+// reportRace fails the test if the race detector has written a report into a log.
+func (c *Cluster) reportRace(path string) {
+	log, _ := os.ReadFile(path)
+	if i := bytes.Index(log, []byte("WARNING: DATA RACE")); i >= 0 {
+		c.t.Errorf("%s reports a data race:\n%.8000s", path, log[i:])
 	}
 }
 
@@ -273,37 +251,31 @@ func (h *Host) Ctl(args ...string) string {
 // CtlIn is Ctl with standard input.
 func (h *Host) CtlIn(stdin string, args ...string) string {
 	h.c.t.Helper()
-	out, stderr, code := h.try(context.Background(), strings.NewReader(stdin), args...)
+	out, stderr, code := h.try(context.Background(), stdin, args...)
 	if code != 0 {
 		h.c.t.Fatalf("%s: wardenctl %s = exit %d\n%s%s", h.Name, strings.Join(args, " "), code, out, stderr)
 	}
 	return out
 }
 
-// Try runs wardenctl against the host and returns all of it.
+// Try runs wardenctl against the host, and returns its output and exit code.
 func (h *Host) Try(args ...string) (stdout, stderr string, code int) {
-	return h.try(context.Background(), nil, args...)
+	return h.try(context.Background(), "", args...)
 }
 
 // TryIn is Try with standard input.
 func (h *Host) TryIn(stdin string, args ...string) (stdout, stderr string, code int) {
-	return h.try(context.Background(), strings.NewReader(stdin), args...)
+	return h.try(context.Background(), stdin, args...)
 }
 
-func (h *Host) try(ctx context.Context, stdin io.Reader, args ...string) (string, string, int) {
+func (h *Host) try(ctx context.Context, stdin string, args ...string) (stdout, stderr string, code int) {
 	ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, h.program(h.Tool, "wardenctl"), append([]string{"--host", "unix://" + h.Sock}, args...)...)
-	var out, stderr bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &out, &stderr
-	err := cmd.Run()
+	stdout, stderr, code = h.c.tool.Run(ctx, h.Tool, stdin, append([]string{"--host", "unix://" + h.Sock}, args...)...)
 	h.c.mu.Lock()
-	fmt.Fprintf(&h.c.said, "%s%s", out.Bytes(), stderr.Bytes())
-	h.c.mu.Unlock()
-	if err == nil {
-		return out.String(), stderr.String(), 0
-	}
-	return out.String(), stderr.String() + fmt.Sprintf("(%v)\n", err), cmd.ProcessState.ExitCode()
+	defer h.c.mu.Unlock()
+	h.c.said.WriteString(stdout + stderr)
+	return stdout, stderr, code
 }
 
 // Said returns all that any wardenctl printed, and every daemon logged.
@@ -353,7 +325,8 @@ func (c *Cluster) searchCanary() {
 	}
 }
 
-// written returns the content of a file without its holes: a task's file system has 10 GiB of them.
+// written returns a file's content without its holes, because a task's file system is a sparse file
+// of 10 GiB.
 func written(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -377,7 +350,8 @@ func written(path string) ([]byte, error) {
 	}
 }
 
-// searchMount searches the small files of one mount that is in memory: where a secret could have been left in passing.
+// searchMount searches the small files of an in-memory mount, where a temporary copy of a secret
+// could remain.
 func (c *Cluster) searchMount(root string) {
 	_ = filepath.WalkDir(root, func(path string, d os.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -406,7 +380,7 @@ func (h *Host) Token(args ...string) string {
 	return h.Line(append([]string{"swarm", "join-token", "-q"}, args...)...)
 }
 
-// Join lets h join at the others with a token.
+// Join joins h to the cluster through the given managers.
 func (h *Host) Join(token string, at ...*Host) {
 	h.c.t.Helper()
 	args := []string{"swarm", "join", "--token", token}
@@ -420,50 +394,6 @@ func (h *Host) Join(token string, at ...*Host) {
 func (h *Host) ID() string {
 	h.c.t.Helper()
 	return h.Line("swarm", "status", "--format", "{{.NodeID}}")
-}
-
-// Await asks until ask returns nil. It fails the test with the last answer when the time is over. Most questions start a program, and other tests
-// run beside this one: the pause between two is three times as long as a question took.
-func Await(t testing.TB, limit time.Duration, ask func() error) {
-	t.Helper()
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	for {
-		asked := time.Now()
-		err := ask()
-		if err == nil {
-			return
-		}
-		pause := time.NewTimer(min(max(3*time.Since(asked), 20*time.Millisecond), time.Second))
-		select {
-		case <-pause.C:
-		case <-deadline.C:
-			pause.Stop()
-			t.Fatalf("waited %s: %v", limit, err)
-		}
-	}
-}
-
-// AwaitRunning waits until a service has n tasks running, and returns the host names that they run on. at is where wardenctl asks: a Host, or
-// one of package bed.
-func AwaitRunning(t testing.TB, at interface {
-	Try(args ...string) (stdout, stderr string, code int)
-}, service string, n int) (nodes []string) {
-	t.Helper()
-	Await(t, time.Minute, func() error {
-		out, stderr, _ := at.Try("service", "ps", service, "--filter", "desired-state=running", "--format", "{{.Node}} {{.CurrentState}} {{.Error}}")
-		nodes = nil
-		for line := range strings.Lines(out) {
-			if w := strings.Fields(line); len(w) > 1 && w[1] == "Running" {
-				nodes = append(nodes, w[0])
-			}
-		}
-		if len(nodes) != n {
-			return fmt.Errorf("%d of %d tasks running:\n%s%s", len(nodes), n, out, stderr)
-		}
-		return nil
-	})
-	return nodes
 }
 
 func tail(path string, lines int) string {

@@ -21,7 +21,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// Agent is a hostile one: it takes whatever it is sent, says what it likes, and ignores the order to wipe.
+// Agent is a hostile one: it takes whatever it is sent, says what it likes, and ignores the order
+// to wipe.
 type Agent struct {
 	api.UnimplementedSessionServer
 	Says    *api.NodeDescription // of itself
@@ -145,7 +146,8 @@ func (a *Agent) Evict(context.Context, *api.EvictRequest) (*api.EvictReply, erro
 	return nil, errors.New("no")
 }
 
-// Serve runs a session over conn until the test ends, and returns a channel that is closed when the other side has closed it.
+// Serve runs a session over conn until the test ends, and returns a channel that is closed when the
+// other side has closed it.
 func (a *Agent) Serve(t testing.TB, conn net.Conn) (closed <-chan struct{}) {
 	l := &oneConn{conn: make(chan net.Conn, 1), done: make(chan struct{})}
 	l.conn <- &watched{Conn: conn, l: l}

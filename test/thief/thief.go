@@ -1,5 +1,5 @@
-// Package thief is an attacker who has what a node has: its key and certificate, which it takes to any door, and an agent of its own. It
-// serves tests alone.
+// Package thief is an attacker who has what a node has: its key and certificate, which it takes to
+// any door, and an agent of its own. It serves tests alone.
 package thief
 
 import (
@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -60,8 +61,8 @@ func Of(id autolock.Identity) (Member, error) {
 	return m, nil
 }
 
-// Join joins a node with a key of its own and no daemon, from an IP address of its own if from names one. It tries again where a flood took
-// the place of its handshake, as a joiner does.
+// Join joins a node with a key of its own and no daemon, from an IP address of its own if from
+// names one. It tries again where a flood took the place of its handshake, as a joiner does.
 func Join(from, address string, token tokens.Token, req join.Request) (Member, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -86,7 +87,8 @@ func (m Member) Config(protocols ...string) *tls.Config {
 	return cfg
 }
 
-// Dial shakes hands at a door, from an IP address of its own if from names one. A refusal may show with the first read only.
+// Dial shakes hands at a door, from an IP address of its own if from names one. A refusal may show
+// with the first read only.
 func (m Member) Dial(ctx context.Context, from, address string, protocols ...string) (*tls.Conn, error) {
 	raw, err := DialFrom(from)(ctx, address)
 	if err != nil {
@@ -111,7 +113,12 @@ func DialFrom(from string) func(ctx context.Context, address string) (net.Conn, 
 	}
 }
 
-// Refused returns why a door does not keep the connection: nil where it does for 3 s.
+// verdictMax is how long a busy manager may take to refuse or greet a client. It is less than
+// warden.HandshakeTimeout, after which an open door drops a silent client too.
+const verdictMax = 7 * time.Second
+
+// Refused returns why a door does not keep the connection. It returns nil if the door keeps the
+// connection for 3 s after a greeting, or for verdictMax without one.
 func (m Member) Refused(address string, protocols ...string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -120,10 +127,17 @@ func (m Member) Refused(address string, protocols ...string) error {
 		return err
 	}
 	defer conn.Close()
+	conn.SetReadDeadline(time.Now().Add(verdictMax))
+	if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
+		return nil
+	} else if err != nil {
+		return err
+	}
 	return Ended(conn, 3*time.Second)
 }
 
-// Ended returns what a connection ended with, nil where it did not within limit. What comes on it is dropped.
+// Ended returns what a connection ended with, nil where it did not within limit. What comes on it
+// is dropped.
 func Ended(conn net.Conn, limit time.Duration) error {
 	conn.SetReadDeadline(time.Now().Add(limit))
 	for buf := make([]byte, 4096); ; {

@@ -29,6 +29,20 @@ func describe(at interface{ Ctl(...string) string }, commands [][]string) string
 	return runningSince.ReplaceAllString(b.String(), "$1")
 }
 
+// awaitStatus waits until `wardenctl status` finds the cluster well, and returns the output. The
+// command fails during an election, and while a task starts or a node reconnects.
+func awaitStatus(t *testing.T, at testcluster.Commander, args ...string) (status string) {
+	t.Helper()
+	testcluster.Await(t, time.Minute, func() error {
+		out, stderr, code := at.Try(append([]string{"status"}, args...)...)
+		if status = out; code != 0 || out == "" {
+			return fmt.Errorf("status = exit %d\n%s%s", code, out, stderr)
+		}
+		return nil
+	})
+	return status
+}
+
 // awaitSameRecords waits until the managers at two sockets derive the same records from the log.
 // last is the highest kind of record that the old manager can list.
 func awaitSameRecords(t *testing.T, newSocket, oldSocket string, last api.Kind) {
@@ -62,7 +76,8 @@ func records(t *testing.T, socket string, kind api.Kind) string {
 	}
 	var lines []string
 	for _, o := range reply.Objects {
-		lines = append(lines, strings.ReplaceAll(o.String(), "  ", " ")) // String varies its spaces from build to build
+		// String varies its spaces from build to build
+		lines = append(lines, strings.ReplaceAll(o.String(), "  ", " "))
 	}
 	slices.Sort(lines)
 	return strings.Join(lines, "\n")

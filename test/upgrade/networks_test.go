@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +13,10 @@ import (
 	"warden/test/bed"
 	"warden/test/testcluster"
 )
+
+// patience is how long a caller waits for one answer. On a busy machine, the programs on the way of
+// a packet can stall for seconds.
+const patience = 20 * time.Second
 
 // networked is a cluster of the second release that is being upgraded. Each node runs a task of the
 // service web, which has a published port and calls the service db over an internal network.
@@ -62,9 +65,10 @@ func TestUpgradeWithNetworks(t *testing.T) {
 		}
 	}
 
-	// The next task of db finds the old task's data and the secret, and new nodes join the same root.
+	// The next task of db finds the old task's data and the secret, and new nodes join the same
+	// root.
 	m[0].Ctl("service", "update", "--force", "db")
-	c.awaitOutput(m[0], `starts: first first, password: hunter2`, "service", "logs", "--raw", "db")
+	testcluster.AwaitOutput(c.t, m[0], `starts: first first, password: hunter2`, "service", "logs", "--raw", "db")
 	if now := m[0].Ctl("swarm", "ca"); now != root {
 		t.Errorf("swarm ca =\n%s\nwant the root from before the upgrade:\n%s", now, root)
 	}
@@ -74,13 +78,14 @@ func TestUpgradeWithNetworks(t *testing.T) {
 	c.all = append(c.all, late)
 	testcluster.AwaitRunning(t, m[0], "web", len(c.all))
 	c.allAnswer()
-	m[0].Ctl("network", "check")
+	testcluster.AwaitOutput(t, m[0], `^No problems found`, "network", "check")
 	testcluster.NoFailedTask(t, m[0].Ctl("service", "ps", "--no-trunc", "web", "db"))
 }
 
 func newNetworked(t *testing.T) *networked {
 	c := &networked{t: t, bed: bed.New(t), old: released(t, secondRelease)}
 	c.client = c.bed.Client("client")
+	c.client.Patience(patience)
 	managers, workers := c.bed.Cluster(3, 1, bed.WithPrograms(c.old))
 	c.m, c.all = managers, slices.Concat(managers, workers)
 	c.bed.Echo(append(slices.Clone(c.all), c.client)...)
@@ -100,20 +105,10 @@ func newNetworked(t *testing.T) *networked {
 		"--constraint", "node.hostname==w1", "host", "sh", "-c",
 		`echo first >>/data/starts; echo starts: $(cat /data/starts), password: $(cat /run/secrets/password); exec `+bed.EchoPath+` serve db 80`)
 	m.Ctl("service", "create", "--detach=false", "--name", "web", "--mode", "global", "--network", "front", "--network", "back",
-		"-p", "80:80", "-p", "80:80/udp", "host", bed.EchoPath, "serve", "web", "80")
-	c.awaitOutput(m, `Rotation: +ended`, "swarm", "ca", "--status")
+		"-p", "80:80", "-p", "80:80/udp", "--env", "ECHO_TIMEOUT="+patience.String(), "host", bed.EchoPath, "serve", "web", "80")
+	testcluster.AwaitOutput(c.t, m, `Rotation: +ended`, "swarm", "ca", "--status")
 	c.allAnswer()
 	return c
-}
-
-func (c *networked) awaitOutput(at *bed.Host, pattern string, args ...string) {
-	c.t.Helper()
-	testcluster.Await(c.t, 2*time.Minute, func() error {
-		if out, stderr, _ := at.Try(args...); !regexp.MustCompile(pattern).MatchString(out) {
-			return fmt.Errorf("wardenctl %q = %s%s, want %q", args, out, stderr, pattern)
-		}
-		return nil
-	})
 }
 
 // stored returns what the cluster keeps for its users, and which tasks run.
@@ -133,20 +128,7 @@ func (c *networked) allAnswer() {
 	c.t.Helper()
 	for _, h := range c.all {
 		for _, network := range []string{"tcp", "udp"} {
-			tasks := map[string]bool{}
-			testcluster.Await(c.t, time.Minute, func() error {
-				for range len(c.all) {
-					a, err := c.client.Call(network, h.IP+":80")
-					if err != nil {
-						return fmt.Errorf("calling %s by %s: %w", h.Name, network, err)
-					}
-					tasks[a.Task] = true
-				}
-				if len(tasks) < len(c.all) {
-					return fmt.Errorf("calling %s by %s: only the tasks %v answer", h.Name, network, tasks)
-				}
-				return nil
-			})
+			bed.AwaitTasks(c.t, time.Minute, len(c.all), network+" port of "+h.Name, func() (bed.Answer, error) { return c.client.Call(network, h.IP+":80") })
 		}
 		testcluster.Await(c.t, time.Minute, func() error {
 			_, err := h.Servers("web")[0].Call("tcp", "db:80")
@@ -188,7 +170,7 @@ func (c *networked) upgrade(h *bed.Host) {
 		return nil
 	})
 	c.awaitWell()
-	c.awaitOutput(c.m[0], `^No problems found`, "network", "check")
+	testcluster.AwaitOutput(c.t, c.m[0], `^No problems found`, "network", "check")
 	for _, end := range loads {
 		if l := end(); l.Failures > 0 || len(l.Answers) != len(c.all) {
 			c.t.Errorf("during the upgrade of %s, %d calls failed, and these tasks answered: %v\n%s", h.Name, l.Failures, l.Answers, strings.Join(l.Failed, "\n"))
@@ -199,7 +181,7 @@ func (c *networked) upgrade(h *bed.Host) {
 // awaitWell waits until all nodes are ready and all managers are reachable.
 func (c *networked) awaitWell() {
 	c.t.Helper()
-	c.awaitOutput(c.m[0], `^(Ready (Leader|Reachable)\n){3}Ready \n$`, "node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}")
+	testcluster.AwaitOutput(c.t, c.m[0], `^(Ready (Leader|Reachable)\n){3}Ready \n$`, "node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}")
 }
 
 // networkVersions returns the version of each network process that runs on a host.
@@ -219,9 +201,9 @@ func networkVersions(h *bed.Host) (versions []string) {
 func (c *networked) replicate() {
 	c.t.Helper()
 	m, old := c.m[0], c.m[2]
-	for strings.TrimSpace(m.Ctl("status", "--format", "{{.Leader}}")) == old.Name {
+	for strings.TrimSpace(awaitStatus(c.t, m, "--format", "{{.Leader}}")) == old.Name {
 		old.Stop()
-		c.awaitOutput(m, `^m[12]\n`, "status", "--format", "{{.Leader}}")
+		testcluster.AwaitOutput(c.t, m, `^m[12]\n`, "status", "--format", "{{.Leader}}")
 		old.Start()
 		c.awaitWell()
 	}

@@ -25,7 +25,8 @@ type cluster struct {
 	m        []*testcluster.Host
 }
 
-// restart starts a host's daemon with the programs in the folder bin, and unlocks it where it is a manager.
+// restart starts a host's daemon with the programs in the folder bin, and unlocks it where it is a
+// manager.
 func (c *cluster) restart(h *testcluster.Host, bin string) {
 	c.t.Helper()
 	h.Stop()
@@ -50,7 +51,8 @@ func (c *cluster) well(at *testcluster.Host, nodes int) {
 	})
 }
 
-// stored is what the cluster keeps for its users, and which tasks run, in the words of the first release's wardenctl.
+// stored is what the cluster keeps for its users, and which tasks run, in the words of the first
+// release's wardenctl.
 func (c *cluster) stored(at *testcluster.Host) string {
 	c.t.Helper()
 	return describe(at, [][]string{
@@ -63,11 +65,12 @@ func (c *cluster) stored(at *testcluster.Host) string {
 	})
 }
 
-// replicate has a new manager lead an old one through changes of all kinds, and compares what each has made of the same log.
+// replicate has a new manager lead an old one through changes of all kinds, and compares what each
+// has made of the same log.
 func (c *cluster) replicate() {
 	c.t.Helper()
 	m, old := c.m[0], c.m[2]
-	if m.Line("status", "--format", "{{.Leader}}") == old.Name {
+	if strings.TrimSpace(awaitStatus(c.t, m, "--format", "{{.Leader}}")) == old.Name {
 		c.restart(old, c.old) // another one leads from here on
 		c.well(m, 6)
 	}
@@ -98,7 +101,8 @@ func (c *cluster) replicate() {
 	})
 }
 
-// TestRollingUpgrade replaces the daemons of a cluster of the first release one by one, managers first, as docs/operating.md says.
+// TestRollingUpgrade replaces the daemons of a cluster of the first release one by one, managers
+// first, as docs/upgrading.md says.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -132,7 +136,8 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 	}
 
-	// One manager is new, the others are old. Both kinds take orders, and admit nodes of both kinds.
+	// One manager is new, the others are old. Both kinds take orders, and admit nodes of both
+	// kinds.
 	c.restart(m[1], "")
 	c.well(m[1], 4)
 	unchanged(m[1], "with one new manager")
@@ -141,8 +146,9 @@ func TestRollingUpgrade(t *testing.T) {
 	testcluster.AwaitRunning(t, m[0], "by-new", 1)
 	m[1].Tool = "" // the new wardenctl
 	m[1].Ctl("service", "rm", "by-new")
-	testcluster.Await(t, time.Minute, func() error { // the new manager says its version with its next report
-		if out := m[1].Ctl("status"); !strings.Contains(out, "an upgrade is under way") || !strings.Contains(out, ": m1, m3\n") {
+	// the new manager says its version with its next report
+	testcluster.Await(t, time.Minute, func() error {
+		if out := awaitStatus(t, m[1]); !strings.Contains(out, "an upgrade is under way") || !strings.Contains(out, ": m1, m3\n") {
 			return fmt.Errorf("status does not name the managers that are left to upgrade:\n%s", out)
 		}
 		return nil
@@ -154,7 +160,8 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	m[1].Tool = c.old
 	m[0].Tool = ""
-	for _, args := range []string{"status", "node ls", "node ps w1", "node inspect w1", "service ls", "service ps web", "service inspect web", "service logs web", "secret ls", "secret inspect db",
+	awaitStatus(t, m[0])
+	for _, args := range []string{"node ls", "node ps w1", "node inspect w1", "service ls", "service ps web", "service inspect web", "service logs web", "secret ls", "secret inspect db",
 		"zone ls", "swarm unlock-key -q", "service update --env-add C=d odd", "service scale odd=0"} {
 		if out, stderr, code := m[0].Try(strings.Fields(args)...); code != 0 || out == "" {
 			t.Errorf("the new wardenctl at an old manager: %s = exit %d, %s%s", args, code, out, stderr)
@@ -181,12 +188,13 @@ func TestRollingUpgrade(t *testing.T) {
 	// The newer rules are in force, and nobody who does not know them is a manager.
 	m[0].Tool = ""
 	testcluster.Await(t, time.Minute, func() error {
-		if out := m[0].Ctl("status"); strings.Contains(out, "an upgrade is under way") {
+		if out := awaitStatus(t, m[0]); strings.Contains(out, "an upgrade is under way") {
 			return fmt.Errorf("status says\n%s", out)
 		}
 		return nil
 	})
-	m[0].Ctl("network", "create", "front")
+	// The leader raises the apply version a moment after the last manager has said its version.
+	testcluster.AwaitSuccess(t, m[0], "network", "create", "front")
 	if out := m[0].Ctl("network", "inspect", "front"); !strings.Contains(out, "10.") {
 		t.Errorf("a network has no addresses once all managers are new:\n%s", out)
 	}
@@ -209,7 +217,8 @@ func TestRollingUpgrade(t *testing.T) {
 
 	// Old tokens and the old wardenctl go on.
 	m[0].Tool = c.old
-	m[0].Ctl("service", "update", "--label-add", "kept=yes", "--env-add", "A=b", "odd") // what is refused in new services does not tie up those that have it
+	// what is refused in new services does not tie up those that have it
+	m[0].Ctl("service", "update", "--label-add", "kept=yes", "--env-add", "A=b", "odd")
 	m[0].Ctl("service", "scale", "odd=2")
 	m[0].Ctl("service", "scale", "odd=0")
 	fresh := c.Host("m4")
@@ -218,7 +227,8 @@ func TestRollingUpgrade(t *testing.T) {
 	c.well(m[0], 8)
 	unchanged(fresh, "at a new manager")
 
-	// The root of the first release is replaced, once no node is of that release. Such a node can join under the new root.
+	// The root of the first release is replaced, once no node is of that release. Such a node can
+	// join under the new root.
 	m[0].Tool = ""
 	if _, stderr, code := m[0].Try("swarm", "ca", "--rotate"); code == 0 || !strings.Contains(stderr, "cannot change its root: late, old-at-new") {
 		t.Fatalf("a root rotation beside old workers = exit %d, %s", code, stderr)

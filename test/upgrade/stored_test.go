@@ -21,9 +21,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestStored opens what a manager of each release left on its disk: its locked key file, its log and
-// its snapshot. The manager of the second release was killed, so its last changes are only in the
-// log's journal. Unlike the other tests, this one needs no history of the project.
+// TestStored opens what a manager of each release left on its disk: its locked key file, its log
+// and its snapshot. The manager of the second release was killed, so its last changes are only in
+// the log's journal. Unlike the other tests, this one needs no history of the project.
 //
 // The file view in each folder has the records as the release itself read them. A checkout of the
 // release writes that file, with this test in place and the flag -write.

@@ -1,5 +1,5 @@
-// Package vm runs Warden under Debian's stock kernels, in qemu. These kernels have the WireGuard and
-// the packet filter that users' hosts have. The package has no code but its tests.
+// Package vm runs Warden under Debian's stock kernels, in qemu. These kernels have the WireGuard
+// and the packet filter that users' hosts have. The package has no code but its tests.
 //
 // kernel.sh gets a kernel, and vm.sh runs any command under it. The tests build their programs on
 // this machine and then run them in the guest, because the guest is too slow for a compiler.

@@ -3,12 +3,13 @@
 #
 # Puts a stock kernel of Debian into the folder OUT, for vm.sh: the kernel itself, its modules, and
 # an initial RAM disk. PACKAGE is linux-image-amd64, for example. The package is unpacked and not
-# installed, so the boot files of this machine stay as they are.
+# installed, so the boot files of this machine stay as they are. OUT is a link into the user's
+# cache folder, so that all checkouts share one download.
 set -euo pipefail
 package=$1 out=$2 here=$(dirname "$(readlink -f "$0")")
 [ ! -e "$out" ] || exit 0
 PATH=$PATH:/usr/sbin:/sbin
-missing() { echo "setup: $1. Tests that need a stock kernel are skipped"; exit 0; }
+missing() { echo "setup: $1. Tests that need a stock kernel cannot run"; exit 0; }
 [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null && [ "$(uname -m)" = x86_64 ] ||
   missing "getting $package needs root, apt-get and an x86-64 machine"
 
@@ -19,12 +20,20 @@ if ! dpkg -s $tools >/dev/null 2>&1; then
     missing "qemu and its tools cannot be installed"
 fi
 
-mkdir -p "$(dirname "$out")"
-work=$(mktemp -d "$(readlink -f "$out").XXXXXX")
+# PACKAGE is a metapackage: its dependencies have the files.
+parts() { apt-cache depends "$package" | awk '/Depends: linux-(image|modules|binary)/ {print $2}'; }
+cached() {
+  echo "$cache/kernel-$({ parts; cat "$here/kernel.sh" "$here/init.sh"; } | sha256sum | cut -c1-16)"
+}
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/warden
+mkdir -p "$(dirname "$out")" "$cache"
+if [ -e "$(cached)" ]; then exec ln -sfT "$(cached)" "$out"; fi
+
+work=$(mktemp -d "$cache/new.XXXXXX")
 trap 'rm -rf "$work"' EXIT
-download() { # PACKAGE is a metapackage: its dependencies have the files
+download() {
   local real
-  real=$(apt-cache depends "$package" | awk '/Depends: linux-(image|modules|binary)/ {print $2}')
+  real=$(parts)
   [ -n "$real" ] && (cd "$work" && apt-get -qq -o APT::Sandbox::User=root download $real)
 }
 download 2>/dev/null || { apt-get update -qq && download; } || missing "$package cannot be downloaded"
@@ -49,4 +58,5 @@ modprobe -d "$work/new/layer/usr" -S "$version" -a --show-depends \
 cp /bin/busybox "$work/ramdisk/bin/"
 cp "$here/init.sh" "$work/ramdisk/init"
 (cd "$work/ramdisk" && find . | cpio -o -H newc --quiet) >"$work/new/initrd"
-mv -T "$work/new" "$out"
+mv -T "$work/new" "$(cached)"
+ln -sfT "$(cached)" "$out"

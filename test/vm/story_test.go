@@ -16,7 +16,8 @@ import (
 // limit is how long the story waits for something that takes seconds on a real host.
 const limit = 2 * time.Minute
 
-// story is a cluster of three hosts that each run one task of the service web, and a client outside.
+// story is a cluster of three hosts that each run one task of the service web, and a client
+// outside.
 type story struct {
 	t      *testing.T
 	bed    *bed.Bed
@@ -101,29 +102,13 @@ func (s *story) everyNodeReachesEveryTask() {
 	s.t.Helper()
 	for _, h := range s.hosts {
 		for _, network := range []string{"tcp", "udp"} {
-			s.allAnswer(network+" port of "+h.Name, func() (bed.Answer, error) { return s.client.Call(network, h.IP+":80") })
+			bed.AwaitTasks(s.t, limit, len(s.hosts), network+" port of "+h.Name, func() (bed.Answer, error) { return s.client.Call(network, h.IP+":80") })
 		}
 		s.run(s.client, bed.EchoPath, "pour", h.IP+":80", "100000")
 		for _, task := range h.Servers("web") {
-			s.allAnswer("web from "+h.Name, func() (bed.Answer, error) { return task.Call("tcp", "web:80") })
+			bed.AwaitTasks(s.t, limit, len(s.hosts), "web from "+h.Name, func() (bed.Answer, error) { return task.Call("tcp", "web:80") })
 		}
 	}
-}
-
-// allAnswer repeats a call until each of the three tasks has answered it.
-func (s *story) allAnswer(what string, call func() (bed.Answer, error)) {
-	s.t.Helper()
-	tasks := map[string]bool{}
-	testcluster.Await(s.t, limit, func() error {
-		a, err := call()
-		if err != nil {
-			return fmt.Errorf("calling %s: %w", what, err)
-		}
-		if tasks[a.Task] = true; len(tasks) < len(s.hosts) {
-			return fmt.Errorf("calling %s: only the tasks %v answer", what, tasks)
-		}
-		return nil
-	})
 }
 
 // rotateKeys has all nodes replace their tunnel keys while connections are open, and waits until

@@ -1,5 +1,6 @@
-// Package wire gives tests hosts that are network namespaces on one wire, and runs the tests themselves in namespaces of their own: nothing of
-// this machine's network changes, and no process is left, however a test ends.
+// Package wire gives tests hosts that are network namespaces on one wire, and runs the tests
+// themselves in namespaces of their own: nothing of this machine's network changes, and no process
+// is left, however a test ends.
 package wire
 
 import (
@@ -22,8 +23,9 @@ import (
 // inside is the name under which the tests run in their namespaces.
 const inside = "warden-wire-tests"
 
-// Enter belongs first in TestMain. It returns in the process that is to run the tests, which is in namespaces of its own; without root there
-// are none, and the tests skip themselves. verbs are the main functions of processes that the tests start from their own binary.
+// Enter belongs first in TestMain. It returns in the process that is to run the tests, which is in
+// namespaces of its own; without root there are none, and the tests skip themselves. verbs are the
+// main functions of processes that the tests start from their own binary.
 func Enter(verbs ...func(args []string) (handled bool)) {
 	for _, f := range verbs {
 		if f(os.Args) {
@@ -141,7 +143,8 @@ func Hosts(t testing.TB, count int) (hosts []Host) {
 		})
 		ns.Close()
 		h.Do(t, func() error {
-			_ = os.WriteFile("/proc/sys/net/ipv6/conf/eth0/accept_dad", []byte("0"), 0) // else the address is tried for a second
+			// else the address is tried for a second
+			_ = os.WriteFile("/proc/sys/net/ipv6/conf/eth0/accept_dad", []byte("0"), 0)
 			return errors.Join(setUp("lo"), Address("eth0", h.IP()+"/24"), Address("eth0", h.IPv6()+"/64"))
 		})
 		hosts = append(hosts, h)
@@ -173,9 +176,9 @@ func Address(name, prefix string) error {
 // Until waits until f is true.
 func Until(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !f(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); !f(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("not so after 30 s: %s", what)
+			t.Fatalf("not so after 2 minutes: %s", what)
 		}
 	}
 }

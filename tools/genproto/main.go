@@ -1,7 +1,8 @@
-// Command genproto compiles the protobuf definitions of one folder and runs the two Go plugins over them, so that
-// generating needs no protoc on the machine.
+// Command genproto compiles the protobuf definitions of one folder and runs the two Go plugins over
+// them, so that generating needs no protoc on the machine.
 //
-// Usage, from the folder tools: go run ./genproto ../api. Generated files land beside their definitions.
+// Usage, from the folder tools: go run ./genproto ../api. Generated files land beside their
+// definitions.
 package main
 
 import (

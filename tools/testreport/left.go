@@ -14,11 +14,12 @@ import (
 	"time"
 )
 
-// patience is how long what ends has to be gone after the last test.
+// patience is how long processes and other resources may take to disappear after the last test.
 const patience = 10 * time.Second
 
-// machine is what tests could leave on the machine. What carries the path of the run's temporary folder is the run's; of the rest, the
-// run's is what was not there before.
+// machine finds what the tests have left behind. A resource belongs to the run if it mentions the
+// run's temporary folder. A resource that cannot mention a path belongs to the run if it did not
+// exist before.
 type machine struct {
 	tmp    string
 	before map[string]bool
@@ -26,7 +27,7 @@ type machine struct {
 
 func look(tmp string) machine { return machine{tmp, shared()} }
 
-// awaitLeft waits until nothing is left, and returns what still is.
+// awaitLeft waits up to patience for the leftovers to disappear, and returns those that remain.
 func (m machine) awaitLeft(patience time.Duration) []string {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -50,8 +51,9 @@ func (m machine) left() []string {
 	return append(found, slices.Sorted(maps.Keys(after))...)
 }
 
-// processes returns the processes that got the run's temporary folder in their environment, or as an argument. They hold the namespaces
-// that no mount holds.
+// processes returns the processes that have the run's temporary folder in their environment or
+// arguments. Finding them also covers the namespaces that are kept alive by a process instead of a
+// mount.
 func (m machine) processes() (found []string) {
 	all, _ := filepath.Glob("/proc/[0-9]*")
 	for _, proc := range all {
@@ -85,8 +87,8 @@ func (m machine) files() (found []string) {
 	return found
 }
 
-// shared returns what does not say whose it is: named network namespaces, bridges and tunnels, cgroups of tasks in which nothing runs, and
-// what the Docker Engine has.
+// shared returns the resources that do not reveal their owner: named network namespaces, bridges
+// and tunnels, empty cgroups of tasks, and the Docker Engine's objects.
 func shared() map[string]bool {
 	all := map[string]bool{}
 	namespaces, _ := filepath.Glob("/run/netns/*")
@@ -95,7 +97,8 @@ func shared() map[string]bool {
 	}
 	links, _ := filepath.Glob("/sys/class/net/*")
 	for _, l := range links {
-		if name := filepath.Base(l); !strings.HasPrefix(name, "veth") { // of a container, which is found by itself
+		// Skip veth devices. They belong to containers, which are reported separately.
+		if name := filepath.Base(l); !strings.HasPrefix(name, "veth") {
 			all["network device "+name] = true
 		}
 	}
@@ -111,7 +114,7 @@ func shared() map[string]bool {
 		"Docker network": {"network", "ls", "--format", "{{.Name}}"}, "volume": {"volume", "ls", "-q"}, "image": {"image", "ls", "--format", "{{.Repository}}:{{.Tag}} {{.ID}}"}} {
 		out, err := exec.Command("docker", args...).Output()
 		if err != nil {
-			continue // no engine, so nothing of it is left
+			continue // without an engine, there are no leftovers in it
 		}
 		for line := range strings.Lines(string(out)) {
 			all[noun+" "+strings.TrimSpace(line)] = true
@@ -120,7 +123,7 @@ func shared() map[string]bool {
 	return all
 }
 
-// isEmpty tells whether no process is in a cgroup or one of those in it.
+// isEmpty reports whether a cgroup and its descendants contain no process.
 func isEmpty(group string) bool {
 	empty := true
 	_ = filepath.WalkDir(group, func(path string, _ fs.DirEntry, err error) error {

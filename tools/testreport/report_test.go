@@ -2,45 +2,63 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 )
 
-// TestNeverEnded: a test that was running when its package's program was ended is named, with all that was written then.
-func TestNeverEnded(t *testing.T) {
-	in := `{"Action":"run","Package":"p","Test":"TestA"}
-{"Action":"output","Package":"p","Test":"TestA","Output":"panic: test timed out after 1s\n"}
-{"Action":"output","Package":"p","Test":"TestA","Output":"goroutine 7 [chan receive]:\n"}
-{"Action":"output","Package":"p","Output":"FAIL\tp\t1s\n"}
-{"Action":"fail","Package":"p","Elapsed":1}
-`
-	var out strings.Builder
-	if report(strings.NewReader(in), &out) {
-		t.Error("the report is good")
-	}
-	for _, want := range []string{"FAIL  p TestA never ended\n", "goroutine 7", "fail  p TestA (never ended)"} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("the report has no %q:\n%s", want, out.String())
+// TestReport checks that a failed test and an empty run fail the run, and that the report names the
+// slowest tests without their subtests.
+func TestReport(t *testing.T) {
+	for _, c := range []struct {
+		events string
+		want   bool
+		says   string
+	}{
+		{`{"Action":"pass","Package":"p","Test":"A"}` + "\n" + `{"Action":"pass","Package":"p"}`, true, "1 passed, 0 failed, 0 skipped"},
+		{`{"Action":"output","Package":"p","Test":"A","Output":"why\n"}` + "\n" + `{"Action":"fail","Package":"p","Test":"A"}`, false, "FAIL  p A\nwhy\n"},
+		{`{"Action":"output","Package":"p","Test":"A","Output":"    a_test.go:3: why\n"}` + "\n" + `{"Action":"output","Package":"p","Test":"A","Output":"a line of a log\n"}` +
+			"\n" + `{"Action":"fail","Package":"p","Test":"A"}`, false, "fail  p A\n      a_test.go:3: why\n        a line of a log\n0 passed, 1 failed"},
+		{`{"Action":"output","Package":"p","Output":"leaktest: left\n"}` + "\n" + `{"Action":"pass","Package":"p","Test":"A"}` + "\n" + `{"Action":"fail","Package":"p"}`, false, "leaktest: left\n"},
+		{`{"Action":"pass","Package":"p","Test":"A","Elapsed":1}` + "\n" + `{"Action":"pass","Package":"p","Test":"B/part","Elapsed":8}` + "\n" +
+			`{"Action":"pass","Package":"p","Test":"B","Elapsed":9}`, true, "slow  p B  9.0s\nslow  p A  1.0s\n3 passed"},
+		{"", false, "0 passed"},
+	} {
+		var out strings.Builder
+		if got := report(strings.NewReader(c.events), &out, nil); got != c.want || !strings.Contains(out.String(), c.says) {
+			t.Errorf("report(%s) = %v\n%s\nwant %v, %q", c.events, got, out.String(), c.want, c.says)
 		}
 	}
 }
 
-// TestSaid: of a test that failed, the summary has the first messages, which say what it ran with, and the last ones, which say why it failed.
-func TestSaid(t *testing.T) {
-	message := func(n int) string { return fmt.Sprintf("a_test.go:%d: message %d", n, n) }
-	var lines, want []string
-	for n := 1; n <= saidFirst+saidLast+2; n++ {
-		lines = append(lines, "    "+message(n)+"\n")
-		want = append(want, message(n))
+// TestSkips checks that a skip passes only if the list has its package, its name and its reason.
+func TestSkips(t *testing.T) {
+	allowed, err := parseSkips("\ufeff# A comment.\r\n\r\np  A|B/.*  runs in a guest\r\n")
+	if err != nil {
+		t.Fatal(err)
 	}
-	lines = append([]string{"=== RUN   TestA\n"}, lines...)
-	lines = append(lines, "        first\n", "        second\n", "        third\n", "        "+strings.Repeat("x", saidBytes+1)+"\n", "--- FAIL: TestA (1.00s)\n")
-	want = append(slices.Replace(want, saidFirst, saidFirst+2, "… 2 more …"), "  second", "  third", "  "+strings.Repeat("x", saidBytes))
-	if got, want := said(lines), saidIndent+strings.Join(want, saidIndent); got != want {
-		t.Errorf("said(…) = %s\nwant %s", got, want)
+	for _, c := range []struct {
+		pkg, test, reason string
+		want              bool
+	}{
+		{"p", "A", "a_test.go:3: runs in a guest", true},
+		{"p", "B/part", "runs in a guest", true},
+		{"p", "A", "needs root", false},
+		{"p", "A", "", false},
+		{"p", "AB", "runs in a guest", false},
+		{"q", "A", "runs in a guest", false},
+	} {
+		events := fmt.Sprintf(`{"Action":"pass","Package":"p","Test":"C"}
+{"Action":"output","Package":%[1]q,"Test":%[2]q,"Output":%[3]q}
+{"Action":"skip","Package":%[1]q,"Test":%[2]q}`, c.pkg, c.test, c.reason)
+		var out strings.Builder
+		got := report(strings.NewReader(events), &out, allowed)
+		if got != c.want || !strings.Contains(out.String(), c.pkg+" "+c.test) || !strings.Contains(out.String(), c.reason) {
+			t.Errorf("report(%s) = %v\n%s\nwant %v, with the test and its reason", events, got, out.String(), c.want)
+		}
 	}
-	if got, want := said(lines[1:saidFirst+saidLast+1]), "… "; strings.Contains(got, want) || strings.Count(got, saidIndent) != saidFirst+saidLast {
-		t.Errorf("said(%d messages) = %s\nwant all of them", saidFirst+saidLast, got)
+	for _, text := range []string{"p A", "p A( a reason"} {
+		if _, err := parseSkips(text); err == nil {
+			t.Errorf("parseSkips(%q) = nil, want an error", text)
+		}
 	}
 }

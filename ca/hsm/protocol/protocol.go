@@ -1,5 +1,6 @@
-// Package protocol defines what the daemon and warden-kms exchange: one Request as JSON on standard input, and one Response on
-// standard output. It also reads PKCS#11 URIs, so that both programs agree on which part of a URI is the PIN.
+// Package protocol defines what the daemon and warden-kms exchange: one Request as JSON on standard
+// input, and one Response on standard output. It also reads PKCS#11 URIs, so that both programs
+// agree on which part of a URI is the PIN.
 package protocol
 
 import (
@@ -10,19 +11,19 @@ import (
 )
 
 const (
-	// BytesMax bounds a request and a response.
+	// BytesMax limits the size of a request or a response.
 	BytesMax = 64 << 10
-	// Timeout bounds one run of warden-kms.
+	// Timeout limits the duration of one run of warden-kms.
 	Timeout = 30 * time.Second
 )
 
-// Action is what a request asks for.
+// Action is the operation that a request asks for.
 type Action string
 
 // The actions.
 const (
 	Open   Action = "open"   // return the public key
-	Ensure Action = "ensure" // the same, after creating the key if there is none
+	Ensure Action = "ensure" // like Open, but create the key if it does not exist
 	Sign   Action = "sign"
 )
 

@@ -11,20 +11,22 @@ import (
 	"warden"
 )
 
-// URIBytesMax bounds a URI.
+// URIBytesMax limits the length of a URI.
 const URIBytesMax = 4096
 
 const scheme = "pkcs11:"
 
-// names has the attributes that a URI may have. p11tool prints those of the second row; they have no effect.
+// names lists the attributes that a URI may have. The attributes in the second row have no effect,
+// and are accepted because p11tool prints them.
 var names = []string{
 	"module-path", "serial", "token", "slot-id", "object", "id", "pin-value", "pin-source",
 	"model", "manufacturer", "type", "library-description", "library-manufacturer", "library-version",
 }
 
-// ParseURI returns the decoded attributes of a PKCS#11 URI (RFC 7512), and the URI without its PIN. Any attribute may stand before or
-// after the question mark. An id may be percent-encoded or hexadecimal, and is returned as hexadecimal.
-// Errors: CodeInvalid. They quote nothing, because any part of a mistyped URI may be the PIN.
+// ParseURI returns the decoded attributes of a PKCS#11 URI (RFC 7512), and the URI without its PIN.
+// Any attribute may appear before or after the question mark. An id may be percent-encoded or
+// hexadecimal, and is returned as hexadecimal. Errors: CodeInvalid. No error quotes the URI,
+// because any part of a mistyped URI may be the PIN.
 func ParseURI(uri string) (attributes map[string]string, redacted string, err error) {
 	uri = strings.TrimSpace(uri)
 	switch {
@@ -36,7 +38,7 @@ func ParseURI(uri string) (attributes map[string]string, redacted string, err er
 		return nil, "", InvalidURI("the URI contains a line break or another unprintable character")
 	}
 	attributes = map[string]string{}
-	var shown [2][]string // of the path and of the query
+	var shown [2][]string // the fields of the path and of the query, without the PIN
 	for i, part := range strings.SplitN(uri[len(scheme):], "?", 2) {
 		for field := range strings.FieldsFuncSeq(part, func(r rune) bool { return r == ';' || r == '&' }) {
 			name, raw, ok := strings.Cut(field, "=")

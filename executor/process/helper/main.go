@@ -1,5 +1,6 @@
-// Command helper is the part of warden that a task needs, its supervisor and its init, and nothing else: it begins four times as fast
-// as the daemon. The build puts it into the daemon, which runs it from memory (process.Self); nobody runs it by hand.
+// Command helper contains only the parts of warden that a task needs: its supervisor and its init.
+// It starts four times as fast as the daemon's binary. The build embeds it in the daemon, which
+// runs it from memory (see process.Self). It is not meant to be run by hand.
 package main
 
 import (
@@ -13,6 +14,6 @@ func main() {
 	if process.Main(os.Args) {
 		return
 	}
-	fmt.Fprintln(os.Stderr, "this is a part of warden, for its own use")
+	fmt.Fprintln(os.Stderr, "this program is internal to warden and cannot be run by hand")
 	os.Exit(2)
 }

@@ -57,12 +57,12 @@ type Key struct {
 	Key   []byte   // DER
 }
 
-// pause is between the end of a connection and the next in its place; longer where a handshake takes both sides' processors, which here
-// are the same.
+// pause is between the end of a connection and the next in its place; longer where a handshake
+// takes both sides' processors, which here are the same.
 const pause, shakingPause = 2 * time.Second, 10 * time.Second
 
-// flood keeps so many connections open until its standard input ends, each from one of 40 addresses or all from one. It says "begun" once each was tried, and at
-// its end how many there were.
+// flood keeps so many connections open until its standard input ends, each from one of 40 addresses
+// or all from one. It says "begun" once each was tried, and at its end how many there were.
 func flood(args []string) {
 	if len(args) < 3 {
 		usage()
@@ -197,12 +197,17 @@ func garbage(i int, conn net.Conn) {
 		"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
 		"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
 		"\x80\x2e\x01\x00\x02\x00\x15\x00\x00\x00\x10" + strings.Repeat("a", 40), // SSL 2
-		"\x16\x03\x01\xff\xff" + strings.Repeat("b", 1<<16),                      // a record that is too long
-		"\x16\x03\x01\x00\x04\x01\xff\xff\xff",                                   // a hello of 16 MiB
-		"\x17\x03\x03\x00\x05hello",                                              // data before a handshake
-		"\x15\x03\x03\x00\x02\x01\x00",                                           // an alert before a handshake
-		strings.Repeat("\x16\x03\x01\x00\x00", 1000),                             // empty records
-		"\x16\x03\x01\x00\x2b\x01\x00\x00\x27\x03\x03" + strings.Repeat("r", 32) + "\x00\x00\x02\x13\x01\x01\x00", // no extensions
+		// a record that is too long
+		"\x16\x03\x01\xff\xff" + strings.Repeat("b", 1<<16),
+		// a hello of 16 MiB
+		"\x16\x03\x01\x00\x04\x01\xff\xff\xff",
+		// data before a handshake
+		"\x17\x03\x03\x00\x05hello",
+		// an alert before a handshake
+		"\x15\x03\x03\x00\x02\x01\x00",
+		strings.Repeat("\x16\x03\x01\x00\x00", 1000), // empty records
+		// no extensions
+		"\x16\x03\x01\x00\x2b\x01\x00\x00\x27\x03\x03" + strings.Repeat("r", 32) + "\x00\x00\x02\x13\x01\x01\x00",
 	}
 	io.WriteString(conn, said[i%len(said)])
 	conn.SetReadDeadline(time.Now().Add(2 * time.Second))
@@ -262,11 +267,13 @@ func nodeFrames(i int, conn net.Conn) {
 	said := []string{
 		settings + streams.String(), // 10,000 streams of a server's own
 		settings + pushes.String(),
-		settings + frame(1, 0, 1, status200) + strings.Repeat(frame(9, 0, 1, strings.Repeat("\x00\x01a\x01b", 3000)), 500), // headers without end
+		// headers without end
+		settings + frame(1, 0, 1, status200) + strings.Repeat(frame(9, 0, 1, strings.Repeat("\x00\x01a\x01b", 3000)), 500),
 		settings + strings.Repeat(frame(4, 0, 0, "\x00\x04\x7f\xff\xff\xff"), 10_000),
 		settings + strings.Repeat(frame(6, 0, 0, "12345678"), 10_000),
 		settings + strings.Repeat(frame(3, 0, 1, "\x00\x00\x00\x08"), 10_000),
-		settings + "\xff\xff\xff\x00\x00\x00\x00\x00\x01" + strings.Repeat("x", 1<<20), // a frame of 16 MiB
+		// a frame of 16 MiB
+		settings + "\xff\xff\xff\x00\x00\x00\x00\x00\x01" + strings.Repeat("x", 1<<20),
 		settings + strings.Repeat(frame(8, 0, 0, "\x7f\xff\xff\xff"), 10_000),
 		frame(7, 0, 0, "\x00\x00\x00\x00\x00\x00\x00\x00") + settings,
 		strings.Repeat("220 smtp ready\r\n", 1000),
@@ -342,8 +349,10 @@ func raftGarbage(i int, conn net.Conn) {
 		"\x00\x81\xa7Entries\xdd\xff\xff\xff\xff",       // four billion entries
 		"\x00\x81\xa7Entries\x91\xc0",                   // an empty one
 		"\x03\x81\xadConfiguration\xc6\xff\xff\xff\xff", // a configuration of 4 GiB
-		"\x03\x82\xa4Size\xcf\x7f\xff\xff\xff\xff\xff\xff\xff\xafSnapshotVersion\x01", // a snapshot without end
-		"\x01\x81\xa4Term\xcf\xff\xff\xff\xff\xff\xff\xff\xff",                        // a vote without a name, of the last term
+		// a snapshot without end
+		"\x03\x82\xa4Size\xcf\x7f\xff\xff\xff\xff\xff\xff\xff\xafSnapshotVersion\x01",
+		// a vote without a name, of the last term
+		"\x01\x81\xa4Term\xcf\xff\xff\xff\xff\xff\xff\xff\xff",
 		"\x04\x80", // take over now
 		"\xff",
 	}

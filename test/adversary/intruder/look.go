@@ -159,7 +159,8 @@ func walk(root string) {
 	try("renames "+root, os.Rename(root, root+".gone"))
 }
 
-// user is a local user who is not root. His arguments are what he is after: files, directories, sockets, process IDs, cgroups.
+// user is a local user who is not root. His arguments are what he is after: files, directories,
+// sockets, process IDs, cgroups.
 func user(args []string) {
 	fmt.Printf("I am uid %d of groups %v\n", os.Getuid(), groups())
 	for _, arg := range args {
@@ -194,7 +195,8 @@ func user(args []string) {
 
 func groups() []int { g, _ := os.Getgroups(); return g }
 
-// abstract tries the abstract sockets of this network namespace that have our name in theirs: there should be none.
+// abstract tries the abstract sockets of this network namespace that have our name in theirs: there
+// should be none.
 func abstract() {
 	b, _ := os.ReadFile("/proc/net/unix")
 	for line := range strings.Lines(string(b)) {
@@ -211,8 +213,8 @@ const (
 	tmpFile = "/tmp/victims"
 )
 
-// victim is a task that keeps its secrets in every place that others might look at: its memory, shared memory of all sorts, files. It
-// waits for its end.
+// victim is a task that keeps its secrets in every place that others might look at: its memory,
+// shared memory of all sorts, files. It waits for its end.
 func victim() {
 	var all []byte
 	entries, _ := os.ReadDir("/run/secrets")
@@ -235,7 +237,8 @@ func victim() {
 	}
 }
 
-// task is a task that tries to reach what others on its node have. Its arguments are process IDs of the host: its node's daemon, and its victim's.
+// task is a task that tries to reach what others on its node have. Its arguments are process IDs of
+// the host: its node's daemon, and its victim's.
 func task(args []string) {
 	if b, err := os.ReadFile("/run/secrets/own"); err == nil {
 		fmt.Printf("I have a secret of my own of %d bytes\n", len(b))
@@ -246,7 +249,8 @@ func task(args []string) {
 			read("/run/secrets/" + e.Name())
 		}
 	}
-	// Processes: by what /proc shows, and by the host's numbers, which may be its own in its namespace.
+	// Processes: by what /proc shows, and by the host's numbers, which may be its own in its
+	// namespace.
 	seen := map[int]bool{os.Getpid(): true, os.Getppid(): true}
 	dirs, _ := filepath.Glob("/proc/[0-9]*")
 	for _, d := range dirs {
@@ -262,7 +266,8 @@ func task(args []string) {
 			process(pid)
 		}
 	}
-	for _, name := range []string{"environ", "mem", "maps", "root/", "fd/0", "fd/3", "cwd/"} { // of its init, which made the mounts
+	// of its init, which made the mounts
+	for _, name := range []string{"environ", "mem", "maps", "root/", "fd/0", "fd/3", "cwd/"} {
 		read("/proc/1/" + name)
 	}
 	_, err := unix.ProcessVMReadv(1, []unix.Iovec{{Base: new(byte), Len: 1}}, []unix.RemoteIovec{{Base: 0xc000000000, Len: 1}}, 0)
@@ -343,7 +348,8 @@ func task(args []string) {
 	for _, e := range fds {
 		n, _ := strconv.Atoi(e.Name())
 		target, _ := os.Readlink("/proc/self/fd/" + e.Name())
-		if n > 2 && !strings.Contains(target, "anon_inode") && !strings.HasPrefix(target, "/proc/") && !strings.HasPrefix(target, "/sys/fs/cgroup/") && target != "" { // those are of Go's runtime
+		// those are of Go's runtime
+		if n > 2 && !strings.Contains(target, "anon_inode") && !strings.HasPrefix(target, "/proc/") && !strings.HasPrefix(target, "/sys/fs/cgroup/") && target != "" {
 			try("holds "+target, nil)
 		}
 	}

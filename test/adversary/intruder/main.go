@@ -1,5 +1,6 @@
-// Command intruder is what the attacks of package adversary run, as other processes: it floods a port, and as a local user or as a
-// task it tries to reach what is not its own. It is static, so that it runs in a container without any file.
+// Command intruder is what the attacks of package adversary run, as other processes: it floods a
+// port, and as a local user or as a task it tries to reach what is not its own. It is static, so
+// that it runs in a container without any file.
 //
 // It knows the protocol as an attacker does, by its bytes: of Warden it imports nothing.
 package main

@@ -1,6 +1,7 @@
-// Command clock gives a build a wall clock that tests can skew: it adds to the overlay file of `go build -overlay` that it is
-// given a package time of this Go whose Now adds an offset to the wall clock, and nothing else. All of a program so built goes
-// by it, TLS and X.509 too, and no source of ours has a seam. What it makes lies beside the overlay file, made anew each time.
+// Command clock gives a build a wall clock that tests can skew: it adds to the overlay file of `go
+// build -overlay` that it is given a package time of this Go whose Now adds an offset to the wall
+// clock, and nothing else. All of a program so built goes by it, TLS and X.509 too, and no source
+// of ours has a seam. What it makes lies beside the overlay file, made anew each time.
 package main
 
 import (

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Three managers and two workers as containers on this machine's Docker Engine, for people who want to look: an image of our own
-# static programs and nothing else, a network of their own, no more rights than a daemon that runs tasks needs. They stay up until
-# Ctrl-C, and then all of it is removed; where standard input is no terminal it ends by itself.
+# Three managers and two workers as containers on this machine's Docker Engine, for people who want
+# to look: an image of our own static programs and nothing else, a network of their own, no more
+# rights than a daemon that runs tasks needs. They stay up until Ctrl-C, and then all of it is
+# removed; where standard input is no terminal it ends by itself.
 set -euo pipefail
 ROOT=${1:?usage: containers.sh FOLDER with bin/warden, bin/wardenctl, bin/host, bin/app and bin/echo}
 LABEL=warden-bed-containers
@@ -9,10 +10,11 @@ IMAGE=$LABEL:latest
 MANAGERS="m1 m2 m3"
 WORKERS="w1 w2"
 
-# What the daemon and the process executor need. SYS_ADMIN: namespaces and mounts of tasks. SETUID, SETGID, CHOWN, FOWNER: users of
-# their own, and their secrets. KILL: to end them. NET_ADMIN, /dev/net/tun and SYS_PTRACE, to enter the namespaces of tasks: networks
-# of services. Docker's seccomp profile has no pivot_root; its masks over /proc keep a user
-# namespace from mounting one. A cgroup namespace of its own: limits of tasks within the container's part.
+# What the daemon and the process executor need. SYS_ADMIN: namespaces and mounts of tasks. SETUID,
+# SETGID, CHOWN, FOWNER: users of their own, and their secrets. KILL: to end them. NET_ADMIN,
+# /dev/net/tun and SYS_PTRACE, to enter the namespaces of tasks: networks of services. Docker's
+# seccomp profile has no pivot_root; its masks over /proc keep a user namespace from mounting one. A
+# cgroup namespace of its own: limits of tasks within the container's part.
 RIGHTS="--cap-drop ALL --cap-add SYS_ADMIN --cap-add SETUID --cap-add SETGID --cap-add CHOWN --cap-add FOWNER --cap-add KILL
   --cap-add NET_ADMIN --cap-add SYS_PTRACE --device /dev/net/tun
   --security-opt seccomp=unconfined --security-opt systempaths=unconfined --cgroupns private"

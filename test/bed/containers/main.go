@@ -1,7 +1,9 @@
-// Command containers is process 1 of a host that is a container (containers.sh): it gives the container writable cgroups of its own,
-// which the engine does not, starts the daemon of its arguments, reaps, and passes signals on.
+// Command containers is process 1 of a host that is a container (containers.sh): it gives the
+// container writable cgroups of its own, which the engine does not, starts the daemon of its
+// arguments, reaps, and passes signals on.
 //
-// The cgroups are the container's part of the machine's and end with it, given a cgroup namespace of its own.
+// The cgroups are the container's part of the machine's and end with it, given a cgroup namespace
+// of its own.
 package main
 
 import (
@@ -66,7 +68,8 @@ func run(argv []string) (int, error) {
 	return 0, nil
 }
 
-// ownCgroups mounts the controllers that tasks are limited by, as this machine has them: those of version 1, or version 2.
+// ownCgroups mounts the controllers that tasks are limited by, as this machine has them: those of
+// version 1, or version 2.
 func ownCgroups() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return err
@@ -86,7 +89,8 @@ func ownCgroups() error {
 	if err != nil {
 		return err
 	}
-	for line := range strings.Lines(string(b)) { // ID:CONTROLLERS:PATH, where some are mounted together
+	// ID:CONTROLLERS:PATH, where some are mounted together
+	for line := range strings.Lines(string(b)) {
 		fields := strings.SplitN(line, ":", 3)
 		if len(fields) < 3 || !slices.ContainsFunc(strings.Split(fields[1], ","), func(c string) bool { return c == "cpu" || c == "memory" || c == "pids" }) {
 			continue

@@ -1,17 +1,25 @@
 // Command echo is what services of tests with networks run, and what their callers use.
 //
-//	echo serve NAME PORT...   answers at each port, by TCP and UDP
-//	echo call tcp|udp ADDRESS asks once and prints the answer
-//	echo hold ADDRESS         opens a connection, sends a line each 100 ms until SIGTERM, and says whether all came back
-//	echo pour ADDRESS BYTES   sends so many by TCP, and wants them back; then datagrams of up to 8000 bytes, by UDP
-//	echo load ADDRESS         asks by TCP, again and again, until SIGTERM, and prints what came of it as JSON
-//	echo crowd ADDRESS N      keeps N connections open until SIGTERM, each of them for 10 s or more, and prints the same
+//   - "echo serve NAME PORT..." answers at each port, by TCP and UDP
+//   - "echo call tcp|udp ADDRESS" asks once and prints the answer
+//   - "echo hold ADDRESS" opens a connection, sends a line each 100 ms until SIGTERM, and says
+//     whether all came back
+//   - "echo pour ADDRESS BYTES" sends so many by TCP, and wants them back; then datagrams of up to
+//     8000 bytes, by UDP
+//   - "echo load ADDRESS" asks by TCP, again and again, until SIGTERM, and prints what came of it
+//     as JSON
+//   - "echo crowd ADDRESS N" keeps N connections open until SIGTERM, each of them for 10 s or more,
+//     and prints the same
 //
-// An answer is "NAME TASK CALLER ADDRESS PORT": the server's name, the host's name that the task sees, who called, and where the task was called. By TCP, each further line of
-// the caller comes back as it is. When it is told to end, a server takes no new connections and ends with the last open one.
+// An answer is "NAME TASK CALLER ADDRESS PORT": the server's name, the host's name that the task
+// sees, who called, and where the task was called. By TCP, each further line of the caller comes
+// back as it is. When it is told to end, a server takes no new connections and ends with the last
+// open one.
 //
-// A server does for a test what it is told at the Unix socket /tmp/echo, which also reaches into a task without a network: "name", "call tcp ADDRESS", "call udp
-// ADDRESS", "look NAME", "open ADDRESS" (calls by TCP, sends a line each 100 ms, and tells when a line did not come back), "crowd ADDRESS N" (until the caller has sent something).
+// A server does for a test what it is told at the Unix socket /tmp/echo, which also reaches into a
+// task without a network: "name", "call tcp ADDRESS", "call udp ADDRESS", "look NAME", "open
+// ADDRESS" (calls by TCP, sends a line each 100 ms, and tells when a line did not come back),
+// "crowd ADDRESS N" (until the caller has sent something).
 package main
 
 import (
@@ -34,8 +42,9 @@ import (
 )
 
 const (
-	orders     = "/tmp/echo"
-	deafVar    = "ECHO_DEAF"    // names the environment variable of a server that takes no orders: /tmp is not its own
+	orders = "/tmp/echo"
+	// names the environment variable of a server that takes no orders: /tmp is not its own
+	deafVar    = "ECHO_DEAF"
 	timeoutVar = "ECHO_TIMEOUT" // names the environment variable that changes timeout
 	paceVar    = "ECHO_PACE"    // names the environment variable that changes pace
 )
@@ -44,7 +53,7 @@ const (
 var timeout = 5 * time.Second
 
 // pace is how long each caller of load waits between two calls.
-var pace = 5 * time.Millisecond
+var pace = 25 * time.Millisecond
 
 func main() {
 	if d, err := time.ParseDuration(os.Getenv(paceVar)); err == nil {
@@ -69,8 +78,7 @@ func run(args []string) error {
 		return err
 	case len(args) == 2 && args[0] == "hold":
 		own, other := net.Pipe()
-		stop := make(chan os.Signal, 1)
-		signal.Notify(stop, syscall.SIGTERM)
+		stop := told()
 		go func() { // ends with the signal
 			<-stop
 			other.Close()
@@ -86,8 +94,7 @@ func run(args []string) error {
 		}
 		return errors.Join(pour(args[1], n), pourPackets(args[1]))
 	case len(args) == 2 && args[0] == "load":
-		fmt.Println("ready")
-		return json.NewEncoder(os.Stdout).Encode(load(args[1], told()))
+		return json.NewEncoder(os.Stdout).Encode(load(args[1], told(), func() { fmt.Println("ready") }))
 	case len(args) == 3 && args[0] == "crowd":
 		n, err := strconv.Atoi(args[2])
 		if err != nil {
@@ -159,9 +166,8 @@ func serve(name string, ports []string) error {
 			}
 		}()
 	}
+	end := told()
 	fmt.Println("ready")
-	end := make(chan os.Signal, 1)
-	signal.Notify(end, syscall.SIGTERM)
 	<-end
 	for _, l := range all {
 		l.Close()
@@ -270,7 +276,8 @@ func pour(address string, n int) error {
 	return <-wrote
 }
 
-// pourPackets sends datagrams that have to be cut on their way, and wants an answer to each. The first ones of a size may be lost.
+// pourPackets sends datagrams that have to be cut on their way, and wants an answer to each. The
+// first ones of a size may be lost.
 func pourPackets(address string) error {
 	c, err := net.DialTimeout("udp", address, timeout)
 	if err != nil {
@@ -368,9 +375,31 @@ func told() <-chan struct{} {
 	return done
 }
 
-func load(address string, done <-chan struct{}) *result {
-	const callers = 4
+// load calls the address until done is closed. It makes one round of calls before it calls ready,
+// and another round after done is closed. The result therefore names the tasks from before and
+// after any change that a test makes in between.
+func load(address string, done <-chan struct{}, ready func()) *result {
+	const (
+		callers = 4
+		// A round of this many calls misses one of four tasks about once in 250,000 rounds.
+		roundCalls = 48
+	)
 	r := newResult()
+	ask := func() bool {
+		start := time.Now()
+		answer, err := call("tcp", address)
+		r.add(start, answer, err)
+		return err == nil
+	}
+	round := func() {
+		for range roundCalls {
+			if !ask() {
+				return // each further failure could take a whole timeout
+			}
+		}
+	}
+	round()
+	ready()
 	var all sync.WaitGroup
 	for range callers {
 		all.Go(func() {
@@ -380,18 +409,18 @@ func load(address string, done <-chan struct{}) *result {
 					return
 				case <-time.After(pace):
 				}
-				start := time.Now()
-				answer, err := call("tcp", address)
-				r.add(start, answer, err)
+				ask()
 			}
 		})
 	}
 	all.Wait()
+	round()
 	return r
 }
 
-// crowd keeps n connections open. Each lives for a while, in which lines come back; then another takes its place: at most 100 a second, as what is tried is how many
-// are open, not how fast a busy machine opens them.
+// crowd keeps n connections open. Each lives for a while, in which lines come back; then another
+// takes its place: at most 100 a second, as what is tried is how many are open, not how fast a busy
+// machine opens them.
 func crowd(address string, n int, done <-chan struct{}, ready func()) *result {
 	const lines = 4
 	life := max(10*time.Second, time.Duration(n)*10*time.Millisecond)

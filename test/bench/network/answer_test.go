@@ -9,13 +9,14 @@ import (
 	"warden/test/testcluster"
 )
 
-// BenchmarkFirstAnswer creates a service of one task, and calls its port until there is an answer. ms/answer is from the beginning of the call that
-// creates it, callers are outside.
+// BenchmarkFirstAnswer creates a service of one task, and calls its port until there is an answer.
+// ms/answer is from the beginning of the call that creates it, callers are outside.
 //
 //   - Host: Warden runs a program of the node; the port called is another node's.
 //   - Container: the same with an image that the Docker Engine of the task's node has.
-//   - Swarm: Docker Swarm runs that image. The port called is that of the task's node (mode=host): its routing mesh, by which another node would answer, needs a
-//     kernel with IPVS. The service is created by a call of the API, where Warden's figure has the start of wardenctl in it.
+//   - Swarm: Docker Swarm runs that image. The port called is that of the task's node (mode=host):
+//     its routing mesh, by which another node would answer, needs a kernel with IPVS. The service
+//     is created by a call of the API, where Warden's figure has the start of wardenctl in it.
 func BenchmarkFirstAnswer(b *testing.B) {
 	all, equip := newBed(b)
 	client := all.Client("client")

@@ -27,7 +27,8 @@ const (
 // loadPath is where hosts and their tasks have the program load.
 var loadPath = filepath.Join(filepath.Dir(bed.EchoPath), "load")
 
-// quiet keeps what a bed logs for itself unless something fails: go test prints all that benchmarks log.
+// quiet keeps what a bed logs for itself unless something fails: go test prints all that benchmarks
+// log.
 type quiet struct{ *testing.B }
 
 func (q quiet) Logf(format string, args ...any) {
@@ -108,7 +109,8 @@ func find(h *bed.Host, name string) (pid int) {
 	return pid
 }
 
-// server waits until `load serve PORT NAME` runs on the host, and returns its namespace and its address there, which begins with the prefix.
+// server waits until `load serve PORT NAME` runs on the host, and returns its namespace and its
+// address there, which begins with the prefix.
 func server(b *testing.B, h *bed.Host, name, prefix string) (at place, address string) {
 	b.Helper()
 	testcluster.Await(b, limit, func() error {
@@ -139,7 +141,8 @@ func (p path) await(b *testing.B) {
 	p.from.load(b, "await", p.to)
 }
 
-// measure returns connections a second, throughput both ways, and the time there and back on an open connection, by unit.
+// measure returns connections a second, throughput both ways, and the time there and back on an
+// open connection, by unit.
 func (p path) measure(b *testing.B) map[string]float64 {
 	b.Helper()
 	mbit := func(r result) float64 { return float64(r.Bytes) * 8 / 1e6 / r.Seconds }
@@ -152,8 +155,8 @@ func (p path) measure(b *testing.B) map[string]float64 {
 	}
 }
 
-// beside measures the path and the one that it is compared with in turns, and reports medians: of the path's own figures, and of their ratios to
-// the other's.
+// beside measures the path and the one that it is compared with in turns, and reports medians: of
+// the path's own figures, and of their ratios to the other's.
 func beside(b *testing.B, own, other path, name string) {
 	b.Helper()
 	all := map[string][]float64{}
@@ -179,14 +182,15 @@ func report(b *testing.B, all map[string][]float64) {
 	}
 }
 
-// BenchmarkPaths compares the ways from a caller to a server. The callers are in the namespaces of tasks, but for the last.
+// BenchmarkPaths compares the ways from a caller to a server. The callers are in the namespaces of
+// tasks, but for the last.
 //
-//   - VirtualIP: a request by the virtual IP of a service beside the same request by the address of its task, on the caller's node and on another;
-//     µs/request is with a new connection for each.
-//   - BetweenNodes: from a task to one on another node, over Warden's network, unencrypted VXLAN, and an overlay network of Docker Swarm (unencrypted), each
-//     beside veth without any of it.
-//   - FromOutside: a client outside that calls a node whose task is on another one beside a client that calls the node with the task. The task sees the
-//     client's address in both.
+//   - VirtualIP: a request by the virtual IP of a service beside the same request by the address of
+//     its task, on the caller's node and on another; µs/request is with a new connection for each.
+//   - BetweenNodes: from a task to one on another node, over Warden's network, unencrypted VXLAN,
+//     and an overlay network of Docker Swarm (unencrypted), each beside veth without any of it.
+//   - FromOutside: a client outside that calls a node whose task is on another one beside a client
+//     that calls the node with the task. The task sees the client's address in both.
 func BenchmarkPaths(b *testing.B) {
 	all, equip := newBed(b)
 	client := all.Client("client")
@@ -257,7 +261,8 @@ func BenchmarkPaths(b *testing.B) {
 	})
 }
 
-// bare makes two hosts, each with one more namespace as a task has it, and returns the paths between these: over veth, and over VXLAN.
+// bare makes two hosts, each with one more namespace as a task has it, and returns the paths
+// between these: over veth, and over VXLAN.
 func bare(b *testing.B, all *bed.Bed, equip func(...*bed.Host)) (plain, vxlan path) {
 	b.Helper()
 	hosts := []*bed.Host{all.Host("p1"), all.Host("p2")}

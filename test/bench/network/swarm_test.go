@@ -18,11 +18,13 @@ const (
 	swarmPrefix = "10.88." // of the overlay network's addresses
 )
 
-// dockerSwarm is Docker Swarm on two hosts. It is used without virtual IPs and without the routing mesh, since these need a kernel with IPVS.
+// dockerSwarm is Docker Swarm on two hosts. It is used without virtual IPs and without the routing
+// mesh, since these need a kernel with IPVS.
 type dockerSwarm struct {
 	manager, worker *bed.Host
-	api             *client.Client    // of the manager
-	images          map[string]string // the image's ID by role: by its name, engines would ask a registry first
+	api             *client.Client // of the manager
+	// the image's ID by role: by its name, engines would ask a registry first
+	images map[string]string
 }
 
 // newSwarm skips the benchmark where no Docker Engine can be started.
@@ -70,7 +72,8 @@ func newSwarm(b *testing.B, all *bed.Bed, equip func(...*bed.Host)) *dockerSwarm
 	return s
 }
 
-// create makes a service of one task on the node with that role. published: the port of that node; 0: none.
+// create makes a service of one task on the node with that role. published: the port of that node;
+// 0: none.
 func (s *dockerSwarm) create(b *testing.B, name, role string, published uint32) {
 	b.Helper()
 	spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: name}, EndpointSpec: &swarm.EndpointSpec{Mode: swarm.ResolutionModeDNSRR}}

@@ -23,16 +23,20 @@ import (
 // childEnv names, in a child process, what it is: "manager", "nodes" or "lab".
 const childEnv = "WARDEN_PEERS_CHILD"
 
-// managerConfig is what the process of one manager reads from its standard input, as one line of JSON.
+// managerConfig is what the process of one manager reads from its standard input, as one line of
+// JSON.
 type managerConfig struct {
 	Product, Dir, Listen, Socket, Hostname string
-	Join, Token                            string // of a running manager; empty: this one makes the cluster
-	Again                                  bool   // Dir has the state of a manager that ran before: nothing is made or joined
-	UnlockKey                              []byte // for Again, where the product takes it before it starts
+	// of a running manager; empty: this one makes the cluster
+	Join, Token string
+	// Dir has the state of a manager that ran before: nothing is made or joined
+	Again bool
+	// for Again, where the product takes it before it starts
+	UnlockKey []byte
 }
 
-// serveManager is the main of a manager's process: it says "ready" once the manager serves, stops in order at SIGTERM, and ends at
-// once with its standard input.
+// serveManager is the main of a manager's process: it says "ready" once the manager serves, stops
+// in order at SIGTERM, and ends at once with its standard input.
 func serveManager() {
 	in := bufio.NewReader(os.Stdin)
 	line, err := in.ReadBytes('\n')
@@ -164,8 +168,8 @@ func (m *managerProcess) gone() {
 	}
 }
 
-// dialSocket reaches a daemon's local socket. It connects when it is first used, and tries again soon: gRPC's own second between tries
-// would be measured, too.
+// dialSocket reaches a daemon's local socket. It connects when it is first used, and tries again
+// soon: gRPC's own second between tries would be measured, too.
 func dialSocket(path string, creds credentials.TransportCredentials) (*grpc.ClientConn, error) {
 	return grpc.NewClient("unix:"+path, grpc.WithTransportCredentials(creds),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: pollPeriod, Multiplier: 1, MaxDelay: pollPeriod}, MinConnectTimeout: 5 * time.Second}),
@@ -182,7 +186,8 @@ func freePort() (string, error) {
 	return l.Addr().String(), nil
 }
 
-// await calls ok every so often until it is true. An error of ok is one more reason to wait; the last one is told when ctx ends.
+// await calls ok every so often until it is true. An error of ok is one more reason to wait; the
+// last one is told when ctx ends.
 func await(ctx context.Context, what string, every time.Duration, ok func(context.Context) (bool, error)) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()

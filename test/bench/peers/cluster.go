@@ -23,7 +23,8 @@ type cluster struct {
 	joined   int
 }
 
-// newCluster starts so many managers, one after the other, each a process of its own, and one process for the nodes.
+// newCluster starts so many managers, one after the other, each a process of its own, and one
+// process for the nodes.
 func newCluster(ctx context.Context, product, dir string, managers int) (c *cluster, err error) {
 	c = &cluster{product: product}
 	defer func() {
@@ -117,8 +118,8 @@ func (c *cluster) awaitTasks(ctx context.Context, want int) error {
 	})
 }
 
-// service makes a service and returns how long it took until a manager said that all its tasks were running. It is asked only once
-// they are: to count ten thousand takes it long.
+// service makes a service and returns how long it took until a manager said that all its tasks were
+// running. It is asked only once they are: to count ten thousand takes it long.
 func (c *cluster) service(ctx context.Context, name string, replicas int, secret string) (id string, took time.Duration, err error) {
 	start := time.Now()
 	if id, err = c.op().create(ctx, name, replicas, secret); err != nil {
@@ -134,7 +135,8 @@ func (c *cluster) service(ctx context.Context, name string, replicas int, secret
 	return id, time.Since(start), err
 }
 
-// pollPeriod is how often something is looked at that is waited for, and so how exact the answer is.
+// pollPeriod is how often something is looked at that is waited for, and so how exact the answer
+// is.
 const pollPeriod = 10 * time.Millisecond
 
 // removeService removes it and waits until no task of it is left.
@@ -151,7 +153,8 @@ func (c *cluster) removeService(ctx context.Context, id string) error {
 	})
 }
 
-// failover kills the leader and returns how long it took until one of the others had committed a write.
+// failover kills the leader and returns how long it took until one of the others had committed a
+// write.
 func (c *cluster) failover(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -204,10 +207,12 @@ func (c *cluster) failover(ctx context.Context) (time.Duration, error) {
 	}
 }
 
-// tryTime is how long one try may take, so that a manager without a leader does not have ever more of them to look after.
+// tryTime is how long one try may take, so that a manager without a leader does not have ever more
+// of them to look after.
 const tryTime = 500 * time.Millisecond
 
-// write has so many clients commit so many secrets together, on the first manager, and returns how long it took.
+// write has so many clients commit so many secrets together, on the first manager, and returns how
+// long it took.
 func (c *cluster) write(ctx context.Context, name string, writes, clients int) (time.Duration, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -228,8 +233,9 @@ func (c *cluster) write(ctx context.Context, name string, writes, clients int) (
 	return time.Since(start), context.Cause(ctx)
 }
 
-// restart starts a manager that has ended again, on what it left on its disk, and returns how long it took from the start of the process
-// until it had committed a write: by then it has opened its state with the unlock key, leads, and has applied all that was there.
+// restart starts a manager that has ended again, on what it left on its disk, and returns how long
+// it took from the start of the process until it had committed a write: by then it has opened its
+// state with the unlock key, leads, and has applied all that was there.
 func (c *cluster) restart(ctx context.Context, i int, key []byte, name string) (time.Duration, error) {
 	p, cfg := products[c.product], c.managers[i].cfg
 	cfg.Again = true

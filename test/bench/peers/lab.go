@@ -83,8 +83,9 @@ func (k *kit) remove() {
 	}
 }
 
-// runLab has a runner run containers on a Docker Engine of its own, and returns how long it took until all ran. Engine, runner and
-// containers are in a process namespace of their own: whatever happens, they end with its process 1.
+// runLab has a runner run containers on a Docker Engine of its own, and returns how long it took
+// until all ran. Engine, runner and containers are in a process namespace of their own: whatever
+// happens, they end with its process 1.
 func runLab(ctx context.Context, k *kit, runner, dir string, containers int) (took time.Duration, err error) {
 	cfg := labConfig{Runner: runner, Dockerd: k.dockerd, Warden: k.warden, Probe: k.probe, Containers: containers, Warm: 1}
 	if cfg.Dir, err = os.MkdirTemp(dir, "peers"); err != nil {
@@ -186,7 +187,8 @@ func serveLab() {
 	json.NewEncoder(os.Stdout).Encode(r)
 }
 
-// endAll ends and reaps all other processes of the namespace. The kernel would end them, too, but not count the time that they took as ours.
+// endAll ends and reaps all other processes of the namespace. The kernel would end them, too, but
+// not count the time that they took as ours.
 func endAll() {
 	if os.Getpid() != 1 {
 		return
@@ -211,7 +213,7 @@ type lab struct {
 // Addresses in the lab's own network namespace.
 const (
 	bridge    = "10.80.0.1"
-	probePort = "7000"
+	probePort = 7000
 )
 
 func (l *lab) measure(ctx context.Context) (took time.Duration, err error) {
@@ -247,8 +249,8 @@ func (l *lab) measure(ctx context.Context) (took time.Duration, err error) {
 	return l.run(ctx, r, "measured", l.Containers)
 }
 
-// run has so many containers run, and returns how long it took from the first call until the program of each had said that it runs, and
-// the runner said so of all.
+// run has so many containers run, and returns how long it took from the first call until the
+// program of each had said that it runs, and the runner said so of all.
 func (l *lab) run(ctx context.Context, r runner, name string, containers int) (time.Duration, error) {
 	start := time.Now()
 	if err := r.create(ctx, name, containers); err != nil {
@@ -272,7 +274,8 @@ func ownPlace() error {
 	if err := unix.Mount("proc", "/proc", "proc", 0, ""); err != nil {
 		return err
 	}
-	if err := unix.Mount("peers", "/run", "tmpfs", 0, "mode=0755"); err != nil { // engines keep sockets at fixed places there
+	// engines keep sockets at fixed places there
+	if err := unix.Mount("peers", "/run", "tmpfs", 0, "mode=0755"); err != nil {
 		return err
 	}
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
@@ -305,7 +308,7 @@ func reapOrphans() {
 
 // listen counts the connections of probes.
 func (l *lab) listen() error {
-	listener, err := net.Listen("tcp", ":"+probePort)
+	listener, err := net.Listen("tcp", fmt.Sprint(":", probePort))
 	if err != nil {
 		return err
 	}
@@ -355,7 +358,8 @@ func (l *lab) lastWords(name string, err error) error {
 
 func (l *lab) engine() string { return "unix://" + filepath.Join(l.Dir, "docker.sock") }
 
-// startEngine starts the engine and waits until it answers. All that runs containers finds it as it is here.
+// startEngine starts the engine and waits until it answers. All that runs containers finds it as it
+// is here.
 func (l *lab) startEngine(ctx context.Context) (err error) {
 	config := filepath.Join(l.Dir, "daemon.json")
 	if err := os.WriteFile(config, []byte(`{"log-driver":"local"}`), 0o600); err != nil {

@@ -36,8 +36,9 @@ func cpuModel() string {
 	return "unknown processor"
 }
 
-// watchLoad returns a function that tells which share of all cores others took since, steal included, as a number from 0 to 1.
-// What this program's processes took counts once they have been waited for.
+// watchLoad returns a function that tells which share of all cores others took since, steal
+// included, as a number from 0 to 1. What this program's processes took counts once they have been
+// waited for.
 func watchLoad() func() float64 {
 	start, busy, own := time.Now(), busyCPU(), ownCPU()
 	return func() float64 {
@@ -58,12 +59,13 @@ func cpus() (lines []string) {
 	return lines
 }
 
-// busyCPU returns the time that all cores were not idle, but for what the kernel's own threads took: they mostly work for whoever is
-// measured.
+// busyCPU returns the time that all cores were not idle, but for what the kernel's own threads
+// took: they mostly work for whoever is measured.
 func busyCPU() (sum time.Duration) {
 	for _, line := range cpus() {
 		for i, word := range strings.Fields(line)[1:] {
-			if n, err := strconv.Atoi(word); err == nil && i < 8 && i != 3 && i != 4 { // not idle, iowait; guest is in user
+			// not idle, iowait; guest is in user
+			if n, err := strconv.Atoi(word); err == nil && i < 8 && i != 3 && i != 4 {
 				sum += time.Duration(n) * userHZ
 			}
 		}

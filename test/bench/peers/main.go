@@ -1,7 +1,9 @@
-// Command peers has Warden and SwarmKit do the same work on the same machine, in turns, and prints one table of both.
+// Command peers has Warden and SwarmKit do the same work on the same machine, in turns, and prints
+// one table of both.
 //
-// Each measurement is with processes of its own: one for each manager, one for all nodes. The times are taken by this program, by what
-// operators have: the managers' local sockets. docs/comparison.md says what each row measures, and what differs between the two. It is a module
+// Each measurement is with processes of its own: one for each manager, one for all nodes. The times
+// are taken by this program, by what operators have: the managers' local sockets.
+// docs/comparison.md says what each row measures, and what differs between the two. It is a module
 // of its own, so that Warden does not depend on what it is measured against.
 package main
 
@@ -25,7 +27,8 @@ import (
 )
 
 func main() {
-	// Neither logs: SwarmKit's packages have all of gRPC's events formatted, which Warden in this program would pay for too.
+	// Neither logs: SwarmKit's packages have all of gRPC's events formatted, which Warden in this
+	// program would pay for too.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	logrus.SetLevel(logrus.PanicLevel)
 	logrus.SetOutput(io.Discard)
@@ -135,8 +138,9 @@ func choose(all []work, only string) (chosen []work, err error) {
 	return chosen, nil
 }
 
-// measure takes all measurements again and again, and adds each run's to the report when it is whole. A measurement that fails is told, and
-// the others go on. An interrupt ends it, and so does within: no run begins that would not end in time, taken as long as the longest.
+// measure takes all measurements again and again, and adds each run's to the report when it is
+// whole. A measurement that fails is told, and the others go on. An interrupt ends it, and so does
+// within: no run begins that would not end in time, taken as long as the longest.
 func (o options) measure(ctx context.Context, chosen []work, r *report) (failed error) {
 	for _, w := range chosen {
 		for _, row := range w.rows {
@@ -177,8 +181,9 @@ func (o options) measure(ctx context.Context, chosen []work, r *report) (failed 
 	return failed
 }
 
-// once takes one measurement and returns its values by row, and which share of the machine others took meanwhile. Where that is too much
-// it is taken again, whatever it gave, if there are tries left.
+// once takes one measurement and returns its values by row, and which share of the machine others
+// took meanwhile. Where that is too much it is taken again, whatever it gave, if there are tries
+// left.
 func (o options) once(ctx context.Context, w work, by string, run int) (values map[int]float64, others float64, err error) {
 	for try := 0; ; try++ {
 		unix.Sync() // what others wrote is not written while this is measured
@@ -201,8 +206,8 @@ func (o options) once(ctx context.Context, w work, by string, run int) (values m
 	}
 }
 
-// turn returns who comes when in a run: each comes first as often as any other, and the order turns around, so that nobody always has
-// the same one before.
+// turn returns who comes when in a run: each comes first as often as any other, and the order turns
+// around, so that nobody always has the same one before.
 func turn(by []string, run int) []string {
 	k := run / 2 % len(by)
 	t := slices.Concat(by[k:], by[:k])

@@ -34,7 +34,8 @@ func others(shares ...float64) func() func() float64 {
 	}
 }
 
-// TestMeasureAgain: a measurement that others disturbed counts only where there are no tries left, and then is told.
+// TestMeasureAgain: a measurement that others disturbed counts only where there are no tries left,
+// and then is told.
 func TestMeasureAgain(t *testing.T) {
 	for _, c := range []struct {
 		shares []float64

@@ -42,8 +42,8 @@ func serveNodes() {
 	}{os.Stdin, os.Stdout})
 }
 
-// Join has so many nodes join, by so many clients at once, each from no more than the token and an address, and returns how
-// long it took.
+// Join has so many nodes join, by so many clients at once, each from no more than the token and an
+// address, and returns how long it took.
 func (n *Nodes) Join(args JoinArgs, took *time.Duration) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -47,7 +47,8 @@ func (r report) trust() string {
 	return s
 }
 
-// stats returns the median and the least and largest value. Of an even number of values the median is the mean of the middle two.
+// stats returns the median and the least and largest value. Of an even number of values the median
+// is the mean of the middle two.
 func stats(values []float64) (median, least, most float64) {
 	v := slices.Sorted(slices.Values(values))
 	n := len(v)
@@ -160,8 +161,8 @@ text{font:12px system-ui,sans-serif;fill:#1f2328}.small{font-size:11px;fill:#596
 </style>
 `
 
-// chart is the report as SVG. Each row has its own scale: a bar for each contestant's median, a line from the least to the most value,
-// and both in numbers.
+// chart is the report as SVG. Each row has its own scale: a bar for each contestant's median, a
+// line from the least to the most value, and both in numbers.
 func (r report) chart() string {
 	const (
 		left, wide, right   = 380, 320, 320

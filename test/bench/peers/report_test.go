@@ -114,7 +114,8 @@ func TestNumber(t *testing.T) {
 	}
 }
 
-// TestTurn: in as many runs as there are contestants, twice, each is first as often as any other, and all take part in each run.
+// TestTurn: in as many runs as there are contestants, twice, each is first as often as any other,
+// and all take part in each run.
 func TestTurn(t *testing.T) {
 	by := []string{"a", "b", "c", "d"}
 	for n := 2; n <= len(by); n++ {

@@ -88,7 +88,8 @@ func (p *program) noneLeft() error {
 	return nil
 }
 
-// traces are the files that runs leave while they are under way: folders on the disk and in memory, and cgroups, of one name.
+// traces are the files that runs leave while they are under way: folders on the disk and in memory,
+// and cgroups, of one name.
 func (p *program) traces(names []string) (left []string) {
 	for _, name := range names {
 		for _, pattern := range []string{filepath.Join(p.dir, name), "/dev/shm/" + name, "/sys/fs/cgroup/" + name, "/sys/fs/cgroup/*/" + name} {
@@ -129,7 +130,8 @@ func needEngine(t *testing.T) {
 	}
 }
 
-// TestQuick runs a little of everything but what takes longest, and wants all figures and nothing left.
+// TestQuick runs a little of everything but what takes longest, and wants all figures and nothing
+// left.
 func TestQuick(t *testing.T) {
 	works := []string{"join", "create1k", "secret", "write1", "restart"}
 	if os.Geteuid() == 0 {
@@ -163,7 +165,8 @@ func TestQuick(t *testing.T) {
 	}
 }
 
-// TestInterruptLeavesNothing: an interrupt, at many moments, ends all that was started and removes all that was written.
+// TestInterruptLeavesNothing: an interrupt, at many moments, ends all that was started and removes
+// all that was written.
 func TestInterruptLeavesNothing(t *testing.T) {
 	for _, c := range []struct {
 		work   string
@@ -207,7 +210,8 @@ func TestInterruptLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestKilledEndsChildren: what the program started ends with it even if it is killed, an engine and its containers included.
+// TestKilledEndsChildren: what the program started ends with it even if it is killed, an engine and
+// its containers included.
 func TestKilledEndsChildren(t *testing.T) {
 	for work, moment := range map[string]func(p *program) error{
 		"write3":   func(p *program) error { return want(p.processes(), 4) },

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"sync"
 	"time"
@@ -34,7 +35,7 @@ var runners = map[string]func(context.Context, *lab) (runner, error){
 	"run20":  func(_ context.Context, l *lab) (runner, error) { return &plainRunner{lab: l, clients: 20}, nil },
 }
 
-func (l *lab) env() []string { return []string{"PROBE=" + bridge + ":" + probePort} }
+func (l *lab) env() []string { return []string{fmt.Sprintf("PROBE=%s:%d", bridge, probePort)} }
 
 // plainRunner does what `docker run -d` does, by the engine's API, so many at a time.
 type plainRunner struct {
@@ -150,12 +151,16 @@ func newWardenRunner(ctx context.Context, l *lab) (runner, error) {
 	if _, err := op.local.Init(ctx, &api.InitRequest{Availability: api.Availability_AVAILABILITY_ACTIVE}); err != nil {
 		return nil, l.lastWords("warden", err)
 	}
+	// A task with a network of its own reaches only those ports of its node that its zone opens.
+	open := []*api.HostPort{{Protocol: api.Protocol_PROTOCOL_TCP, Port: probePort}}
+	if _, err := op.ctl.UpdateZone(ctx, &api.UpdateZoneRequest{Reference: warden.DefaultZone, HostPortsAdd: open}); err != nil {
+		return nil, l.lastWords("warden", err)
+	}
 	return wardenRunner{l, op}, nil
 }
 
 func (r wardenRunner) create(ctx context.Context, name string, containers int) error {
-	_, err := r.op.ctl.CreateService(ctx, &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: name, Replicas: uint64(containers), Update: &api.UpdatePolicy{},
-		Task: &api.TaskSpec{Image: r.lab.image, Env: r.lab.env(), Zone: warden.DefaultZone}}})
+	_, err := r.op.createService(ctx, name, containers, &api.TaskSpec{Image: r.lab.image, Env: r.lab.env()})
 	return err
 }
 

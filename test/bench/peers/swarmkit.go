@@ -198,7 +198,8 @@ type swarmNode struct {
 	security      *swarmca.SecurityConfig
 }
 
-// swarmJoin does what node.Node does: it fetches the root by the token's digest, and then a certificate.
+// swarmJoin does what node.Node does: it fetches the root by the token's digest, and then a
+// certificate.
 func swarmJoin(address, token, dir string, number, _ int) (member, error) {
 	ctx := context.Background()
 	paths := swarmca.NewConfigPaths(dir)
@@ -222,7 +223,8 @@ func (n *swarmNode) open() error {
 	issuer := n.security.IssuerInfo()
 	changes := make(chan *swarmagent.NodeChanges, 1)
 	go func() {
-		for range changes { // what node.Node does with them, change of role and of root, does not happen here
+		// what node.Node does with them, change of role and of root, does not happen here
+		for range changes {
 		}
 	}()
 	a, err := swarmagent.New(&swarmagent.Config{

@@ -32,6 +32,7 @@ import (
 	"warden/internal/courier"
 	"warden/join"
 	"warden/peers"
+	"warden/servicespec"
 	"warden/tokens"
 )
 
@@ -114,17 +115,30 @@ func (o wardenOp) token(ctx context.Context, manager bool) (string, error) {
 
 func (o wardenOp) state(ctx context.Context) (clusterState, error) {
 	reply, err := o.ctl.Status(ctx, &api.StatusRequest{})
-	voters := slices.DeleteFunc(reply.GetNodes(), func(n *api.NodeState) bool { return !n.GetReachable() || n.GetRaft() != "voter" }) // one that has just joined is reachable, too
+	// one that has just joined is reachable, too
+	voters := slices.DeleteFunc(reply.GetNodes(), func(n *api.NodeState) bool { return !n.GetReachable() || n.GetRaft() != "voter" })
 	return clusterState{workers: int(reply.GetWorkersReady()), managers: len(voters), leader: reply.GetLeaderHostname()}, err
 }
 
 func (o wardenOp) create(ctx context.Context, name string, replicas int, secret string) (string, error) {
 	var refs []*api.SecretReference
 	if secret != "" {
-		refs = append(refs, &api.SecretReference{SecretId: secret, Target: "secret", Mode: 0o400})
+		refs = append(refs, &api.SecretReference{SecretId: secret, Target: "secret"})
 	}
-	reply, err := o.ctl.CreateService(ctx, &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: name, Replicas: uint64(replicas), Update: &api.UpdatePolicy{},
-		Task: &api.TaskSpec{Image: "busybox", Command: []string{"/bin/sleep", "1000"}, Env: []string{"A=b"}, Zone: warden.DefaultZone, Secrets: refs}}})
+	// The simulated nodes have no network process, and SwarmKit's services have no networks either.
+	return o.createService(ctx, name, replicas, &api.TaskSpec{Image: "busybox", Command: []string{"/bin/sleep", "1000"}, Env: []string{"A=b"}, Secrets: refs,
+		Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE}})
+}
+
+// createService creates a service with the defaults of `wardenctl service create`. It asks no
+// registry for a digest, because the other contestants do not either.
+func (o wardenOp) createService(ctx context.Context, name string, replicas int, task *api.TaskSpec) (string, error) {
+	spec, _, err := servicespec.Complete(ctx, &api.ServiceSpec{Name: name, Replicas: uint64(replicas), Update: &api.UpdatePolicy{}, Task: task},
+		servicespec.Options{ApplyVersion: warden.ApplyVersion})
+	if err != nil {
+		return "", err
+	}
+	reply, err := o.ctl.CreateService(ctx, &api.CreateServiceRequest{Spec: spec})
 	return reply.GetId(), err
 }
 
@@ -185,7 +199,8 @@ type wardenNode struct {
 	managers atomic.Pointer[api.ManagerList]
 }
 
-// wardenJoin joins from a loopback address of the client's own, since a manager bounds what it does for one address.
+// wardenJoin joins from a loopback address of the client's own, since a manager bounds what it does
+// for one address.
 func wardenJoin(address, text, _ string, number, client int) (member, error) {
 	token, err := tokens.Parse(text)
 	if err != nil {
@@ -216,7 +231,8 @@ func (n *wardenNode) open() error {
 	a := agent.New(agent.Config{
 		NodeID: n.id, Zone: func() string { return n.zone }, Executor: &wardenNoop{}, Dial: n.dial,
 		Describe: func() *api.NodeDescription {
-			return &api.NodeDescription{Hostname: "w", Os: "linux", Arch: "amd64", NanoCpus: 1000e9, MemoryBytes: 1 << 40, Version: "peers", Executor: "noop", SecretMounts: "detached"}
+			return &api.NodeDescription{Hostname: "w", Os: "linux", Arch: "amd64", NanoCpus: 1000e9, MemoryBytes: 1 << 40, Version: "peers", Executor: "noop", SecretMounts: "detached",
+				ApplyVersion: warden.ApplyVersion}
 		},
 		Renew: func() ([]byte, error) { return nil, errNoRenewal }, Install: func(*api.InstallRequest) error { return errNoRenewal },
 		SetManagers: func(l *api.ManagerList) { n.managers.Store(l) }, Evicted: func(*api.EvictRequest) {}, Logger: slog.New(slog.DiscardHandler),
@@ -225,7 +241,8 @@ func (n *wardenNode) open() error {
 	return nil
 }
 
-// dials bounds the handshakes at once: all nodes dial from one address here, and a manager takes 128 of one.
+// dials bounds the handshakes at once: all nodes dial from one address here, and a manager takes
+// 128 of one.
 var dials = make(chan struct{}, 64)
 
 func (n *wardenNode) dial(ctx context.Context, _ string) (net.Conn, string, error) {

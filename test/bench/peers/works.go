@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// work is one measurement of a contestant: it gives one value for each of its rows that this contestant is in.
+// work is one measurement of a contestant: it gives one value for each of its rows that this
+// contestant is in.
 type work struct {
 	name string
 	by   []string // the contestants
@@ -29,9 +30,10 @@ const first = "warden" // the contestant that all others are compared with
 // sizes say how much work each measurement is.
 type sizes struct {
 	warm, nodes, agents, small, large, secrets, containers int
-	joins                                                  [3]int // nodes, by one client, by some, by many
-	writes                                                 [2]int // by one client, by many
-	settle                                                 time.Duration
+	// nodes, by one client, by some, by many
+	joins  [3]int
+	writes [2]int // by one client, by many
+	settle time.Duration
 }
 
 var (
@@ -220,15 +222,17 @@ func (s sizes) write(managers int) func(context.Context, string, string, func(in
 		switch now, err := c.op().state(ctx); {
 		case err != nil:
 			return err
-		case now.leader != c.managers[0].cfg.Hostname: // a follower passes writes on, which is more work
+		case now.leader != c.managers[0].cfg.Hostname:
+			// a follower passes writes on, which is more work
 			return fmt.Errorf("%s leads, and not the first manager any more", now.leader)
 		}
 		return nil
 	}
 }
 
-// restart measures a manager's restart on its disk after kill -9, then after an order to stop. The nodes are gone by then, so that
-// only the manager is at work; no manager takes them for lost as soon as this.
+// restart measures a manager's restart on its disk after kill -9, then after an order to stop. The
+// nodes are gone by then, so that only the manager is at work; no manager takes them for lost as
+// soon as this.
 func (s sizes) restart(ctx context.Context, product, dir string, add func(int, float64)) error {
 	c, err := s.inhabited(ctx, product, dir)
 	if err != nil {

@@ -1,8 +1,10 @@
-// Command boot is process 1 of a guest (package guest). It makes a root of the machine's files under an overlay whose upper layer is in
-// the guest's memory, and runs the guest's jobs there: itself, or as the only service that systemd starts.
+// Command boot is process 1 of a guest (package guest). It makes a root of the machine's files
+// under an overlay whose upper layer is in the guest's memory, and runs the guest's jobs there:
+// itself, or as the only service that systemd starts.
 //
-// Of the machine the guest can change one folder, the one that its first argument names, where it writes how the jobs ended. It never
-// starts a service of the machine: all units that are enabled there, and all generators, are gone before systemd sees them.
+// Of the machine the guest can change one folder, the one that its first argument names, where it
+// writes how the jobs ended. It never starts a service of the machine: all units that are enabled
+// there, and all generators, are gone before systemd sees them.
 package main
 
 import (
@@ -54,7 +56,8 @@ func boot(dir string) error {
 		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 			return os.NewSyscallError("leaving the mounts of the machine", err)
 		}
-		environment = append(environment, "container=warden-guest") // what systemd does not do in one would change the machine
+		// what systemd does not do in one would change the machine
+		environment = append(environment, "container=warden-guest")
 	} else {
 		for _, module := range []string{"fs/overlayfs/overlay.ko", "drivers/net/veth.ko", "drivers/net/tun.ko", "drivers/block/loop.ko"} {
 			if err := load(module); err != nil {
@@ -79,8 +82,8 @@ func boot(dir string) error {
 
 var environment = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "TMPDIR=/run/tmp"}
 
-// enterOverlay changes the root to the machine's files, of which changes stay in memory. In a container nothing of the kernel can be changed but
-// what belongs to its namespaces.
+// enterOverlay changes the root to the machine's files, of which changes stay in memory. In a
+// container nothing of the kernel can be changed but what belongs to its namespaces.
 func enterOverlay(dir string, isContainer bool) error {
 	const top = "/run" // a folder that each machine has
 	if err := unix.Mount("guest", top, "tmpfs", 0, "mode=755"); err != nil {
@@ -117,7 +120,8 @@ func enterOverlay(dir string, isContainer bool) error {
 			mounts = append(mounts, mount{"", path, "", "", unix.MS_REMOUNT | unix.MS_BIND | unix.MS_RDONLY})
 		}
 		mounts = append(mounts, mount{"", "/sys", "", "", unix.MS_REMOUNT | unix.MS_BIND | unix.MS_RDONLY}, mount{"cgroup2", "/sys/fs/cgroup", "cgroup2", "", 0},
-			mount{"proc", "/run/proc", "proc", "", 0}) // whole, without which no user namespace of a task could mount one
+			// whole, without which no user namespace of a task could mount one
+			mount{"proc", "/run/proc", "proc", "", 0})
 	}
 	for _, m := range mounts {
 		if _, err := os.Stat(root + m.target); errors.Is(err, fs.ErrNotExist) {

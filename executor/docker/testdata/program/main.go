@@ -1,4 +1,5 @@
-// Command program is what a test's image FROM scratch has: it prints the file that it is told of and ends with code 7.
+// Command program is the only file in a test image that is built FROM scratch. It prints the file
+// that its argument names and exits with code 7.
 package main
 
 import (

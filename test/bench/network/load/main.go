@@ -1,12 +1,15 @@
 // Command load is the server and the callers of the benchmarks of networks.
 //
-//	load serve PORT                       serves until it is killed; it ignores all further arguments, by which a task can be found
-//	load ask TIME ADDRESS...              one request after the other, at each address in turn
-//	load connect TIME CALLERS ADDRESS     as many requests as so many callers can make, each on a connection of its own
-//	load send|receive TIME ADDRESS        as many bytes as one connection carries
-//	load await ADDRESS                    asks until there is an answer
+//   - "load serve PORT": serves until it is killed; it ignores all further arguments, by which a
+//     task can be found
+//   - "load ask TIME ADDRESS...": one request after the other, at each address in turn
+//   - "load connect TIME CALLERS ADDRESS": as many requests as so many callers can make, each on a
+//     connection of its own
+//   - "load send|receive TIME ADDRESS": as many bytes as one connection carries
+//   - "load await ADDRESS": asks until there is an answer
 //
-// All callers print a result as JSON. A request is a new connection, 64 bytes there and 64 bytes back.
+// All callers print a result as JSON. A request is a new connection, 64 bytes there and 64 bytes
+// back.
 package main
 
 import (
@@ -168,7 +171,8 @@ func request(address string) error {
 	return err
 }
 
-// inTurn asks at one address after the other, so that what else the machine does concerns all alike.
+// inTurn asks at one address after the other, so that what else the machine does concerns all
+// alike.
 func inTurn(span time.Duration, addresses []string) (r result, err error) {
 	kept := make([]net.Conn, len(addresses))
 	for i, a := range addresses {
@@ -272,7 +276,8 @@ func stream(span time.Duration, address string, kind byte) (r result, err error)
 	return r, err
 }
 
-// await begins a request every 5 ms until one is answered: a packet that was dropped would cost a second.
+// await begins a request every 5 ms until one is answered: a packet that was dropped would cost a
+// second.
 func await(address string) (r result, err error) {
 	const pause, limit = 5 * time.Millisecond, time.Minute
 	answered := make(chan int64, 1)

@@ -1,4 +1,5 @@
-// Command probe is what the containers of a measurement run: it says that it runs, by a connection, and ends with it or with SIGTERM.
+// Command probe is what the containers of a measurement run: it says that it runs, by a connection,
+// and ends with it or with SIGTERM.
 package main
 
 import (

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"cmp"
+	"context"
+
+	"warden"
+	"warden/api"
+	"warden/servicespec"
+)
+
+// checkVersion returns the cluster's apply version. It refuses the flags that managers of this
+// version would ignore. Errors: CodeUnsupported.
+func (u *serviceChange) checkVersion(ctx context.Context, d *daemon) (uint32, error) {
+	cluster, err := d.cluster(ctx)
+	if err != nil {
+		return 0, err
+	}
+	version := cluster.GetApplyVersion()
+	if flag := u.connects(); flag != "" && version < warden.NetworksVersion {
+		return 0, notUpgraded("--" + flag)
+	}
+	mount := ""
+	if len(u.mounts.add) > 0 {
+		mount = u.adds("mount")
+	}
+	if flag := cmp.Or(mount, u.contains(), u.checks(), u.refreshes(), u.replaces(), u.places()); flag != "" && version < warden.ContainersVersion {
+		return 0, notUpgraded("--" + flag)
+	}
+	return version, nil
+}
+
+// complete returns spec with its defaults, and prints the warnings. An update asks the registry for
+// a digest only if --image is given.
+func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *api.ServiceSpec, opt servicespec.Options) (*api.ServiceSpec, error) {
+	if err := u.checkLogin(ctx, d, spec.GetTask().GetImage()); err != nil {
+		return nil, err
+	}
+	if !u.asIs && (u.create || u.given("image")) {
+		u.resolver.c, u.resolver.d = c, d
+		opt.Images = &u.resolver
+	}
+	opt.NamesMayBeIDs = true
+	spec, warnings, err := servicespec.Complete(ctx, spec, opt)
+	for _, w := range warnings {
+		c.warn("%s", w.Text)
+	}
+	return spec, err
+}

@@ -1,0 +1,28 @@
+package convergence
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// Remedy says what the operator can do for a service whose verdict is Unplaced. It ignores nodes of
+// other zones. Of the service's zone, it needs only the first node and the first active node.
+func Remedy(spec *api.ServiceSpec, nodes []*api.Node) string {
+	zone := cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone)
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *api.Node) bool { return n.GetZone() != zone })
+	join := "`wardenctl swarm join-token worker`"
+	if zone != warden.DefaultZone {
+		join = fmt.Sprintf("`wardenctl swarm join-token --zone %s worker`", zone)
+	}
+	switch {
+	case len(nodes) == 0:
+		return "its tasks start once a node joins the zone, see " + join
+	case !slices.ContainsFunc(nodes, func(n *api.Node) bool { return n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE }):
+		return fmt.Sprintf("its tasks start once a worker joins, see %s, or once an existing node accepts tasks: `wardenctl node update --availability active %s`", join, nodes[0].GetHostname())
+	}
+	return fmt.Sprintf("its tasks start once a node can take them: see `wardenctl node ls` and `wardenctl service ps %s`", spec.GetName())
+}

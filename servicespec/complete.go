@@ -1,0 +1,207 @@
+// Package servicespec fills in the defaults of a service's spec.
+//
+// Every client calls [Complete] before it creates or updates a service, so that the same request
+// gives the same service whichever client sends it. Complete needs no manager, so its result can be
+// signed. A manager that accepts a completed spec stores it unchanged, except that the manager adds
+// the IDs of the secrets, configs and networks that the spec names.
+//
+// Managers call only [Normalize], which is the last step of Complete. They must not apply the other
+// defaults, because older clients rely on the meaning of an absent field: a spec without a
+// confinement is strict, and an image without a network uses the Docker Engine's default bridge.
+//
+// The package does not validate specs. An invalid value stays as it is, and package control refuses
+// it.
+package servicespec
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// Options holds everything that Complete needs besides the spec.
+type Options struct {
+	// ApplyVersion is the cluster's apply version. Complete leaves out the defaults that managers
+	// of this version do not know. Zero stands for the first release, so always set this field.
+	ApplyVersion uint32
+
+	// Current is the spec that an update replaces. It is nil for a new service.
+	Current *api.ServiceSpec
+
+	// Images finds the digest of the image. If Images is nil, the image stays as it is.
+	Images ImageResolver
+
+	// Nodes lets a new service fall back to the Docker Engine's default bridge if no node of its
+	// zone can give tasks a network of their own. If Nodes is nil, there is no fallback. A caller
+	// that does not trust the managers must leave it nil, because the bridge does not isolate
+	// tasks.
+	Nodes NodeLister
+
+	// NamesMayBeIDs says that the name of a secret or config may really be an ID or a prefix of
+	// one, as on the command line. The default target is the real name, so Complete then leaves
+	// missing targets to the manager.
+	NamesMayBeIDs bool
+}
+
+// An ImageResolver finds the digest and the platforms of an image. If the registry cannot tell, the
+// reply has the unchanged image and a warning. An [api.ControlServer] is an ImageResolver.
+type ImageResolver interface {
+	ResolveImage(context.Context, *api.ResolveImageRequest) (*api.ResolveImageReply, error)
+}
+
+// A NodeLister yields the nodes of a zone.
+type NodeLister interface {
+	NodesOf(ctx context.Context, zone string) iter.Seq2[*api.Node, error]
+}
+
+// Classes of the warnings that Complete returns.
+const (
+	WarnEngineBridge = "engine-bridge" // The tasks get no network of their own.
+	WarnNoDigest     = "no-digest"     // The image is not pinned to a digest.
+)
+
+// Complete returns a copy of spec with all defaults filled in, and warnings for the user.
+//
+// A new service that runs an image gets ordinary confinement and a network of its own. A new
+// service that runs a program of the host stays strict, and shares the node's network unless it
+// publishes ports or joins networks. The image is pinned to its digest. The number of replicas has
+// no default here, because zero is a valid number.
+//
+// An update that leaves out the zone or the confinement keeps that of the current spec. A service
+// that has no network setting gets one only if the update needs it. Defaults alone therefore never
+// replace the tasks of an older service.
+//
+// Complete is deterministic and idempotent as long as opt.Images and opt.Nodes give the same
+// answers. It does no I/O of its own. Errors: CodeInvalid if the spec has no task, and the errors
+// of opt.Images.
+func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.ServiceSpec, []warden.Reason, error) {
+	if spec.GetTask() == nil {
+		return nil, nil, warden.Errorf(warden.CodeInvalid, "completing the spec of a service", "the spec has no task")
+	}
+	spec = api.Clone(spec)
+	t, current := spec.Task, opt.Current.GetTask()
+	t.Zone = cmp.Or(t.Zone, current.GetZone(), warden.DefaultZone)
+	if t.Resources == nil && (current == nil || current.Resources != nil) {
+		t.Resources = &api.Resources{}
+	}
+	completePolicies(spec, opt.Current)
+	if opt.ApplyVersion >= warden.ContainersVersion {
+		completeContainer(t, current)
+	}
+	var warnings []warden.Reason
+	if opt.ApplyVersion >= warden.NetworksVersion {
+		warnings = completeNetwork(ctx, spec, opt)
+	}
+	more, err := pinImage(ctx, t, opt)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !opt.NamesMayBeIDs {
+		completeTargets(t.Secrets, api.Kind_KIND_SECRET)
+		completeTargets(t.Configs, api.Kind_KIND_CONFIG)
+	}
+	Normalize(spec, opt.ApplyVersion)
+	return spec, append(warnings, more...), nil
+}
+
+// completePolicies leaves out the mode and the update settings that equal their defaults, because
+// older managers refuse specs that have them. A setting that means the same as in the current spec
+// keeps its spelling from there, so that an update without a change makes no new version.
+func completePolicies(spec, current *api.ServiceSpec) {
+	if spec.Mode == api.ServiceMode_SERVICE_MODE_REPLICATED {
+		spec.Mode = api.ServiceMode_SERVICE_MODE_UNSPECIFIED
+	}
+	spec.Update, spec.Rollback = shortest(spec.Update), shortest(spec.Rollback)
+	if current == nil {
+		return
+	}
+	if spec.Mode.Word() == current.Mode.Word() {
+		spec.Mode = current.Mode
+	}
+	if proto.Equal(spec.Update, shortest(current.Update)) {
+		spec.Update = api.Clone(current.Update)
+	}
+	if proto.Equal(spec.Rollback, shortest(current.Rollback)) {
+		spec.Rollback = api.Clone(current.Rollback)
+	}
+}
+
+// DefaultPolicy returns the policy that applies to a service without an update or rollback policy.
+func DefaultPolicy() *api.UpdatePolicy {
+	return &api.UpdatePolicy{Parallelism: (*api.UpdatePolicy)(nil).AtOnce()}
+}
+
+// shortest returns a copy of p without its default values, or nil if p is the default policy.
+func shortest(p *api.UpdatePolicy) *api.UpdatePolicy {
+	if p == nil {
+		return nil
+	}
+	p = api.Clone(p)
+	if p.FailureAction == api.FailureAction_FAILURE_ACTION_PAUSE {
+		p.FailureAction = api.FailureAction_FAILURE_ACTION_UNSPECIFIED
+	}
+	if p.Order == api.UpdateOrder_UPDATE_ORDER_STOP_FIRST {
+		p.Order = api.UpdateOrder_UPDATE_ORDER_UNSPECIFIED
+	}
+	if proto.Equal(p, DefaultPolicy()) {
+		return nil
+	}
+	return p
+}
+
+// completeContainer chooses the confinement if t has none. current is nil for a new service.
+func completeContainer(t, current *api.TaskSpec) {
+	confinement := current.GetContainer().GetConfinement()
+	if current == nil && t.Image != warden.HostImage {
+		confinement = api.Confinement_CONFINEMENT_ORDINARY
+	}
+	if t.Image == warden.HostImage && confinement == api.Confinement_CONFINEMENT_ORDINARY {
+		return // Programs of the host are always strict.
+	}
+	if t.Container == nil && confinement != api.Confinement_CONFINEMENT_UNSPECIFIED {
+		t.Container = &api.Container{}
+	}
+	if c := t.Container; c != nil {
+		c.Confinement = cmp.Or(c.Confinement, confinement)
+	}
+}
+
+// pinImage adds the digest to the image, so that all nodes run the same image even if its tag moves
+// later. As in Docker, a registry that does not answer causes only a warning, because the nodes may
+// already have the image.
+func pinImage(ctx context.Context, t *api.TaskSpec, opt Options) (warnings []warden.Reason, err error) {
+	if opt.Images != nil && !taskspec.IsPinned(t.Image) {
+		reply, err := opt.Images.ResolveImage(ctx, &api.ResolveImageRequest{Image: t.Image, Zone: t.Zone})
+		if err != nil {
+			return nil, err
+		}
+		if why := reply.GetWarning(); why != "" {
+			warnings = append(warnings, warden.Reason{Class: WarnNoDigest, Text: fmt.Sprintf(
+				"could not record the digest of image %s: %s. Each node gets the image by its name, so nodes may run different versions of it", t.Image, why)})
+		}
+		t.Image = reply.GetImage()
+		if len(reply.GetPlatforms()) > 0 {
+			t.Platforms = api.Clone(&api.ImagePlatforms{Image: t.Image, Names: reply.GetPlatforms()})
+		}
+	}
+	if known := opt.Current.GetTask().GetPlatforms(); !hasPlatforms(t) && known.GetImage() == t.Image {
+		t.Platforms = api.Clone(known)
+	}
+	return warnings, nil
+}
+
+// completeTargets gives a default target to each reference that has a name and no target.
+func completeTargets(refs []*api.SecretReference, kind api.Kind) {
+	for _, r := range refs {
+		if r.Target == "" && r.SecretName != "" {
+			r.Target = DefaultTarget(kind, r.SecretName)
+		}
+	}
+}

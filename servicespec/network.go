@@ -1,0 +1,66 @@
+package servicespec
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"warden"
+	"warden/api"
+)
+
+// completeNetwork fills in the defaults of the ports, and chooses the network mode if the spec has
+// none.
+func completeNetwork(ctx context.Context, spec *api.ServiceSpec, opt Options) (warnings []warden.Reason) {
+	for _, p := range spec.Ports {
+		p.Protocol, p.Mode = cmp.Or(p.Protocol, api.Protocol_PROTOCOL_TCP), cmp.Or(p.Mode, api.PublishMode_PUBLISH_INGRESS)
+	}
+	t := spec.Task
+	if t.Network.GetMode() != api.NetworkMode_NETWORK_MODE_UNSPECIFIED {
+		return nil
+	}
+	mode := api.NetworkMode_NETWORK_MODE_OWN
+	switch {
+	case len(spec.Ports) > 0 || len(t.Network.GetNetworks()) > 0:
+		// Ports and networks work only in a network namespace of the task's own.
+	case opt.Current != nil && opt.Current.GetTask().GetNetwork() == nil:
+		t.Network = nil
+		return nil
+	case t.Image == warden.HostImage:
+		mode = api.NetworkMode_NETWORK_MODE_HOST
+	case opt.Current == nil && opt.Nodes != nil && spec.EndpointMode == api.EndpointMode_ENDPOINT_MODE_UNSPECIFIED:
+		// The spec asks for no network feature, so the image should still run on nodes that have
+		// none.
+		if why := whyNoNetwork(ctx, opt.Nodes, t.Zone); why != "" {
+			t.Network = nil
+			return []warden.Reason{{Class: WarnEngineBridge, Text: fmt.Sprintf(
+				"%s, so the tasks of service %s use the default network of their Docker Engine, where others reach them", why, spec.Name)}}
+		}
+	}
+	t.Network = &api.TaskNetwork{Mode: mode, Networks: t.Network.GetNetworks()}
+	return nil
+}
+
+// whyNoNetwork explains why no active node of the zone can give tasks a network of their own. It
+// returns "" if a node may be able to, if the zone has no active node yet, or if listing the nodes
+// fails.
+func whyNoNetwork(ctx context.Context, nodes NodeLister, zone string) (why string) {
+	for n, err := range nodes.NodesOf(ctx, zone) {
+		if err != nil {
+			return ""
+		}
+		if n.GetAvailability() != api.Availability_AVAILABILITY_ACTIVE {
+			continue
+		}
+		// A node that has just started does not connect tasks yet, but it reports no trouble
+		// either.
+		trouble := n.GetDescription().GetNetwork().GetTrouble()
+		if n.Connects() || n.GetDescription().GetApplyVersion() >= warden.NetworksVersion && trouble == "" {
+			return ""
+		}
+		if why == "" {
+			why = fmt.Sprintf("no node of zone %s can connect tasks to networks (%s: %s)", zone, n.GetHostname(), cmp.Or(trouble, "its warden is older"))
+		}
+	}
+	return why
+}

@@ -1,0 +1,85 @@
+package servicespec
+
+import (
+	"cmp"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/scheduler"
+	"warden/taskspec"
+)
+
+// Normalize changes spec in place as a manager changes every spec before it stores it. It fills in
+// the restart condition, the grace period, the zone and the file modes, and it gives constraints,
+// affinities and signals their canonical spelling. Clients call [Complete] instead.
+//
+// The spec must have a task. Normalize is idempotent. It must never get a default that changes what
+// the spec of an older client means.
+func Normalize(spec *api.ServiceSpec, applyVersion uint32) {
+	t := spec.Task
+	restart := api.RestartCondition_RESTART_ANY
+	if spec.Mode.Job() {
+		restart = api.RestartCondition_RESTART_ON_FAILURE
+	}
+	t.Restart = cmp.Or(t.Restart, restart)
+	t.StopGraceNs = cmp.Or(t.StopGraceNs, int64(warden.StopGraceDefault))
+	t.Zone = cmp.Or(t.Zone, warden.DefaultZone)
+	if !hasPlatforms(t) || applyVersion < warden.ContainersVersion {
+		t.Platforms = nil
+	}
+	if proto.Size(spec.Placement) == 0 {
+		spec.Placement = nil
+	}
+	respell(t.Constraints, scheduler.ParseConstraint)
+	respell(spec.Placement.GetAffinities(), warden.ParseAffinity)
+	respell(spec.Placement.GetAntiAffinities(), warden.ParseAffinity)
+	normalizeFiles(t.Secrets, DefaultFileMode(api.Kind_KIND_SECRET, t))
+	normalizeFiles(t.Configs, DefaultFileMode(api.Kind_KIND_CONFIG, t))
+}
+
+// hasPlatforms reports whether t lists platforms that belong to its present image.
+func hasPlatforms(t *api.TaskSpec) bool {
+	return len(t.Platforms.GetNames()) > 0 && t.Platforms.GetImage() == t.Image
+}
+
+// respell replaces each text that parses by its canonical spelling.
+func respell[T interface{ String() string }](texts []string, parse func(string) (T, error)) {
+	for i, text := range texts {
+		if parsed, err := parse(text); err == nil {
+			texts[i] = parsed.String()
+		}
+	}
+}
+
+func normalizeFiles(refs []*api.SecretReference, defaultMode uint32) {
+	for _, r := range refs {
+		r.Mode, r.Signal = cmp.Or(r.Mode, defaultMode), taskspec.SignalName(r.Signal)
+		if r.OnChange == api.OnChange_ON_CHANGE_RESTART { // The default is left out.
+			r.OnChange = api.OnChange_ON_CHANGE_UNSPECIFIED
+		}
+	}
+}
+
+// DefaultFileMode returns the mode that a secret or config gets in tasks of t if its reference has
+// no mode.
+func DefaultFileMode(kind api.Kind, t *api.TaskSpec) uint32 {
+	switch {
+	case kind == api.Kind_KIND_CONFIG:
+		return taskspec.ConfigFileMode
+	case t.GetContainer().GetConfinement() == api.Confinement_CONFINEMENT_ORDINARY:
+		return taskspec.OrdinarySecretFileMode
+	}
+	return taskspec.SecretFileMode
+}
+
+// DefaultTarget returns the target of the named secret or config if its reference has no target.
+// The target of a secret is a file name in [warden.SecretsDir]. That of a config is an absolute
+// path.
+func DefaultTarget(kind api.Kind, name string) string {
+	if kind == api.Kind_KIND_CONFIG {
+		return "/" + name
+	}
+	return name
+}

@@ -1,0 +1,59 @@
+package store
+
+import (
+	"io"
+
+	"warden/api"
+	"warden/store/state"
+)
+
+// This file repeats the names of package state, so that a user of a Store needs only one import.
+
+type (
+	// State is the replicated state without raft. See [state.State].
+	State = state.State
+	// View is an immutable copy of the state at one index. See [state.View].
+	View = state.View
+	// Record is the interface that all records implement. See [state.Record].
+	Record = state.Record
+	// Key identifies one record. See [state.Key].
+	Key = state.Key
+	// Refusal says which record a command may not put or remove. See [state.Refusal].
+	Refusal = state.Refusal
+)
+
+// ReservedNetworks lists the names that no network can have. See [state.ReservedNetworks].
+var ReservedNetworks = state.ReservedNetworks
+
+// NewState returns an empty state. See [state.New].
+func NewState() *State { return state.New() }
+
+// ReadState reads a state from a snapshot. See [state.Read].
+func ReadState(r io.Reader) (*State, error) { return state.Read(r) }
+
+// WriteSnapshot writes a snapshot that holds the objects. See [state.WriteSnapshot].
+func WriteSnapshot(w io.Writer, objects ...*api.Object) error {
+	return state.WriteSnapshot(w, objects...)
+}
+
+// Wrap returns the record as an Object. See [state.Wrap].
+func Wrap(r Record) *api.Object { return state.Wrap(r) }
+
+// Unwrap is the inverse of Wrap. See [state.Unwrap].
+func Unwrap(o *api.Object) (api.Kind, Record) { return state.Unwrap(o) }
+
+// Noun returns the name that users know the kind by, such as "secret version".
+func Noun(kind api.Kind) string { return state.Noun(kind) }
+
+// SecretVersionID returns the ID of a version of a secret or config.
+func SecretVersionID(secretID string, version uint64) string {
+	return state.SecretVersionID(secretID, version)
+}
+
+// ExposureID returns the ID of the exposure of a secret version to a node.
+func ExposureID(nodeID, secretID string, version uint64) string {
+	return state.ExposureID(nodeID, secretID, version)
+}
+
+// VolumeID returns the ID of a node's volume.
+func VolumeID(nodeID, name string) string { return state.VolumeID(nodeID, name) }

@@ -1,0 +1,51 @@
+package store
+
+import (
+	"errors"
+
+	"warden"
+	"warden/api"
+)
+
+// Command returns a command with the given operations and a new request ID.
+func Command(actor *api.Actor, ops ...*api.Operation) *api.Command {
+	return &api.Command{Actor: actor, RequestId: warden.NewID(), Operations: ops}
+}
+
+// System returns the actor for commands that a part of a manager proposes on its own initiative.
+// via is the node ID of that manager.
+func System(part, via string) *api.Actor { return &api.Actor{Kind: "system", Name: part, Via: via} }
+
+// Put returns an operation that creates or replaces the record. expect is the version that the
+// stored record must have, or 0 if the record must not exist yet.
+func Put(r Record, expect uint64) *api.Operation {
+	return &api.Operation{Of: &api.Operation_Put{Put: &api.Put{Object: Wrap(r), Expect: expect}}}
+}
+
+// Delete returns an operation that removes the record. The operation fails if the stored record has
+// a different version than r.
+func Delete(r Record) *api.Operation {
+	kind, _ := Unwrap(Wrap(r))
+	return &api.Operation{Of: &api.Operation_Delete{Delete: &api.Delete{Kind: kind, Id: r.GetId(), Expect: r.GetMeta().GetVersion()}}}
+}
+
+// RevokeTokens returns the operations that revoke each outstanding token for which match returns
+// true.
+func RevokeTokens(v *View, now int64, match func(*api.Token) bool) (ops []*api.Operation) {
+	for _, old := range v.OutstandingTokens(now) {
+		if match(old) {
+			t := api.Clone(old)
+			t.RevokedNs = now
+			ops = append(ops, Put(t, old.Meta.Version))
+		}
+	}
+	return ops
+}
+
+// resultError returns the refusal in the result as an error, or nil if the command was applied.
+func resultError(r *api.Result) error {
+	if r.GetCode() == "" {
+		return nil
+	}
+	return &warden.Error{Code: warden.Code(r.GetCode()), Err: errors.New(r.GetText()), HintText: r.GetHint()}
+}

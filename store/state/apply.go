@@ -1,0 +1,303 @@
+package state
+
+import (
+	"github.com/hashicorp/go-memdb"
+
+	"warden"
+	"warden/api"
+)
+
+// tx is the transaction that applies one command. Its methods read and write records and cache sums
+// over them. The rules are functions that take a tx.
+type tx struct {
+	s *State
+	// base is the state before the command. Reading it is cheaper than reading txn, because a read
+	// makes txn copy the index nodes that it has modified.
+	base     *memdb.Txn
+	txn      *memdb.Txn
+	index    uint64
+	now      int64 // time of the command, never before the time of the state
+	cmd      *api.Command
+	versions []uint64
+	written  map[Key]Record    // the records that changed; a nil value means removed
+	added    map[api.Kind]int  // records created minus records removed
+	after    []func(*tx) error // checks that run once all operations are done
+	// uses counts, by token ID, the uses that the command takes and that no new node has claimed
+	// yet.
+	uses    map[string]int
+	loads   map[string]load           // cache: the load of each node before the command
+	shifts  map[string]load           // the command's change to the load of each node
+	spread  map[string]map[string]int // cache for copies: task counts by service and node
+	genesis bool                      // no cluster existed before this command
+	rules   uint32                    // the apply version in force
+	quiet   map[Key]bool              // keys in written that watchers are not told about
+	holders map[Key]*holder           // cache: the addresses of nodes and networks
+	usedUp  bool                      // the pools have no free address block
+	company company                   // cache for the checks of affinities
+	moments moments                   // state times that the command's tasks share
+	cursors
+}
+
+// load is the number of tasks that a node holds, and the sum of their reservations.
+type load struct {
+	tasks                 int
+	nanoCPUs, memoryBytes int64
+}
+
+// plus returns l with the task added if sign is 1, or subtracted if sign is -1.
+func (l load) plus(t *api.Task, sign int) load {
+	l.tasks += sign
+	l.nanoCPUs += int64(sign) * t.GetSpec().GetResources().GetReserveNanoCpus()
+	l.memoryBytes += int64(sign) * t.GetSpec().GetResources().GetReserveMemoryBytes()
+	return l
+}
+
+// load returns the current load of the node. The first call for a node in a command scans the
+// node's tasks.
+func (x *tx) load(nodeID string) load {
+	l, ok := x.loads[nodeID]
+	if !ok {
+		for _, t := range list[*api.Task](x.base, api.Kind_KIND_TASK, byNode, nodeID) {
+			if t.Holds() {
+				l = l.plus(t, 1)
+			}
+		}
+		x.loads[nodeID] = l
+	}
+	d := x.shifts[nodeID]
+	return load{l.tasks + d.tasks, l.nanoCPUs + d.nanoCPUs, l.memoryBytes + d.memoryBytes}
+}
+
+// shift updates the cached sums for a task that changes from old to next. Either may be nil.
+func (x *tx) shift(old, next *api.Task) {
+	if old.GetNodeId() != "" && old.Holds() {
+		x.shifts[old.GetNodeId()] = x.shifts[old.GetNodeId()].plus(old, -1)
+	}
+	if next.GetNodeId() != "" && next.Holds() {
+		x.shifts[next.GetNodeId()] = x.shifts[next.GetNodeId()].plus(next, 1)
+	}
+	x.company.shift(old, next)
+	if len(x.spread) == 0 {
+		return
+	}
+	if on := x.spread[old.GetServiceId()]; on != nil && old.Holds() {
+		on[old.GetNodeId()]--
+	}
+	if on := x.spread[next.GetServiceId()]; on != nil && next.Holds() {
+		on[next.GetNodeId()]++
+	}
+}
+
+// copies returns, by node ID, how many tasks of the service each node holds. The first call for a
+// service in a command scans the service's tasks.
+func (x *tx) copies(serviceID string) map[string]int {
+	on := x.spread[serviceID]
+	if on != nil {
+		return on
+	}
+	on = make(map[string]int)
+	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byService+"_prefix", serviceID) {
+		if t.Holds() {
+			on[t.GetNodeId()]++
+		}
+	}
+	x.spread[serviceID] = on
+	return on
+}
+
+func newTx(s *State, txn *memdb.Txn, index uint64, now int64, cmd *api.Command) *tx {
+	x := &tx{s: s, base: s.db.Txn(false), txn: txn, index: index, now: now, cmd: cmd, written: map[Key]Record{}, added: map[api.Kind]int{},
+		uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{}, spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: moments{}, cursors: s.cursors}
+	x.genesis, x.rules = x.cluster() == nil, x.cluster().GetApplyVersion()
+	for _, o := range cmd.GetOperations() {
+		if u := o.GetUseToken(); u != nil {
+			x.uses[u.GetTokenId()]++
+		}
+	}
+	return x
+}
+
+// run applies the operations in order. It refuses a command that a manager forwarded just before
+// its eviction and that follows the eviction in the log. Otherwise a token that this manager minted
+// could survive the revocation of all tokens.
+func (x *tx) run() error {
+	if via := x.cmd.GetActor().GetVia(); via != "" && x.find(api.Kind_KIND_TOMBSTONE, via) != nil {
+		return warden.Errorf(warden.CodeEvicted, "applying a command", "it came through node %s, which was removed", warden.Clip(via))
+	}
+	for _, o := range x.cmd.GetOperations() {
+		var version uint64
+		var err error
+		switch of := o.GetOf().(type) {
+		case *api.Operation_Put:
+			version, err = x.put(of.Put)
+		case *api.Operation_Delete:
+			err = x.delete(of.Delete)
+		case *api.Operation_UseToken:
+			err = useToken(x, of.UseToken.GetTokenId())
+		case *api.Operation_ReportTask:
+			reportTask(x, of.ReportTask)
+		case *api.Operation_DescribeNode:
+			describeNode(x, of.DescribeNode)
+		case *api.Operation_AdvanceUpdate:
+			if x.version() < warden.UpdatesVersion {
+				return errUnknownOperation
+			}
+			advanceUpdate(x, of.AdvanceUpdate)
+		case *api.Operation_RollBack:
+			if x.version() < warden.RollbackVersion {
+				return errUnknownOperation
+			}
+			version, err = rollBack(x, of.RollBack)
+		case *api.Operation_Rebalance:
+			if x.version() < warden.ContainersVersion {
+				return errUnknownOperation
+			}
+			version, err = rebalance(x, of.Rebalance)
+		case *api.Operation_CountNodes:
+			if x.version() < warden.ModesVersion {
+				return errUnknownOperation
+			}
+			countNodes(x, of.CountNodes)
+		case *api.Operation_WithdrawJoin:
+			if x.version() < warden.WithdrawVersion {
+				return errUnknownOperation
+			}
+			err = withdrawJoin(x, of.WithdrawJoin.GetNodeId())
+		case *api.Operation_ResetTime:
+			if x.version() < warden.ResetTimeVersion {
+				return errUnknownOperation
+			}
+			err = resetTime(x)
+		default:
+			return errUnknownOperation
+		}
+		if err != nil {
+			return err
+		}
+		x.versions = append(x.versions, version)
+	}
+	for _, check := range x.after {
+		if err := check(x); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var errUnknownOperation = warden.Errorf(warden.CodeInvalid, "applying a command", "an operation has an unknown kind")
+
+func (x *tx) put(p *api.Put) (uint64, error) {
+	kind, next := Unwrap(p.GetObject())
+	if next == nil || x.unknown(kind) {
+		return 0, warden.Errorf(warden.CodeInvalid, "putting an object", "it is empty")
+	}
+	old := x.find(kind, next.GetId())
+	switch {
+	case old != nil && p.GetExpect() == 0:
+		return 0, refusePut(kind, next.GetId(), warden.Errorf(warden.CodeExists, "", "it exists already"))
+	case old == nil && p.GetExpect() != 0:
+		return 0, refusePut(kind, next.GetId(), warden.Errorf(warden.CodeConflict, "", "it was removed; version %d was expected", p.GetExpect()))
+	case old != nil && old.GetMeta().GetVersion() != p.GetExpect():
+		return 0, refusePut(kind, next.GetId(), warden.Errorf(warden.CodeConflict, "", "it has version %d; version %d was expected", old.GetMeta().GetVersion(), p.GetExpect()))
+	}
+	if err := rulePut(x, kind, old, next); err != nil {
+		return 0, refusePut(kind, next.GetId(), err)
+	}
+	return x.store(kind, old, next), nil
+}
+
+func (x *tx) delete(d *api.Delete) error {
+	old := x.find(d.GetKind(), d.GetId())
+	switch {
+	case old == nil:
+		return refuseDelete(x, d.GetKind(), d.GetId(), warden.Errorf(warden.CodeNotFound, "", "it does not exist"))
+	case old.GetMeta().GetVersion() != d.GetExpect():
+		return refuseDelete(x, d.GetKind(), d.GetId(), warden.Errorf(warden.CodeConflict, "", "it has version %d; version %d was expected", old.GetMeta().GetVersion(), d.GetExpect()))
+	}
+	if err := ruleDelete(x, d.GetKind(), old); err != nil {
+		return refuseDelete(x, d.GetKind(), d.GetId(), err)
+	}
+	x.remove(d.GetKind(), old)
+	return nil
+}
+
+// unknown reports whether the kind is newer than the apply version in force. Older managers refuse
+// such a kind, and all managers must give the same result.
+func (x *tx) unknown(kind api.Kind) bool {
+	return kind > api.Kind_KIND_EXPOSURE && x.version() < warden.NetworksVersion || kind > api.Kind_KIND_ADDRESS_BLOCK && x.version() < warden.ContainersVersion
+}
+
+// find returns the record, or nil.
+func (x *tx) find(kind api.Kind, id string) Record {
+	if kind <= api.Kind_KIND_UNSPECIFIED || kind > kinds[len(kinds)-1] || id == "" {
+		return nil
+	}
+	if r, ok := x.written[Key{kind, id}]; ok {
+		return r
+	}
+	raw, err := x.base.First(table(kind), byID, id)
+	must(err)
+	if raw == nil {
+		return nil
+	}
+	return raw.(Record)
+}
+
+// store replaces old with next, sets the metadata of next, and returns its new version. old is nil
+// for a new record. next must not be shared yet.
+func (x *tx) store(kind api.Kind, old, next Record) uint64 {
+	m := &api.Meta{Version: 1, Index: x.index, CreatedNs: x.now, UpdatedNs: x.now}
+	if old == nil {
+		x.added[kind]++
+	} else {
+		m.Version, m.CreatedNs = old.GetMeta().GetVersion()+1, old.GetMeta().GetCreatedNs()
+	}
+	setMeta(next, m)
+	if c := as[*api.Cluster](next); c != nil {
+		x.rules = c.GetApplyVersion()
+	}
+	if kind == api.Kind_KIND_TASK {
+		x.s.specs.share(as[*api.Task](old), next.(*api.Task))
+		x.shift(as[*api.Task](old), next.(*api.Task))
+	}
+	must(x.txn.Insert(table(kind), next))
+	x.written[Key{kind, next.GetId()}] = next
+	return m.Version
+}
+
+// amend replaces the stored record with next and keeps its metadata. It is for bookkeeping by the
+// cluster. The version stays the same so that an operator's concurrent change does not fail with a
+// conflict.
+func (x *tx) amend(kind api.Kind, next Record) {
+	must(x.txn.Insert(table(kind), next))
+	x.written[Key{kind, next.GetId()}] = next
+}
+
+// mark is like amend, but does not notify watchers. It is for fields that only the rules read.
+func (x *tx) mark(kind api.Kind, next Record) {
+	key := Key{kind, next.GetId()}
+	if _, told := x.written[key]; !told {
+		x.quiet[key] = true
+	}
+	x.amend(kind, next)
+}
+
+func (x *tx) remove(kind api.Kind, old Record) {
+	delete(x.quiet, Key{kind, old.GetId()})
+	must(x.txn.Delete(table(kind), old))
+	if kind == api.Kind_KIND_TASK {
+		x.shift(as[*api.Task](old), nil)
+		if id := old.(*api.Task).GetServiceId(); x.find(api.Kind_KIND_SERVICE, id) == nil {
+			x.s.specs.forget(id)
+		}
+	}
+	x.added[kind]--
+	x.written[Key{kind, old.GetId()}] = nil
+}
+
+func (x *tx) cluster() *api.Cluster {
+	return first[*api.Cluster](x.txn, api.Kind_KIND_CLUSTER, byID+"_prefix", "")
+}
+
+// version returns the apply version in force. See warden.ApplyVersion.
+func (x *tx) version() uint32 { return x.rules }

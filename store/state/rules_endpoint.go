@@ -1,0 +1,195 @@
+package state
+
+import (
+	"fmt"
+	"net"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// This file has the rules for the virtual IPs, names and published ports of services. They apply
+// from warden.NetworksVersion on.
+
+// ruleEndpoint checks the networks and published ports of a service. It assigns the virtual IPs,
+// and chooses the published ports that the spec leaves open.
+func ruleEndpoint(x *tx, old, next *api.Service) error {
+	spec := next.GetSpec()
+	task, was := spec.GetTask(), old.GetSpec().GetTask()
+	zone := first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, task.GetZone())
+	if shares := task.SharesHostNetwork(); shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(old, next)) {
+		return errHostForbidden(zone)
+	}
+	if err := firstError(
+		taskspec.CheckEndpoint(spec.Endpoint()),
+		networksOpen(x, task.GetNetwork().GetNetworks(), task.GetZone()),
+		namesFree(x, next),
+		publishable(x, next)); err != nil {
+		return err
+	}
+	if err := assignVirtualIPs(x, old, next); err != nil {
+		return err
+	}
+	return assignPorts(x, old, next)
+}
+
+func errHostForbidden(zone *api.Zone) error {
+	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network", zone.GetName()),
+		"add --network NAME or --publish; or --network bridge, if the service needs only the outside world")
+}
+
+// namesFree refuses a service whose name is the alias of another service in the same network, or
+// whose alias is the name of such a service. Connections for one service would otherwise reach the
+// other. As in Docker, several services may share an alias. The alias then resolves to all of them,
+// so that, for example, two versions of a service can share the traffic.
+func namesFree(x *tx, next *api.Service) error {
+	for _, a := range next.GetSpec().GetTask().GetNetwork().GetNetworks() {
+		for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byNetwork, a.GetNetworkId()) {
+			if s.GetId() == next.GetId() {
+				continue
+			}
+			name, other := next.GetSpec().GetName(), s.GetSpec().GetName()
+			if slices.Contains(a.GetAliases(), other) {
+				return warden.Errorf(warden.CodeExists, "", "the alias %s is the name of another service in network %s", other, a.GetNetworkName())
+			}
+			for _, o := range s.GetSpec().GetTask().GetNetwork().GetNetworks() {
+				if o.GetNetworkId() == a.GetNetworkId() && slices.Contains(o.GetAliases(), name) {
+					return warden.Errorf(warden.CodeExists, "", "service %s has the alias %s in network %s", other, name, a.GetNetworkName())
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// publishable refuses published ports if all networks of the service are internal, or if a port
+// names a zone that does not exist.
+func publishable(x *tx, next *api.Service) error {
+	spec := next.GetSpec()
+	in := spec.GetTask().GetNetwork().GetNetworks()
+	if len(spec.GetPorts()) == 0 {
+		return nil
+	}
+	if len(in) > 0 && !slices.ContainsFunc(in, func(a *api.NetworkAttachment) bool {
+		return !as[*api.Network](x.find(api.Kind_KIND_NETWORK, a.GetNetworkId())).GetInternal()
+	}) {
+		return warden.Hint(invalid("a service whose networks are all internal cannot publish ports"),
+			"add a network that is not internal, or leave out --publish")
+	}
+	for _, p := range spec.GetPorts() {
+		for _, z := range p.GetZones() {
+			if err := zoneExists(x, z); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// assignVirtualIPs gives the service an address in each of its networks. The service keeps the
+// addresses that it already has.
+func assignVirtualIPs(x *tx, old, next *api.Service) error {
+	next.VirtualIps = nil
+	if next.GetSpec().GetEndpointMode() == api.EndpointMode_ENDPOINT_MODE_DNSRR {
+		return nil
+	}
+	for _, a := range next.GetSpec().GetTask().GetNetwork().GetNetworks() {
+		if i := slices.IndexFunc(old.GetVirtualIps(), func(ip *api.VirtualIP) bool { return ip.GetNetworkId() == a.GetNetworkId() }); i >= 0 {
+			next.VirtualIps = append(next.VirtualIps, old.GetVirtualIps()[i])
+			continue
+		}
+		at, err := assignAddress(x, x.networkHolder(as[*api.Network](x.find(api.Kind_KIND_NETWORK, a.GetNetworkId()))))
+		if err != nil {
+			return warden.Wrap("giving it a virtual IP in network "+a.GetNetworkName(), err)
+		}
+		next.VirtualIps = append(next.VirtualIps, &api.VirtualIP{NetworkId: a.GetNetworkId(), Address: at})
+	}
+	return nil
+}
+
+// assignPorts copies the ports of the spec to next.Ports and chooses a published port for each
+// entry that has none. A port that the cluster chose earlier is kept if it is still free.
+func assignPorts(x *tx, old, next *api.Service) error {
+	spec := next.GetSpec()
+	next.Ports = nil
+	own := map[string]bool{}
+	for _, p := range spec.GetPorts() {
+		c := api.Clone(p)
+		next.Ports = append(next.Ports, c)
+		if p.GetPublished() == 0 {
+			continue
+		}
+		own[portKey(p.GetProtocol(), p.GetPublished())] = true
+		if err := portFree(x, next, c); err != nil {
+			return err
+		}
+	}
+	for _, p := range next.GetPorts() {
+		if p.GetPublished() != 0 {
+			continue
+		}
+		for _, had := range old.GetPorts() {
+			if had.GetProtocol() == p.GetProtocol() && had.GetTarget() == p.GetTarget() && had.GetMode() == p.GetMode() && !own[portKey(p.GetProtocol(), had.GetPublished())] {
+				if p.Published = had.GetPublished(); portFree(x, next, p) == nil {
+					break
+				}
+				p.Published = 0
+			}
+		}
+		const choice = warden.ChosenPortMax - warden.ChosenPortMin + 1
+		for range choice {
+			if p.GetPublished() != 0 {
+				break
+			}
+			if x.nextPort < warden.ChosenPortMin || x.nextPort > warden.ChosenPortMax {
+				x.nextPort = warden.ChosenPortMin
+			}
+			if p.Published = x.nextPort; own[portKey(p.GetProtocol(), p.GetPublished())] || portFree(x, next, p) != nil {
+				p.Published = 0
+			}
+			x.nextPort++
+		}
+		if p.GetPublished() == 0 {
+			return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "none of the ports %d to %d is free", warden.ChosenPortMin, warden.ChosenPortMax), "choose a port with published=")
+		}
+		own[portKey(p.GetProtocol(), p.GetPublished())] = true
+	}
+	return nil
+}
+
+// portFree refuses a published port that is already in use on a node that would have to serve it.
+// Two services can publish the same port if both use host mode, because the scheduler places their
+// tasks on different nodes.
+func portFree(x *tx, next *api.Service, p *api.PortConfig) error {
+	zones := next.Answers(p)
+	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) {
+		if s.GetId() == next.GetId() {
+			continue
+		}
+		for _, o := range s.GetPorts() {
+			if o.GetProtocol() != p.GetProtocol() || o.GetPublished() != p.GetPublished() || o.GetMode() == api.PublishMode_PUBLISH_HOST && p.GetMode() == o.GetMode() {
+				continue
+			}
+			for _, z := range s.Answers(o) {
+				if slices.Contains(zones, z) {
+					return warden.Hint(warden.Errorf(warden.CodeInUse, "", "port %d/%s is taken in zone %s: service %s publishes it", p.GetPublished(), p.GetProtocol().Word(), z, s.GetSpec().GetName()),
+						"choose another port, or publish only the target port: then the cluster chooses a free one")
+				}
+			}
+		}
+	}
+	if p.GetProtocol() == api.Protocol_PROTOCOL_UDP {
+		if at := p.GetPublished(); dataPath(x).Has(at) {
+			return warden.Errorf(warden.CodeInUse, "", "port %d/udp is taken: the nodes use it for the traffic between them", at)
+		}
+		return nil
+	}
+	for _, m := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byManager, yes) {
+		if _, port, _ := net.SplitHostPort(m.GetAddress()); port == fmt.Sprint(p.GetPublished()) && slices.Contains(zones, m.GetZone()) {
+			return warden.Errorf(warden.CodeInUse, "", "port %s/tcp is taken: manager %s serves the cluster there", port, m.GetHostname())
+		}
+	}
+	return nil
+}

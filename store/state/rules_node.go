@@ -1,0 +1,290 @@
+package state
+
+import (
+	"bytes"
+	"encoding/hex"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+func ruleNode(x *tx, old, next *api.Node) error {
+	if err := checkNode(next); err != nil {
+		return err
+	}
+	cutGeneric(x, next)
+	if x.find(api.Kind_KIND_TOMBSTONE, next.GetId()) != nil {
+		return warden.Errorf(warden.CodeEvicted, "", "the node was removed and cannot come back")
+	}
+	if err := zoneExists(x, next.GetZone()); err != nil {
+		return err
+	}
+	if err := checkKeysUnused(x, next); err != nil {
+		return err
+	}
+	if old == nil {
+		if err := checkAdmission(x, next); err != nil {
+			return err
+		}
+	} else {
+		switch {
+		case old.GetHostname() != next.GetHostname() || old.GetTokenId() != next.GetTokenId() ||
+			!bytes.Equal(old.GetJoinKeyHash(), next.GetJoinKeyHash()):
+			return invalid("the token and the first key of a node never change, and its host name changes only when the node reports another")
+		case !bytes.Equal(next.GetKeyHash(), old.GetKeyHash()) && !bytes.Equal(next.GetKeyHash(), old.GetNextKeyHash()):
+			return warden.Errorf(warden.CodeWrongKey, "", "its key can only change to the key that was announced as its next key")
+		}
+	}
+	if isManager(next) && !isManager(old) {
+		if n := len(idsOf(x.txn, api.Kind_KIND_NODE, byManager, yes)); n >= warden.ManagersMax {
+			return warden.Errorf(warden.CodeTooLarge, "", "there are %d managers, which is the limit", n)
+		}
+	}
+	next.WasManager = mayHaveManagerData(x, next) || old.GetWasManager()
+	if x.version() >= warden.NetworksVersion {
+		next.Network = old.GetNetwork()
+		connectNode(x, next)
+	}
+	if x.version() >= warden.AddressesVersion {
+		if err := ruleAddedIPs(x, old, next); err != nil {
+			return err
+		}
+	}
+	if x.version() >= warden.MovesVersion {
+		if err := ruleMove(x, old, next); err != nil {
+			return err
+		}
+	}
+	if x.version() >= warden.ApprovalsVersion {
+		ruleApproval(x, old, next)
+	}
+	if old.EffectiveRole() == api.Role_ROLE_MANAGER && next.EffectiveRole() != api.Role_ROLE_MANAGER {
+		x.after = append(x.after, managersRemain)
+	}
+	return nil
+}
+
+// ruleApproval stamps a new approval with the time of the command. An approval is valid for one
+// key, so it is dropped when the node's key changes.
+func ruleApproval(x *tx, old, next *api.Node) {
+	switch {
+	case old == nil || !bytes.Equal(old.GetKeyHash(), next.GetKeyHash()):
+		next.ApprovedNs = 0
+	case next.GetApprovedNs() != 0 && next.GetApprovedNs() != old.GetApprovedNs():
+		next.ApprovedNs = x.now
+	}
+}
+
+// isManager reports whether the node's role or desired role is manager.
+func isManager(n *api.Node) bool {
+	return n.GetRole() == api.Role_ROLE_MANAGER || n.GetDesiredRole() == api.Role_ROLE_MANAGER
+}
+
+// mayHaveManagerData reports whether the node may have received the data that only managers hold.
+// From warden.WithdrawVersion on, a manager that joined with a token receives nothing until its
+// description from a first session is stored.
+func mayHaveManagerData(x *tx, n *api.Node) bool {
+	return isManager(n) && (x.version() < warden.WithdrawVersion || n.GetTokenId() == "" || n.GetDescription() != nil)
+}
+
+// checkKeysUnused refuses a node if one of its keys belongs to another node or belonged to a
+// removed node.
+func checkKeysUnused(x *tx, n *api.Node) error {
+	for _, k := range nodeKeys(n) {
+		if first[*api.Tombstone](x.txn, api.Kind_KIND_TOMBSTONE, byKey, k) != nil {
+			return warden.Errorf(warden.CodeEvicted, "", "its key belongs to a node that was removed")
+		}
+		for _, id := range idsOf(x.txn, api.Kind_KIND_NODE, byKey, k) {
+			if id != n.GetId() {
+				return warden.Errorf(warden.CodeWrongKey, "", "its key belongs to node %s", id)
+			}
+		}
+	}
+	return nil
+}
+
+// checkAdmission enforces invariant I1, even against a faulty leader. A new node must use a token
+// in the same command, and must have the role and the zone of that token. Only the command that
+// creates the cluster may add a node without a token.
+func checkAdmission(x *tx, n *api.Node) error {
+	if err := x.room(api.Kind_KIND_NODE, warden.NodesMax); err != nil {
+		return err
+	}
+	id := n.GetTokenId()
+	if id == "" {
+		if x.genesis {
+			return nil
+		}
+		return warden.Errorf(warden.CodeDenied, "", "a node needs a token to join")
+	}
+	token := as[*api.Token](x.find(api.Kind_KIND_TOKEN, id))
+	if token == nil {
+		return warden.Errorf(warden.CodeUnknownToken, "", "there is no token %s", warden.Clip(id))
+	}
+	if x.uses[id] == 0 {
+		return warden.Errorf(warden.CodeDenied, "", "the command admits the node without counting a use of token %s", id)
+	}
+	x.uses[id]--
+	zone := token.GetZone()
+	if zone == "" {
+		zone = warden.DefaultZone
+	}
+	switch {
+	case n.GetDesiredRole() != token.GetRole() || n.GetRole() != token.GetRole():
+		return warden.Errorf(warden.CodeWrongRole, "", "the token is for a %s", token.GetRole().Word())
+	case n.GetZone() != zone:
+		return warden.Errorf(warden.CodeWrongZone, "", "the token is for zone %s, not %s", zone, n.GetZone())
+	case token.GetHostname() != "" && n.GetHostname() != token.GetHostname() && (x.version() < warden.HostnamesVersion || !strings.EqualFold(n.GetHostname(), token.GetHostname())):
+		return warden.Errorf(warden.CodeBinding, "", "the token is for host %s, not %s", token.GetHostname(), n.GetHostname())
+	case len(n.GetJoinKeyHash()) == 0:
+		return invalid("the hash of its first key is missing")
+	}
+	return nil
+}
+
+// managersRemain refuses a command that leaves the cluster without a manager, because nobody could
+// undo that command.
+func managersRemain(x *tx) error {
+	for _, n := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byManager, yes) {
+		if n.EffectiveRole() == api.Role_ROLE_MANAGER && x.find(api.Kind_KIND_TOMBSTONE, n.GetId()) == nil {
+			return nil
+		}
+	}
+	return warden.Errorf(warden.CodeNoQuorum, "applying a command", "no manager would remain")
+}
+
+// ruleDeleteNode requires a tombstone for the node, which may be created by the same command. It
+// also frees the node's addresses, and removes its volumes and obsolete exposures.
+func ruleDeleteNode(x *tx, old *api.Node) error {
+	x.after = append(x.after, func(x *tx) error {
+		if x.find(api.Kind_KIND_TOMBSTONE, old.GetId()) == nil {
+			return refuseDelete(x, api.Kind_KIND_NODE, old.GetId(), warden.Errorf(warden.CodeDenied, "", "the command does not create the tombstone that keeps the node out"))
+		}
+		forgetExposures(x, list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, byNode, old.GetId()))
+		releaseBlocks(x, api.Kind_KIND_NODE, old.GetId())
+		forgetVolumes(x, old.GetId())
+		return nil
+	})
+	return nil
+}
+
+// ruleTombstone checks a tombstone. It completes a new tombstone from the node's current record
+// with the hashes of all its keys and with whether it was a manager, because the proposer's view
+// may be out of date.
+func ruleTombstone(x *tx, old, next *api.Tombstone) error {
+	if old != nil {
+		if old.GetCompromised() && !next.GetCompromised() {
+			return invalid("a node that is marked as compromised cannot lose the mark")
+		}
+		return frozen(old, next, func(c *api.Tombstone) { c.Compromised = old.GetCompromised() })
+	}
+	if err := checkTombstone(next); err != nil {
+		return err
+	}
+	node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetId()))
+	if node == nil {
+		return warden.Errorf(warden.CodeNotFound, "", "there is no such node")
+	}
+	hashes := hashStrings(append(next.GetKeyHashes(), node.GetKeyHash(), node.GetNextKeyHash(), node.GetJoinKeyHash())...)
+	if x.version() >= warden.NetworksVersion {
+		hashes = append(hashes, tunnelKeys(node.GetNetwork().GetKeys())...)
+	}
+	next.KeyHashes = nil
+	for _, text := range hashes {
+		h, err := hex.DecodeString(text)
+		must(err)
+		next.KeyHashes = append(next.KeyHashes, h)
+	}
+	if next.Issued = nil; x.version() >= warden.ServingVersion {
+		next.Issued = node.GetIssued()
+	}
+	next.RemovedNs, next.WasManager = x.now, mayHaveManagerData(x, node) || node.GetWasManager()
+	if node.EffectiveRole() == api.Role_ROLE_MANAGER {
+		x.after = append(x.after, managersRemain)
+	}
+	return nil
+}
+
+// withdrawJoin removes a node that never had a session, and returns the use to the node's token.
+// The node gets a tombstone, so its key cannot join again.
+func withdrawJoin(x *tx, id string) error {
+	op := "taking back the join of node " + warden.Clip(id)
+	node := as[*api.Node](x.find(api.Kind_KIND_NODE, id))
+	switch {
+	case node == nil:
+		return warden.Errorf(warden.CodeNotFound, op, "it does not exist")
+	case node.GetTokenId() == "" || node.GetDescription() != nil || node.GetWasManager():
+		return warden.Errorf(warden.CodeInUse, op, "it has already had a session with a manager")
+	case len(idsOf(x.txn, api.Kind_KIND_TASK, byNode, id)) > 0 || len(idsOf(x.txn, api.Kind_KIND_EXPOSURE, byNode, id)) > 0:
+		return warden.Errorf(warden.CodeInUse, op, "it was given tasks")
+	}
+	tombstone := &api.Tombstone{Id: id, Hostname: node.GetHostname(), Role: node.GetRole(), Zone: node.GetZone()}
+	if err := ruleTombstone(x, nil, tombstone); err != nil {
+		return warden.Wrap(op, err)
+	}
+	x.store(api.Kind_KIND_TOMBSTONE, nil, tombstone)
+	if err := ruleDelete(x, api.Kind_KIND_NODE, node); err != nil {
+		return warden.Wrap(op, err)
+	}
+	x.remove(api.Kind_KIND_NODE, node)
+	if token := as[*api.Token](x.find(api.Kind_KIND_TOKEN, node.GetTokenId())); token.GetUses() > 0 {
+		next := api.Clone(token)
+		next.Uses--
+		x.store(api.Kind_KIND_TOKEN, token, next)
+	}
+	return nil
+}
+
+// describeNode stores the description that a node reports about itself. It silently skips a removed
+// node and an invalid description, so that one node cannot fail a command that also carries the
+// reports of other nodes.
+func describeNode(x *tx, d *api.DescribeNode) {
+	old := as[*api.Node](x.find(api.Kind_KIND_NODE, d.GetNodeId()))
+	if old == nil || x.find(api.Kind_KIND_TOMBSTONE, d.GetNodeId()) != nil ||
+		checkDescription(d.GetDescription()) != nil || warden.CheckText("", d.GetIp(), ipMax) != nil {
+		return
+	}
+	next := api.Shallow(old)
+	if d.GetDescription() != nil {
+		next.Description = d.GetDescription()
+		cutGeneric(x, next)
+		if x.version() >= warden.NetworksVersion {
+			cutReport(next.Description.GetNetwork())
+		}
+		if name := d.GetDescription().GetHostname(); name != "" && name != old.GetHostname() && x.version() >= warden.HostnamesVersion && !hostnameTaken(x, d.GetNodeId(), name) {
+			next.Hostname = name
+		}
+	}
+	if d.GetIp() != "" {
+		next.Ip = d.GetIp()
+	}
+	next.WasManager = mayHaveManagerData(x, next) || old.GetWasManager()
+	connectNode(x, next)
+	if !proto.Equal(old, next) {
+		x.store(api.Kind_KIND_NODE, old, next)
+	}
+}
+
+// cutGeneric drops the generic resources from a node's description if they are invalid.
+func cutGeneric(x *tx, next *api.Node) {
+	if d := next.GetDescription(); x.version() >= warden.ContainersVersion && taskspec.CheckGeneric(d.GetGenericResources()) != nil {
+		next.Description = api.Shallow(d)
+		next.Description.GenericResources = nil
+	}
+}
+
+// hostnameTaken reports whether a node other than id has the host name, ignoring case. A node must
+// not take over the name of another node, because it would then get the tasks that are constrained
+// to that name. hostnameTaken scans all nodes.
+func hostnameTaken(x *tx, id, name string) bool {
+	for n := range each[*api.Node](x.txn, api.Kind_KIND_NODE, byID+"_prefix", "") {
+		if n.GetId() != id && strings.EqualFold(n.GetHostname(), name) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,187 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// ruleUpdate maintains the update status and the previous spec of a service. An update begins when
+// the task spec changes. A paused update starts again if the proposer leaves out the update status.
+func ruleUpdate(x *tx, old, next *api.Service) {
+	if x.version() < warden.UpdatesVersion {
+		return
+	}
+	resumed := next.GetUpdateStatus() == nil && old.GetUpdateStatus().GetState().Paused()
+	next.UpdateStatus, next.Previous = old.GetUpdateStatus(), old.GetPrevious()
+	if old.GetSpecVersion() != next.GetSpecVersion() || resumed {
+		beginUpdate(x, old, next)
+		// A resumed rebalancing has not changed the spec, so the previous spec stays as it was.
+		if resumed && old.GetUpdateStatus().GetRebalances() && old.GetSpecVersion() == next.GetSpecVersion() {
+			next.Previous = old.GetPrevious()
+		}
+	}
+}
+
+// updateFollowers begins an update of each service whose tasks must be replaced because a secret or
+// config that it follows gets a new version. checkFollowers verifies separately that these services
+// can use the new version.
+func updateFollowers(x *tx, secretID string) {
+	if x.version() < warden.UpdatesVersion {
+		return
+	}
+	replaces := func(r *api.SecretReference) bool {
+		return r.GetSecretId() == secretID && r.GetVersion() == 0 && (x.version() < warden.RefreshVersion || !r.InPlace())
+	}
+	for _, s := range followers(x, secretID) {
+		if !slices.ContainsFunc(s.GetSpec().GetTask().Files(), replaces) {
+			continue
+		}
+		next := api.Shallow(s)
+		beginUpdate(x, s, next)
+		x.amend(api.Kind_KIND_SERVICE, next)
+	}
+}
+
+// beginUpdate starts the update of a service from old to next. old is nil for a new service. If the
+// spec of old is known to work, it becomes the previous spec, which is the target of a rollback.
+// Otherwise the earlier previous spec is kept.
+func beginUpdate(x *tx, old, next *api.Service) {
+	status := old.GetUpdateStatus()
+	if old != nil && (status == nil || status.GetRebalances() || !status.GetState().Paused() && (status.GetSteady() || proven(x, old) || mayFallBack(x, old, next))) {
+		next.Previous = &api.PreviousSpec{Spec: old.GetSpec(), SpecVersion: old.GetSpecVersion()}
+		for _, r := range old.GetSpec().GetTask().Files() {
+			next.Previous.SecretVersions = append(next.Previous.SecretVersions, cmp.Or(r.GetVersion(), x.currentVersion(r.GetSecretId())))
+		}
+	}
+	next.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_UPDATING, Index: x.index, StartedNs: x.now}
+}
+
+// proven reports whether a task has been running the service's current spec for the monitor period
+// of an update. The update status alone is not enough, because a service may find nodes for its
+// tasks long after its update has ended.
+func proven(x *tx, s *api.Service) bool {
+	if x.version() < warden.RollbackVersion {
+		return false
+	}
+	return slices.ContainsFunc(list[*api.Task](x.txn, api.Kind_KIND_TASK, byService, s.GetId()), func(t *api.Task) bool {
+		return t.GetSpecVersion() == s.GetSpecVersion() && t.Serves() && t.GetRunningNs() > 0 && x.now-t.GetRunningNs() >= int64(s.Policy().Monitor())
+	})
+}
+
+// mayFallBack reports whether the update to next may return to the spec of old, although no task
+// has run that spec for long. The service must have no earlier spec that worked, as is the case for
+// a new service. One of two conditions must also hold:
+//
+//   - A task accepts connections on its first attempt.
+//   - The update asks for a rollback on failure, and no task has failed or lacked a node.
+func mayFallBack(x *tx, old, next *api.Service) bool {
+	if x.version() < warden.FallbackVersion || old.GetPrevious() != nil || old.GetSpec().GetMode().Job() {
+		return false
+	}
+	spec := api.Resolve(old.GetSpec().GetTask(), x.currentVersion)
+	changed, troubled := api.Changes(spec), false
+	for _, t := range list[*api.Task](x.txn, api.Kind_KIND_TASK, byPresent, old.GetId()) {
+		switch {
+		case t.GetDesiredState() != api.TaskState_TASK_RUNNING || changed(t.GetSpec()):
+		case t.GetRestarts() > 0, t.GetStatus().GetReasonClass() != "", t.GetStatus().GetState().Ended() && !api.Finished(spec, t):
+			troubled = true
+		case t.Serves():
+			return true
+		}
+	}
+	return !troubled && next.GetSpec().GetUpdate().GetFailureAction() == api.FailureAction_FAILURE_ACTION_ROLLBACK
+}
+
+// rebalance starts an update that moves tasks of the service to better nodes. It returns the new
+// version of the service record.
+func rebalance(x *tx, r *api.Rebalance) (uint64, error) {
+	op := "rebalancing service " + warden.Clip(r.GetServiceId())
+	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, r.GetServiceId()))
+	if err := old.MayRebalance(); err != nil {
+		return 0, warden.Wrap(op, err)
+	}
+	next := api.Shallow(old)
+	version, err := x.put(&api.Put{Object: Wrap(next), Expect: r.GetExpect()})
+	if err != nil {
+		return 0, warden.Wrap(op, err)
+	}
+	done := api.Shallow(next)
+	done.Previous = old.GetPrevious()
+	done.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_UPDATING, Index: x.index, StartedNs: x.now, Rebalances: true}
+	x.amend(api.Kind_KIND_SERVICE, done)
+	return version, nil
+}
+
+// rollBack restores the spec that worked before the service's last update, and starts an update to
+// that spec. The number of replicas does not change, so that a rollback under load removes no
+// tasks. rollBack returns the new version of the service record.
+func rollBack(x *tx, r *api.RollBack) (uint64, error) {
+	op := "rolling back service " + warden.Clip(r.GetServiceId())
+	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, r.GetServiceId()))
+	spec, err := old.BeforeUpdate(func(id string, version uint64) bool {
+		return x.find(api.Kind_KIND_SECRET_VERSION, SecretVersionID(id, version)) != nil || x.find(api.Kind_KIND_CONFIG_VERSION, SecretVersionID(id, version)) != nil
+	}, x.currentVersion)
+	if err != nil {
+		return 0, warden.Wrap(op, err)
+	}
+	next := api.Shallow(old)
+	next.Spec = spec
+	version, err := x.put(&api.Put{Object: Wrap(next), Expect: r.GetExpect()})
+	if err != nil {
+		return 0, warden.Wrap(op, err)
+	}
+	done := api.Shallow(next)
+	// The spec that is being rolled back never worked, so it cannot be the target of another
+	// rollback.
+	if next.GetPrevious() == old.GetPrevious() {
+		done.Previous = nil
+	}
+	done.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_ROLLING_BACK, Index: x.index, StartedNs: x.now, Message: warden.Cut(r.GetMessage(), statusTextMax)}
+	x.amend(api.Kind_KIND_SERVICE, done)
+	return version, nil
+}
+
+// countNodes records how many nodes are eligible for a global service.
+func countNodes(x *tx, c *api.CountNodes) {
+	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, c.GetServiceId()))
+	if old == nil || old.GetNodes() == c.GetNodes() {
+		return
+	}
+	next := api.Shallow(old)
+	next.Nodes = c.GetNodes()
+	x.amend(api.Kind_KIND_SERVICE, next)
+}
+
+// currentVersion returns the current version of the secret or config, or 0 if it does not exist.
+func (x *tx) currentVersion(id string) uint64 {
+	if s := as[*api.Secret](x.find(api.Kind_KIND_SECRET, id)); s != nil {
+		return s.GetCurrentVersion()
+	}
+	return as[*api.Secret](x.find(api.Kind_KIND_CONFIG, id)).GetCurrentVersion()
+}
+
+// advanceUpdate records the progress of an ongoing update. It ignores a report about any other
+// update.
+func advanceUpdate(x *tx, a *api.AdvanceUpdate) {
+	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, a.GetServiceId()))
+	status := old.GetUpdateStatus()
+	if !status.GetState().Ongoing() || status.GetIndex() != a.GetIndex() {
+		return
+	}
+	next := api.Shallow(old)
+	next.UpdateStatus = &api.UpdateStatus{State: status.GetState(), Index: status.GetIndex(), StartedNs: status.GetStartedNs(), Steady: status.GetSteady() || a.GetSteady(), Message: status.GetMessage(), Rebalances: status.GetRebalances()}
+	switch state := a.GetState(); {
+	case state == status.GetState():
+	case state.Ends(status.GetState()):
+		if state.Paused() {
+			next.UpdateStatus.Message = warden.Cut(a.GetMessage(), statusTextMax)
+		}
+		next.UpdateStatus.State, next.UpdateStatus.EndedNs = state, x.now
+	default:
+		return
+	}
+	x.amend(api.Kind_KIND_SERVICE, next)
+}

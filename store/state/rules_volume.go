@@ -1,0 +1,95 @@
+package state
+
+import (
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// VolumeID returns the ID of a node's volume.
+func VolumeID(nodeID, name string) string { return nodeID + "/" + name }
+
+func ruleVolume(x *tx, old, next *api.Volume) error {
+	if old != nil {
+		if next.GetRemoving() && !old.GetRemoving() {
+			if err := inUse(volumeUsers(x, old.GetId())); err != nil {
+				return err
+			}
+		}
+		return frozen(old, next, func(c *api.Volume) { c.Removing = old.GetRemoving() })
+	}
+	node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetNodeId()))
+	switch {
+	case next.GetId() != VolumeID(next.GetNodeId(), next.GetName()):
+		return invalid("its ID does not match its node and name")
+	case node == nil || x.find(api.Kind_KIND_TOMBSTONE, next.GetNodeId()) != nil:
+		return warden.Errorf(warden.CodeNotFound, "", "there is no node %s", warden.Clip(next.GetNodeId()))
+	case next.GetRemoving() || next.GetServiceName() != "" || next.GetSlot() != 0:
+		return invalid("a new volume cannot belong to a task or be marked as being removed")
+	}
+	next.Zone = node.GetZone()
+	return firstError(taskspec.CheckVolumeName(next.GetName()), warden.CheckLabels("labels", next.GetLabels()), x.room(api.Kind_KIND_VOLUME, warden.VolumesMax))
+}
+
+// ruleDeleteVolume allows the removal of a volume only after the volume was marked as Removing. The
+// mark ensures that no new task gets the volume.
+func ruleDeleteVolume(old *api.Volume) error {
+	if !old.GetRemoving() {
+		return invalid("it must be marked as being removed first")
+	}
+	return nil
+}
+
+// volumeUsers names the tasks that use the volume and have not ended.
+func volumeUsers(x *tx, id string) []string {
+	var users []string
+	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byVolume, id) {
+		users = append(users, "task "+t.Name())
+	}
+	return users
+}
+
+// takeVolumes gives the task the named volumes on its node. It creates a record for each volume
+// that the node does not have yet. From then on the cluster assumes that the data is on that node,
+// whatever the node reports. A volume belongs to the slot that used it first for as long as a
+// service of that name exists, even if the service is waiting or scaled down.
+func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
+	for name, labels := range t.Volumes() {
+		id := VolumeID(node.GetId(), name)
+		old := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, id))
+		switch {
+		case old == nil:
+			if err := x.room(api.Kind_KIND_VOLUME, warden.VolumesMax); err != nil {
+				return warden.Hint(err, "remove unused volumes: `wardenctl volume rm`")
+			}
+			x.store(api.Kind_KIND_VOLUME, nil, &api.Volume{Id: id, Name: name, NodeId: node.GetId(), Zone: node.GetZone(), Labels: labels, ServiceName: t.GetServiceName(), Slot: t.GetSlot()})
+		case old.GetZone() != node.GetZone():
+			return warden.Errorf(warden.CodeWrongZone, "", "volume %s of node %s has data of zone %s", name, node.GetHostname(), old.GetZone())
+		case old.GetRemoving():
+			return warden.Errorf(warden.CodeNoFit, "", "volume %s of node %s is being removed", name, node.GetHostname())
+		// The volume has no owner, or the service that owned it was removed.
+		case first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName()) == nil:
+			next := api.Shallow(old)
+			next.ServiceName, next.Slot = t.GetServiceName(), t.GetSlot()
+			x.amend(api.Kind_KIND_VOLUME, next)
+		}
+	}
+	return nil
+}
+
+// forgetVolumes removes the records of a node's volumes. Their data stays on the host.
+func forgetVolumes(x *tx, nodeID string) {
+	for _, v := range list[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byNode, nodeID) {
+		x.remove(api.Kind_KIND_VOLUME, v)
+	}
+}
+
+// volumeIDs returns the IDs of the volumes that the task holds on its node.
+func volumeIDs(t *api.Task) (ids []string) {
+	if t.Holds() {
+		for name := range t.Volumes() {
+			ids = append(ids, VolumeID(t.GetNodeId(), name))
+		}
+	}
+	return ids
+}

@@ -1,0 +1,406 @@
+package state
+
+import (
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+func ruleService(x *tx, old, next *api.Service) error {
+	spec := next.GetSpec()
+	zone := spec.GetTask().GetZone()
+	if err := firstError(
+		checkID("the service's ID", next.GetId()),
+		warden.CheckLabels("labels", spec.GetLabels()),
+		checkTaskSpec(x, spec.GetTask()),
+		taskspec.CheckService(spec.Orders(), x.version()),
+		zoneExists(x, zone)); err != nil {
+		return err
+	}
+	if err := filesMayEnter(x, spec.GetTask(), zone); err != nil {
+		return err
+	}
+	if x.version() >= warden.NetworksVersion {
+		if err := ruleEndpoint(x, old, next); err != nil {
+			return err
+		}
+	}
+	if x.version() >= warden.ContainersVersion {
+		var had *api.TaskSpec
+		if !starts(old, next) {
+			had = old.GetSpec().GetTask()
+		}
+		if err := taskPolicy(x, zone).Check(spec.GetTask(), had); err != nil {
+			return err
+		}
+		if err := spec.GetPlacement().Check(); err != nil {
+			return err
+		}
+	}
+	if old == nil {
+		next.SpecVersion = 1
+		ruleUpdate(x, nil, next)
+		return firstError(x.unique(api.Kind_KIND_SERVICE, spec.GetName()), x.room(api.Kind_KIND_SERVICE, warden.ServicesMax))
+	}
+	if old.GetSpec().GetName() != spec.GetName() {
+		return invalid("the name of a service never changes")
+	}
+	if x.version() >= warden.ModesVersion {
+		next.Nodes = old.GetNodes()
+		if old.GetSpec().GetMode().Word() != spec.GetMode().Word() {
+			return invalid("the mode of a service never changes")
+		}
+	}
+	next.SpecVersion = old.GetSpecVersion()
+	if !proto.Equal(old.GetSpec().GetTask(), spec.GetTask()) {
+		next.SpecVersion++
+	}
+	ruleUpdate(x, old, next)
+	return nil
+}
+
+// starts reports whether the change of a service needs new tasks. old is nil for a new service. New
+// tasks must satisfy the current policy of their zone, even if older tasks that violate it are
+// still running. Other changes, such as fewer replicas, are always allowed.
+func starts(old, next *api.Service) bool {
+	return old == nil || next.GetSpec().GetReplicas() > old.GetSpec().GetReplicas() || api.Changed(next.GetSpec().GetTask(), old.GetSpec().GetTask())
+}
+
+func ruleTask(x *tx, old, next *api.Task) error {
+	if err := checkTaskStates(next); err != nil {
+		return err
+	}
+	if next.GetStatus() != nil {
+		cutStatus(next.Status)
+	}
+	noteRunningTime(x, old, next)
+	noteStateTime(x, old, next)
+	if x.version() >= warden.NetworksVersion {
+		next.Address = old.GetAddress()
+	}
+	if x.version() >= warden.ContainersVersion {
+		next.Login = old.GetLogin()
+	}
+	if x.version() >= warden.RefreshVersion {
+		if err := refreshTask(x, old, next); err != nil {
+			return err
+		}
+	}
+	if old == nil {
+		service := as[*api.Service](x.find(api.Kind_KIND_SERVICE, next.GetServiceId()))
+		if service == nil || service.GetSpec().GetName() != next.GetServiceName() {
+			return warden.Errorf(warden.CodeNotFound, "", "there is no service %s (%s)", warden.Clip(next.GetServiceName()), warden.Clip(next.GetServiceId()))
+		}
+		if err := firstError(checkID("the task's ID", next.GetId()), checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec())); err != nil {
+			return err
+		}
+		if x.version() >= warden.NetworksVersion {
+			if err := networksOpen(x, next.GetSpec().GetNetwork().GetNetworks(), next.GetSpec().GetZone()); err != nil {
+				return err
+			}
+		}
+	} else {
+		now, then := next.GetStatus().GetState(), old.GetStatus().GetState()
+		stops := next.GetDesiredState() == api.TaskState_TASK_SHUTDOWN
+		switch {
+		case stops && (next.GetSpec().GetStopGraceNs() < 0 || next.GetSpec().GetStopGraceNs() > int64(warden.StopGraceMax)):
+			return invalid("the stop grace period is out of range")
+		case next.GetDesiredState() < old.GetDesiredState():
+			return warden.Errorf(warden.CodeConflict, "", "the task was told to stop and cannot be started again")
+		case now < then || then.Ended() && now != then:
+			return warden.Errorf(warden.CodeConflict, "", "its state is %s, and a state cannot go back", then.Word())
+		case old.GetNodeId() != "" && next.GetNodeId() != old.GetNodeId():
+			return warden.Errorf(warden.CodeConflict, "", "the task already has a node and cannot move")
+		}
+		if err := frozen(old, next, func(c *api.Task) {
+			c.NodeId, c.DesiredState, c.Status, c.StartAfterNs = old.GetNodeId(), old.GetDesiredState(), old.GetStatus(), old.GetStartAfterNs()
+			if x.version() >= warden.UpdatesVersion {
+				c.RunningNs = old.GetRunningNs()
+			}
+			if x.version() >= warden.StateTimesVersion {
+				c.States = old.GetStates()
+			}
+			// A task that is told to stop may take the current grace period of its service.
+			if c.GetSpec() != nil && stops {
+				c.Spec.StopGraceNs = old.GetSpec().GetStopGraceNs()
+			}
+			// refreshTask has already checked the new spec
+			if x.version() >= warden.RefreshVersion && c.GetRefreshes() != old.GetRefreshes() {
+				c.Spec, c.Refreshes = old.GetSpec(), old.GetRefreshes()
+			}
+		}); err != nil {
+			return err
+		}
+	}
+	if next.GetNodeId() != "" && old.GetNodeId() == "" {
+		return placeTask(x, next)
+	}
+	return nil
+}
+
+// refreshTask lets a placed task that has not been told to stop move to newer versions of the
+// secrets and configs that its node replaces in place. It records the exposure of the new secret
+// versions to the node (invariant I6).
+func refreshTask(x *tx, old, next *api.Task) error {
+	next.Refreshes = old.GetRefreshes()
+	if old.GetNodeId() == "" || next.GetDesiredState() != api.TaskState_TASK_RUNNING || old.GetStatus().GetState().Ended() ||
+		proto.Equal(next.GetSpec(), old.GetSpec()) || !api.MayRefresh(old.GetSpec(), next.GetSpec()) {
+		return nil
+	}
+	if err := firstError(checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec()), filesMayEnter(x, next.GetSpec(), next.GetSpec().GetZone())); err != nil {
+		return err
+	}
+	next.Refreshes++
+	for _, r := range next.GetSpec().GetSecrets() {
+		expose(x, next, r)
+	}
+	return nil
+}
+
+// checkTaskStates checks that the task's state and desired state are valid, and that the state
+// agrees with whether the task has a node.
+func checkTaskStates(t *api.Task) error {
+	state := t.GetStatus().GetState()
+	switch {
+	case state == api.TaskState_TASK_UNSPECIFIED || api.TaskState_name[int32(state)] == "":
+		return invalid("its state is unknown")
+	case t.GetDesiredState() != api.TaskState_TASK_RUNNING && t.GetDesiredState() != api.TaskState_TASK_SHUTDOWN:
+		return invalid("its desired state is not running or shutdown")
+	case t.GetNodeId() == "" && state > api.TaskState_TASK_PENDING && !state.Ended():
+		return invalid("it is %s, but has no node", state.Word())
+	case t.GetNodeId() != "" && state < api.TaskState_TASK_ASSIGNED:
+		return invalid("it is %s, but has a node", state.Word())
+	}
+	return nil
+}
+
+// placeTask checks that the task next may run on its node. It assigns the task's address, volumes
+// and registry login, and records the exposure of its secrets to the node (invariant I6).
+func placeTask(x *tx, next *api.Task) error {
+	noFit := func(format string, args ...any) error { return warden.Errorf(warden.CodeNoFit, "", format, args...) }
+	node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetNodeId()))
+	switch {
+	case next.GetStatus().GetState().Ended():
+		return noFit("the task has ended")
+	case next.GetDesiredState() != api.TaskState_TASK_RUNNING:
+		return noFit("the task was told to stop")
+	case node == nil:
+		return noFit("there is no node %s", warden.Clip(next.GetNodeId()))
+	case x.find(api.Kind_KIND_TOMBSTONE, node.GetId()) != nil:
+		return noFit("node %s was removed", node.GetHostname())
+	case node.GetAvailability() != api.Availability_AVAILABILITY_ACTIVE:
+		return noFit("node %s takes no tasks: its availability is %s", node.GetHostname(), node.GetAvailability().Word())
+	case node.GetNextZone() != "":
+		return noFit("node %s takes no tasks: it is moving to zone %s", node.GetHostname(), node.GetNextZone())
+	case next.GetOnlyNode() != "" && next.GetOnlyNode() != node.GetId():
+		return noFit("the task is meant for another node")
+	case node.GetZone() != next.GetSpec().GetZone():
+		return warden.Errorf(warden.CodeWrongZone, "", "node %s is in zone %s, the task is for zone %s",
+			node.GetHostname(), node.GetZone(), warden.Clip(next.GetSpec().GetZone()))
+	}
+	if err := checkCapacity(x, node, next); err != nil {
+		return err
+	}
+	if err := filesMayEnter(x, next.GetSpec(), node.GetZone()); err != nil {
+		return err
+	}
+	if x.version() >= warden.NetworksVersion {
+		if err := joinNetworks(x, node, next); err != nil {
+			return err
+		}
+	}
+	if x.version() >= warden.ContainersVersion {
+		if err := taskPolicy(x, node.GetZone()).Check(next.GetSpec(), nil); err != nil {
+			return err
+		}
+		if err := checkReplicasPerNode(x, node, next); err != nil {
+			return err
+		}
+		if err := checkAntiAffinities(x, node, next); err != nil {
+			return err
+		}
+		if err := checkAffinities(x, node, next); err != nil {
+			return err
+		}
+		if err := checkGenericResources(x, node, next); err != nil {
+			return err
+		}
+		if err := takeVolumes(x, node, next); err != nil {
+			return err
+		}
+	}
+	for _, r := range next.GetSpec().GetSecrets() {
+		expose(x, next, r)
+	}
+	// An older node could not use a registry login, so it must not get the password.
+	if x.version() >= warden.ContainersVersion && node.GetDescription().GetApplyVersion() >= warden.ContainersVersion {
+		if next.Login = loginForImage(x, next.GetSpec().GetImage(), node.GetZone()); next.Login != nil {
+			expose(x, next, next.Login)
+		}
+	}
+	return nil
+}
+
+// taskPolicy returns the zone's restrictions on tasks.
+func taskPolicy(x *tx, zone string) *api.TaskPolicy {
+	return first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, zone).GetTaskPolicy()
+}
+
+// joinNetworks checks that the node can provide the task's network. A task with its own network
+// namespace gets one of the node's addresses.
+func joinNetworks(x *tx, node *api.Node, next *api.Task) error {
+	zone := first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, node.GetZone())
+	if zone.GetHostNetworkForbidden() && next.GetSpec().SharesHostNetwork() {
+		return errHostForbidden(zone)
+	}
+	if !next.GetSpec().OwnNetwork() {
+		return nil
+	}
+	if !node.Connects() {
+		return warden.Errorf(warden.CodeNoFit, "", "node %s cannot connect tasks to networks", node.GetHostname())
+	}
+	if err := networksOpen(x, next.GetSpec().GetNetwork().GetNetworks(), node.GetZone()); err != nil {
+		return err
+	}
+	var err error
+	if next.Address, err = assignAddress(x, x.nodeHolder(node.GetId())); err != nil {
+		return warden.Hint(warden.Errorf(warden.CodeNoFit, "", "node %s has no address for the task: %w", node.GetHostname(), err), warden.HintOf(err))
+	}
+	return nil
+}
+
+// checkCapacity refuses a task if the node has reached its limit of tasks, or lacks the CPU or
+// memory that the task reserves. A node that has not reported its resources accepts no
+// reservations.
+func checkCapacity(x *tx, node *api.Node, t *api.Task) error {
+	held := x.load(node.GetId())
+	if held.tasks >= warden.AssignTasksMax {
+		return warden.Errorf(warden.CodeNoFit, "", "node %s has %d tasks, which is the limit", node.GetHostname(), held.tasks)
+	}
+	for _, r := range []struct {
+		what               string
+		wanted, used, have int64
+	}{
+		{"nano CPUs", t.GetSpec().GetResources().GetReserveNanoCpus(), held.nanoCPUs, node.GetDescription().GetNanoCpus()},
+		{"bytes of memory", t.GetSpec().GetResources().GetReserveMemoryBytes(), held.memoryBytes, node.GetDescription().GetMemoryBytes()},
+	} {
+		if r.wanted > 0 && r.wanted > r.have-r.used {
+			return warden.Errorf(warden.CodeNoFit, "", "node %s has %d of %d %s free; the task reserves %d",
+				node.GetHostname(), max(0, r.have-r.used), r.have, r.what, r.wanted)
+		}
+	}
+	return nil
+}
+
+// checkGenericResources refuses a task that reserves more generic resources than the node has free.
+// If the task reserves any, the check scans the node's tasks.
+func checkGenericResources(x *tx, node *api.Node, t *api.Task) error {
+	wanted := t.GetSpec().GetResources().GetGeneric()
+	if len(wanted) == 0 {
+		return nil
+	}
+	used := make(map[string]int64)
+	for o := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byNode, node.GetId()) {
+		if o.Holds() {
+			for kind, n := range o.GetSpec().GetResources().GetGeneric() {
+				used[kind] += n
+			}
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(wanted)) {
+		if have := node.GetDescription().GetGenericResources()[kind]; wanted[kind] > have-used[kind] {
+			return warden.Errorf(warden.CodeNoFit, "", "node %s has %d of %d %s free; the task reserves %d", node.GetHostname(), max(0, have-used[kind]), have, kind, wanted[kind])
+		}
+	}
+	return nil
+}
+
+// checkReplicasPerNode refuses a task if the node already holds the service's maximum number of
+// replicas per node.
+func checkReplicasPerNode(x *tx, node *api.Node, t *api.Task) error {
+	service := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId()))
+	most := int(service.GetSpec().GetPlacement().GetReplicasMaxPerNode())
+	if most > 0 && x.copies(t.GetServiceId())[node.GetId()] >= most {
+		return warden.Errorf(warden.CodeNoFit, "", "node %s has %d tasks of service %s, which is the service's limit per node", node.GetHostname(), most, t.GetServiceName())
+	}
+	return nil
+}
+
+// ruleDeleteTask refuses to remove a task that may still be running on its node.
+func ruleDeleteTask(x *tx, old *api.Task) error {
+	if old.Holds() && x.find(api.Kind_KIND_NODE, old.GetNodeId()) != nil {
+		return warden.Errorf(warden.CodeInUse, "", "the task may still be running on its node: its state is %s", old.GetStatus().GetState().Word())
+	}
+	return nil
+}
+
+// reportTask moves a task's state forward. It silently skips a report that is late, invalid or from
+// the wrong node. Reports can race with other commands, and one node must not fail a command that
+// also carries the reports of other nodes.
+func reportTask(x *tx, r *api.ReportTask) {
+	old := as[*api.Task](x.find(api.Kind_KIND_TASK, r.GetTaskId()))
+	state := r.GetStatus().GetState()
+	switch then := old.GetStatus().GetState(); {
+	case old == nil || old.GetNodeId() == "" || old.GetNodeId() != r.GetNodeId():
+		return
+	case x.find(api.Kind_KIND_NODE, r.GetNodeId()) == nil || x.find(api.Kind_KIND_TOMBSTONE, r.GetNodeId()) != nil:
+		return
+	case api.TaskState_name[int32(state)] == "" || state < then || then.Ended():
+		return
+	}
+	next := api.Shallow(old)
+	next.Status = r.GetStatus()
+	cutStatus(next.Status)
+	// The count never decreases, because a restarted daemon does not know which refreshes it
+	// carried out before.
+	if x.version() >= warden.RefreshVersion {
+		next.Status.Refreshes = min(max(next.Status.GetRefreshes(), old.GetStatus().GetRefreshes()), old.GetRefreshes())
+	}
+	noteRunningTime(x, old, next)
+	noteStateTime(x, old, next)
+	if !proto.Equal(old.GetStatus(), next.GetStatus()) {
+		x.store(api.Kind_KIND_TASK, old, next)
+	}
+}
+
+// noteRunningTime records when the task began to run. If the task was already running under rules
+// that did not record this time, the time of its last change is used.
+func noteRunningTime(x *tx, old, next *api.Task) {
+	if x.version() < warden.UpdatesVersion {
+		return
+	}
+	next.RunningNs = old.GetRunningNs()
+	switch runs := api.TaskState_TASK_RUNNING; {
+	case next.RunningNs != 0:
+	case old.GetStatus().GetState() == runs:
+		next.RunningNs = old.GetMeta().GetUpdatedNs()
+	case next.GetStatus().GetState() == runs:
+		next.RunningNs = x.now
+	}
+}
+
+// noteStateTime appends the time of the command to the task's state times if the task enters a new
+// state. It ignores the state times that the proposer sent.
+func noteStateTime(x *tx, old, next *api.Task) {
+	if x.version() < warden.StateTimesVersion {
+		return
+	}
+	next.States = old.GetStates()
+	if state := next.GetStatus().GetState(); old == nil || state != old.GetStatus().GetState() {
+		had := next.States
+		// The new slice has no spare capacity and shares no array with older versions of the
+		// record.
+		next.States = make([]*api.StateTime, len(had)+1)
+		copy(next.States, had)
+		next.States[len(had)] = x.moments.at(state, x.now)
+	}
+}
+
+func cutStatus(s *api.TaskStatus) {
+	s.Message, s.Error = warden.Cut(s.GetMessage(), statusTextMax), warden.Cut(s.GetError(), statusTextMax)
+}

@@ -1,0 +1,230 @@
+package state
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"iter"
+
+	"github.com/hashicorp/go-memdb"
+	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+)
+
+// snapshotFormat is the lowest format number of a snapshot. A state with a higher apply version
+// writes that version as its format, so that a manager that does not know the version refuses the
+// snapshot.
+const snapshotFormat = 1
+
+// recordMax is the largest message in a snapshot, in bytes. A record is no larger than the command
+// that wrote it, except that the rules add a few fields, and a service also keeps its previous
+// spec.
+const recordMax = 2*warden.CommandBytes + 64<<10
+
+// WriteSnapshot writes a snapshot at index 1 that holds the objects, without applying any rules to
+// them. Tests use it to seed a store. It returns CodeCorrupt for an object that is empty or listed
+// twice, or the error of w.
+func WriteSnapshot(w io.Writer, objects ...*api.Object) error {
+	s := New()
+	s.index = 1
+	to := newRestorer(s)
+	for _, o := range objects {
+		if err := to.object(api.Clone(o)); err != nil {
+			return err
+		}
+		_, r := Unwrap(o)
+		s.time = max(s.time, r.GetMeta().GetUpdatedNs())
+	}
+	to.txn.Commit()
+	return s.View().Write(w)
+}
+
+// Write writes a snapshot of the whole state as length-delimited messages: a header, the records
+// ordered by kind and ID, and the stored results from oldest to newest. Equal states produce equal
+// bytes.
+func (v *View) Write(w io.Writer) error {
+	txn := v.txn()
+	var objects []Record
+	for _, k := range kinds {
+		objects = append(objects, list[Record](txn, k, byID+"_prefix", "")...)
+	}
+	it, err := txn.Get(requests, bySeq+"_prefix", "")
+	if err != nil {
+		return err
+	}
+	var results []*api.StoredResult
+	for raw := it.Next(); raw != nil; raw = it.Next() {
+		results = append(results, raw.(*api.StoredResult))
+	}
+
+	buf := bufio.NewWriterSize(w, 64<<10)
+	put := func(m proto.Message) error {
+		_, err := protodelim.MarshalOptions{MarshalOptions: proto.MarshalOptions{Deterministic: true}}.MarshalTo(buf, m)
+		return err
+	}
+	if err := put(&api.SnapshotHeader{Format: max(snapshotFormat, v.ApplyVersion()), Index: v.index, TimeNs: v.time,
+		Objects: uint64(len(objects)), Results: uint64(len(results)),
+		NextBlock: v.nextBlock, NextNodeNumber: v.nextNode, NextPort: v.nextPort}); err != nil {
+		return err
+	}
+	for _, r := range objects {
+		if err := put(Wrap(r)); err != nil {
+			return err
+		}
+	}
+	for _, r := range results {
+		if err := put(r); err != nil {
+			return err
+		}
+	}
+	return buf.Flush()
+}
+
+// Read reads a snapshot that View.Write wrote, and consumes r to its end. It returns CodeCorrupt
+// for damaged data, and CodeUnsupported for an unknown format.
+func Read(r io.Reader) (*State, error) {
+	const op = "restoring the state from a snapshot"
+	corrupt := func(format string, args ...any) (*State, error) {
+		return nil, warden.Errorf(warden.CodeCorrupt, op, format, args...)
+	}
+	buf := bufio.NewReaderSize(r, 64<<10)
+	next := func(m proto.Message) error {
+		return protodelim.UnmarshalOptions{MaxSize: recordMax}.UnmarshalFrom(buf, m)
+	}
+
+	h := &api.SnapshotHeader{}
+	if err := next(h); err != nil {
+		return corrupt("reading the header: %w", err)
+	}
+	if h.GetFormat() < snapshotFormat || h.GetFormat() > warden.ApplyVersion {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "the snapshot has format %d; this version of Warden reads up to %d", h.GetFormat(), warden.ApplyVersion),
+			"upgrade this manager")
+	}
+	if h.GetResults() > warden.RequestsKept {
+		return corrupt("the header announces %d stored results; the limit is %d", h.GetResults(), warden.RequestsKept)
+	}
+	s := New()
+	s.index, s.time, s.stored = h.GetIndex(), h.GetTimeNs(), int(h.GetResults())
+	s.cursors = cursors{h.GetNextBlock(), h.GetNextNodeNumber(), h.GetNextPort()}
+	to := newRestorer(s)
+	defer to.txn.Abort() // a no-op after Commit
+	requestIDs, indexes := map[string]bool{}, map[uint64]bool{}
+	for batch := range decoded(next, h.GetObjects()) {
+		for _, o := range batch.objects {
+			if err := to.object(o); err != nil {
+				return nil, warden.Wrap(op, err)
+			}
+		}
+		if batch.err != nil {
+			return corrupt("reading object %d of %d: %w", len(to.seen)+1, h.GetObjects(), batch.err)
+		}
+	}
+	for i := range h.GetResults() {
+		sr := &api.StoredResult{}
+		if err := next(sr); err != nil {
+			return corrupt("reading result %d of %d: %w", i+1, h.GetResults(), err)
+		}
+		if sr.GetRequestId() == "" || sr.GetResult().GetIndex() == 0 {
+			return corrupt("result %d of %d has no request ID or no index", i+1, h.GetResults())
+		}
+		if requestIDs[sr.GetRequestId()] {
+			return corrupt("there are two results for request %q", warden.Clip(sr.GetRequestId()))
+		}
+		if indexes[sr.GetResult().GetIndex()] {
+			return corrupt("there are two results for index %d", sr.GetResult().GetIndex())
+		}
+		requestIDs[sr.GetRequestId()], indexes[sr.GetResult().GetIndex()] = true, true
+		must(to.txn.Insert(requests, sr))
+	}
+	if _, err := buf.ReadByte(); !errors.Is(err, io.EOF) {
+		return corrupt("there is data after the last result")
+	}
+	to.txn.Commit()
+	return s, nil
+}
+
+// objects is a batch of decoded objects. err is set if decoding failed after the last of them.
+type objects struct {
+	objects []*api.Object
+	err     error
+}
+
+// decoded calls next to read n objects and yields them in batches. A goroutine decodes the next
+// batch while the caller inserts the previous batch into the tables. The goroutine ends when the
+// caller's loop ends.
+func decoded(next func(proto.Message) error, n uint64) iter.Seq[objects] {
+	return func(yield func(objects) bool) {
+		parts, stop, done := make(chan objects, 4), make(chan struct{}), make(chan struct{})
+		go func() {
+			defer close(done)
+			defer close(parts)
+			for left := n; left > 0; {
+				var p objects
+				for range min(left, 256) {
+					o := &api.Object{}
+					if p.err = next(o); p.err != nil {
+						break
+					}
+					p.objects = append(p.objects, o)
+					left--
+				}
+				select {
+				case parts <- p:
+				case <-stop:
+					return
+				}
+				if p.err != nil {
+					return
+				}
+			}
+		}()
+		// Wait for the goroutine, so that the caller can use the reader again.
+		defer func() { close(stop); <-done }()
+		for p := range parts {
+			if !yield(p) {
+				return
+			}
+		}
+	}
+}
+
+// restorer inserts records into an empty state without applying any rules. It tracks the IDs in a
+// map, because a lookup in the database between two writes costs more than a write.
+type restorer struct {
+	s       *State
+	txn     *memdb.Txn
+	seen    map[Key]struct{}
+	moments moments
+}
+
+func newRestorer(s *State) *restorer {
+	return &restorer{s: s, txn: s.db.Txn(true), seen: map[Key]struct{}{}, moments: moments{}}
+}
+
+// object inserts one record. It returns CodeCorrupt if the record has no ID or was already
+// inserted.
+func (r *restorer) object(o *api.Object) error {
+	const op = "restoring an object"
+	kind, rec := Unwrap(o)
+	if rec == nil || rec.GetId() == "" {
+		return warden.Errorf(warden.CodeCorrupt, op, "a %s has no ID", Noun(kind))
+	}
+	key := Key{kind, rec.GetId()}
+	if _, twice := r.seen[key]; twice {
+		return warden.Errorf(warden.CodeCorrupt, op, "there are two records for %s %s", Noun(kind), warden.Clip(rec.GetId()))
+	}
+	r.seen[key] = struct{}{}
+	if rec.GetMeta() == nil {
+		setMeta(rec, &api.Meta{Version: 1, Index: 1})
+	}
+	if t, ok := rec.(*api.Task); ok {
+		r.s.specs.share(nil, t)
+		r.moments.share(t)
+	}
+	r.s.counts[kind]++
+	must(r.txn.Insert(table(kind), rec))
+	return nil
+}

@@ -1,0 +1,81 @@
+package testcluster
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Commander runs wardenctl against a daemon. Host implements it, and so do the hosts of package
+// bed.
+type Commander = interface {
+	Try(args ...string) (stdout, stderr string, code int)
+}
+
+// Await calls ask until ask returns nil. After limit, it fails the test with the last error.
+//
+// Most questions start a program, and other tests need the processors. The pause between two
+// questions therefore grows with the cost of a question and with the time already spent waiting.
+func Await(t testing.TB, limit time.Duration, ask func() error) {
+	t.Helper()
+	for began := time.Now(); ; {
+		asked := time.Now()
+		err := ask()
+		if err == nil {
+			return
+		}
+		// A stalled call of ask may return an outdated error. The test therefore fails only on a
+		// call that began after the limit.
+		if asked.Sub(began) >= limit {
+			t.Fatalf("waited %s: %v", limit, err)
+		}
+		<-time.After(min(max(3*time.Since(asked), time.Since(began)/3, 20*time.Millisecond), time.Second))
+	}
+}
+
+// AwaitSuccess repeats a command of wardenctl until the command exits with 0, for a minute at most.
+// It returns the command's output.
+func AwaitSuccess(t testing.TB, at Commander, args ...string) (out string) {
+	t.Helper()
+	Await(t, time.Minute, func() error {
+		stdout, stderr, code := at.Try(args...)
+		if out = stdout; code != 0 {
+			return fmt.Errorf("wardenctl %q = exit %d\n%s%s", args, code, stdout, stderr)
+		}
+		return nil
+	})
+	return out
+}
+
+// AwaitOutput repeats a command of wardenctl until its output matches a regular expression.
+func AwaitOutput(t testing.TB, at Commander, pattern string, args ...string) {
+	t.Helper()
+	want := regexp.MustCompile(pattern)
+	Await(t, 2*time.Minute, func() error {
+		if out, stderr, _ := at.Try(args...); !want.MatchString(out) {
+			return fmt.Errorf("wardenctl %q = %s%s, want %q", args, out, stderr, pattern)
+		}
+		return nil
+	})
+}
+
+// AwaitRunning waits until n tasks of a service run, and returns the host names of their nodes.
+func AwaitRunning(t testing.TB, at Commander, service string, n int) (nodes []string) {
+	t.Helper()
+	Await(t, time.Minute, func() error {
+		out, stderr, _ := at.Try("service", "ps", service, "--filter", "desired-state=running", "--format", "{{.Node}} {{.CurrentState}} {{.Error}}")
+		nodes = nil
+		for line := range strings.Lines(out) {
+			if w := strings.Fields(line); len(w) > 1 && w[1] == "Running" {
+				nodes = append(nodes, w[0])
+			}
+		}
+		if len(nodes) != n {
+			return fmt.Errorf("%d of %d tasks running:\n%s%s", len(nodes), n, out, stderr)
+		}
+		return nil
+	})
+	return nodes
+}

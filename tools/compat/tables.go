@@ -1,0 +1,210 @@
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"go/types"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A table describes one list that wardenctl prints.
+type table struct {
+	placeholders []string // the names that --format accepts
+
+	// layouts holds the columns that are printed without --format. The first layout is the usual
+	// one. Each further layout adds columns that appear only in some situations.
+	layouts [][]string
+}
+
+// tables holds the tables of one version, by the name of the function that builds each.
+type tables map[string]table
+
+// header matches the header line of a table that is printed without the type listing.
+var header = regexp.MustCompile(`^ *[A-Z][A-Z ]*(\t[A-Z][A-Z ]*)+\n?$`)
+
+// readTables finds the tables in the source of wardenctl. It reads the values that each function
+// gives to the fields "fields" and "shown" of a listing. A value that it cannot evaluate is an
+// error, so that no table escapes the check.
+func readTables(src source) (tables, error) {
+	found := tables{}
+	for _, f := range src.functions("cmd/wardenctl") {
+		r := tableReader{lists: map[string][]string{}}
+		for n := range ast.Preorder(f) {
+			if !r.read(n) {
+				return nil, fmt.Errorf("%s: cannot evaluate these columns; write them as a list of string literals", src.fset.Position(n.Pos()))
+			}
+		}
+		if len(r.placeholders)+len(r.layouts) > 0 {
+			name := f.Name.Name
+			if f.Recv != nil {
+				name = strings.TrimPrefix(types.ExprString(f.Recv.List[0].Type), "*") + "." + name
+			}
+			found[name] = r.table
+		}
+	}
+	return found, nil
+}
+
+// A tableReader collects the table of one function from the function's nodes, in source order.
+type tableReader struct {
+	table
+	lists map[string][]string // local variables that hold lists of strings
+}
+
+// read takes in one node. It returns false if the node sets columns that cannot be evaluated.
+func (r *tableReader) read(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.BasicLit:
+		if header.MatchString(literal(n)) {
+			r.layouts = append(r.layouts, strings.Split(strings.TrimSpace(literal(n)), "\t"))
+		}
+	case *ast.CompositeLit:
+		if name, ok := n.Type.(*ast.Ident); ok && name.Name == "listing" {
+			for _, element := range n.Elts {
+				pair, ok := element.(*ast.KeyValueExpr)
+				if !ok || !r.set(types.ExprString(pair.Key), pair.Value) {
+					return false
+				}
+			}
+		}
+	case *ast.AssignStmt:
+		for i, value := range n.Rhs {
+			switch target := n.Lhs[i].(type) {
+			case *ast.Ident:
+				r.lists[target.Name] = r.evaluate(value)
+			case *ast.SelectorExpr:
+				// The placeholders may be computed: --quiet narrows them to one at run time.
+				if !r.set(target.Sel.Name, value) && target.Sel.Name == "shown" {
+					return false
+				}
+			}
+		}
+	}
+	return true
+}
+
+// set records a value for a field of a listing. It returns false if it cannot evaluate the value.
+func (r *tableReader) set(field string, value ast.Expr) bool {
+	list := r.evaluate(value)
+	switch field {
+	case "fields":
+		r.placeholders = append(r.placeholders, list...)
+	case "shown":
+		r.layouts = append(r.layouts, list)
+	default:
+		return true
+	}
+	return list != nil
+}
+
+// evaluate returns the strings of a list expression, or nil if the expression has an unknown form.
+func (r *tableReader) evaluate(e ast.Expr) []string {
+	switch e := e.(type) {
+	case *ast.CompositeLit:
+		return literals(e.Elts)
+	case *ast.Ident:
+		return r.lists[e.Name]
+	case *ast.SelectorExpr:
+		if e.Sel.Name == "fields" {
+			return r.placeholders
+		}
+		if e.Sel.Name == "shown" && len(r.layouts) > 0 {
+			return r.layouts[0]
+		}
+	case *ast.CallExpr:
+		switch types.ExprString(e.Fun) {
+		case "append":
+			list := r.evaluate(e.Args[0])
+			return insert(list, len(list), e.Args[1:])
+		case "slices.Insert":
+			// The index is a number, or has the form len(list) - number.
+			list, index := r.evaluate(e.Args[0]), types.ExprString(e.Args[1])
+			back, fromEnd := strings.CutPrefix(index, "len("+types.ExprString(e.Args[0])+") - ")
+			if at, err := strconv.Atoi(back); err == nil && fromEnd {
+				return insert(list, len(list)-at, e.Args[2:])
+			} else if err == nil {
+				return insert(list, at, e.Args[2:])
+			}
+		}
+	}
+	return nil
+}
+
+// insert returns a copy of list with the values at an index, or nil if a part is unknown.
+func insert(list []string, at int, values []ast.Expr) []string {
+	added := literals(values)
+	if list == nil || added == nil || at < 0 || at > len(list) {
+		return nil
+	}
+	return slices.Concat(list[:at], added, list[at:])
+}
+
+// literals returns the values of string literals, or nil if any expression is something else.
+func literals(all []ast.Expr) (values []string) {
+	for _, e := range all {
+		if literal(e) == "" {
+			return nil
+		}
+		values = append(values, literal(e))
+	}
+	return values
+}
+
+// breaks compares each table with today's table of the same name. If the function has been renamed,
+// a table with a new name may take its place.
+func (t tables) breaks(today tables) (lines []string) {
+	for _, name := range slices.Sorted(maps.Keys(t)) {
+		if successor, ok := today[name]; ok {
+			for _, line := range t[name].breaks(successor) {
+				lines = append(lines, "table "+name+": "+line)
+			}
+			continue
+		}
+		renamed := false
+		for newName, successor := range today {
+			_, taken := t[newName]
+			renamed = renamed || !taken && len(t[name].breaks(successor)) == 0
+		}
+		if !renamed {
+			lines = append(lines, "table "+name+": removed")
+		}
+	}
+	return lines
+}
+
+// breaks reports lost placeholders and moved columns. Scripts count columns from the left, so a new
+// column must follow the released ones, even if it appears only in some situations.
+func (t table) breaks(today table) (lines []string) {
+	for _, name := range t.placeholders {
+		if !slices.Contains(today.placeholders, name) {
+			lines = append(lines, "placeholder "+name+" removed")
+		}
+	}
+	if len(t.layouts) == 0 {
+		return lines
+	}
+	for i, old := range t.layouts {
+		candidates := today.layouts
+		if i == 0 {
+			// the usual layout must stay the usual one
+			candidates = candidates[:min(1, len(candidates))]
+		}
+		if !slices.ContainsFunc(candidates, func(layout []string) bool { return hasPrefix(layout, old) }) {
+			lines = append(lines, fmt.Sprintf("the columns %v do not come first", old))
+		}
+	}
+	for i, layout := range today.layouts {
+		if i > 0 && !slices.ContainsFunc(t.layouts, func(old []string) bool { return hasPrefix(layout, old) }) {
+			lines = append(lines, fmt.Sprintf("the columns %v begin with no released layout", layout))
+		}
+	}
+	return lines
+}
+
+func hasPrefix(list, prefix []string) bool {
+	return len(list) >= len(prefix) && slices.Equal(list[:len(prefix)], prefix)
+}

@@ -1,0 +1,63 @@
+package warden_test
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// applyVersionName matches the names of the variables, fields and methods that hold an apply
+// version.
+var applyVersionName = regexp.MustCompile(`^(version|rules|(Get)?[aA]pplyVersion|CommonVersion)$`)
+
+// isApplyVersion reports whether e is an apply version, or the minimum or maximum of such a
+// version.
+func isApplyVersion(e ast.Expr) bool {
+	switch e := ast.Unparen(e).(type) {
+	case *ast.Ident:
+		return applyVersionName.MatchString(e.Name)
+	case *ast.SelectorExpr:
+		return isApplyVersion(e.Sel)
+	case *ast.CallExpr:
+		if f, ok := e.Fun.(*ast.Ident); ok && (f.Name == "min" || f.Name == "max") {
+			return slices.ContainsFunc(e.Args, isApplyVersion)
+		}
+		return isApplyVersion(e.Fun)
+	}
+	return false
+}
+
+// isBareNumber reports whether e is an integer literal other than 0, which means "no version".
+func isBareNumber(e ast.Expr) bool {
+	literal, ok := ast.Unparen(e).(*ast.BasicLit)
+	return ok && literal.Kind == token.INT && literal.Value != "0"
+}
+
+// TestVersionsAreNamed checks that code compares an apply version only with a constant of
+// version.go, so that each comparison names the feature that it guards.
+func TestVersionsAreNamed(t *testing.T) {
+	comparisons := []token.Token{token.LSS, token.LEQ, token.GTR, token.GEQ, token.EQL, token.NEQ}
+	sources(t, func(path, text string) {
+		if strings.HasSuffix(path, "_test.go") {
+			return
+		}
+		files := token.NewFileSet()
+		f, err := parser.ParseFile(files, path, text, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for n := range ast.Preorder(f) {
+			e, ok := n.(*ast.BinaryExpr)
+			if !ok || !slices.Contains(comparisons, e.Op) {
+				continue
+			}
+			if isApplyVersion(e.X) && isBareNumber(e.Y) || isBareNumber(e.X) && isApplyVersion(e.Y) {
+				t.Errorf("%s: an apply version is compared with a number; use a constant of version.go", files.Position(e.Pos()))
+			}
+		}
+	})
+}
