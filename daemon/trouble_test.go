@@ -3,6 +3,7 @@ package daemon
 import (
 	"crypto/x509"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -79,26 +80,36 @@ func TestFullDiskOfTheOnlyManager(t *testing.T) {
 	p.addZone("after")
 }
 
-// TestFullDiskOfAFollower: the leader names a manager that answers but stores nothing.
-func TestFullDiskOfAFollower(t *testing.T) {
+// TestFullDiskOfOneOfThree: changes succeed while one manager stores nothing, even if that manager
+// was the leader. The leader names that manager.
+func TestFullDiskOfOneOfThree(t *testing.T) {
 	t.Parallel()
-	first, second := founded(t), newPlace(t)
-	third, fill, free := onSmallDisk(t)
-	var id string
-	for _, p := range []*place{second, third} {
-		p.start()
-		id = p.join(first, api.Role_ROLE_MANAGER).NodeId
-		await(t, "the manager has a vote", func() bool { _, state := first.node(id); return state.Raft == "voter" })
+	// The founder leads, unless a busy machine has caused an election.
+	for role, position := range map[string]int{"leader": 0, "follower": 2} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			full, fill, free := onSmallDisk(t)
+			other := newPlace(t)
+			all := slices.Insert([]*place{other, newPlace(t)}, position, full)
+			all[0].start()
+			must[*api.InitReply](t)(all[0].local.Init(t.Context(), &api.InitRequest{Advertise: all[0].cfg.Listen}))
+			for _, p := range all[1:] {
+				p.start()
+				id := p.join(all[0], api.Role_ROLE_MANAGER).NodeId
+				await(t, "the manager has a vote", func() bool { _, state := all[0].node(id); return state.Raft == "voter" })
+			}
+			id := full.info().NodeId
+			fill()
+			for range 3 {
+				if err := other.addLargeSecret(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			await(t, "the leader names the cause", func() bool { _, state := other.node(id); return strings.Contains(state.Message, "no space left") })
+			free()
+			await(t, "the leader has forgotten the cause", func() bool { _, state := other.node(id); return state.Message == "" })
+		})
 	}
-	fill()
-	for range 3 {
-		if err := first.addLargeSecret(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	await(t, "the leader names the cause", func() bool { _, state := first.node(id); return strings.Contains(state.Message, "no space left") })
-	free()
-	await(t, "the leader has forgotten the cause", func() bool { _, state := first.node(id); return state.Message == "" })
 }
 
 // TestOldDiskImage: a node starts from a copy that is older than its last renewal.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -17,7 +18,25 @@ type watchedLogs struct {
 func (l watchedLogs) StoreLogs(logs []*raft.Log) error {
 	err := l.timedLogs.StoreLogs(logs)
 	l.failure.Store(&err)
-	return err
+	if err != nil {
+		return failedWrite{err}
+	}
+	return nil
+}
+
+// failedWrite marks an error of the log's disk. A leader steps down after such an error.
+type failedWrite struct{ error }
+
+func (e failedWrite) Unwrap() error { return e.error }
+
+// anotherMayLead reports whether err is a failed write of this leader, and another voter can take
+// over. The request may then succeed on the next leader.
+func (s *Store) anotherMayLead(err error) bool {
+	if _, ok := errors.AsType[failedWrite](err); !ok {
+		return false
+	}
+	members, _ := s.Configuration() // Raft answers from memory, without an error.
+	return voters(members) > 1
 }
 
 // WriteFailure returns the error of the last write to the log, or nil if that write succeeded. raft
