@@ -73,6 +73,9 @@ type Config struct {
 	// Obstacle returns the reason, if known, why this manager can neither lead nor follow. The
 	// field may be nil.
 	Obstacle func() error
+	// WithholdVote takes a manager's vote in raft, and keeps the manager without a vote until ctx
+	// ends. The field may be nil.
+	WithholdVote func(ctx context.Context, nodeID string) error
 }
 
 // Server answers calls. Safe for concurrent use.

@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -10,8 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
+	"warden/control"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -84,6 +88,44 @@ func TestLeaderGoes(t *testing.T) {
 		w.cluster.stepDown = func() error { return warden.Errorf(warden.CodeTimeout, "", "nobody takes over") }
 		_, err = w.Run(t.Context(), service+method, []byte(req), root, "r")
 		wantError(t, method+" where nobody takes over", err, warden.CodeTimeout)
+	}
+}
+
+// A manager loses its vote before the command that demotes or evicts it, and only for that call.
+func TestManagerLosesItsVoteFirst(t *testing.T) {
+	m2 := storetest.Manager(warden.NewID())
+	for method, req := range map[string]proto.Message{
+		"UpdateNode": &api.UpdateNodeRequest{Reference: m2.Id, Role: api.Role_ROLE_WORKER},
+		"RemoveNode": &api.RemoveNodeRequest{Reference: m2.Id, Force: true},
+	} {
+		w := newWorld(t, api.Clone(m2))
+		isManager := func() bool { return w.store.View().Node(m2.Id).EffectiveRole() == api.Role_ROLE_MANAGER }
+		var until context.Context
+		failure := warden.Errorf(warden.CodeClock, "", "the clocks differ")
+		w.config.WithholdVote = func(ctx context.Context, id string) error {
+			if until = ctx; id != m2.Id || !isManager() {
+				t.Errorf("%s: WithholdVote(%s), want %s before the command", method, id, m2.Id)
+			}
+			return failure
+		}
+		s := control.New(w.config)
+
+		_, err := s.As(&api.Actor{Kind: "uid", Name: "0", Via: m2.Id}).RemoveNode(t.Context(), &api.RemoveNodeRequest{Reference: m2.Id, Force: true})
+		if err == nil || until != nil {
+			t.Errorf("a manager that removes itself = %v, want a refusal that leaves its vote alone", err)
+		}
+		_, err = call(t.Context(), s, method, req)
+		wantError(t, method+" where the vote cannot be taken", err, warden.CodeClock)
+		if !isManager() {
+			t.Errorf("%s changed the node although the node kept its vote", method)
+		}
+		failure = nil
+		if _, err := call(t.Context(), s, method, req); err != nil || isManager() {
+			t.Errorf("%s = %v, still a manager: %t", method, err, isManager())
+		}
+		if until == nil || until.Err() == nil {
+			t.Errorf("%s did not take the vote, or did not release it at the end", method)
+		}
 	}
 }
 

@@ -28,8 +28,9 @@ func (s *call) updateNode(ctx context.Context, r *api.UpdateNodeRequest) (*api.C
 		return nil, warden.Errorf(warden.CodeInvalid, op, "unknown role %d", r.Role)
 	}
 	if r.Role != api.Role_ROLE_UNSPECIFIED {
-		s.managers.Lock()
-		defer s.managers.Unlock()
+		var unlock func()
+		ctx, unlock = s.lockManagers(ctx)
+		defer unlock()
 	}
 	var warnings []string
 	reply, err := s.alter(ctx, func(v *store.View) (change, error) {
@@ -101,8 +102,8 @@ func checkLabels(op string, labels map[string]string) error {
 	return warden.Recode(warden.CodeInvalid, op, err)
 }
 
-// rerole sets the desired role. Promotions and demotions take effect at once, and raft's membership
-// changes afterwards.
+// rerole sets the desired role. Promotions and demotions take effect at once. The node is added to
+// raft or removed from raft afterwards.
 func (s *call) rerole(ctx context.Context, v *store.View, n *api.Node, role api.Role) (warnings []string, err error) {
 	managers := 0
 	for _, o := range v.Nodes() {
@@ -146,14 +147,29 @@ func (s *call) rerole(ctx context.Context, v *store.View, n *api.Node, role api.
 	return warnings, nil
 }
 
-// beforeManagerGoes refuses to remove a manager if the cluster would lose quorum. If this manager
-// is the one to be removed, it transfers leadership, and the call is retried on the next leader.
+// lockManagers keeps other calls from changing the set of managers until unlock is called. unlock
+// also ends the returned context, and so releases a vote that beforeManagerGoes has withheld.
+func (s *call) lockManagers(ctx context.Context) (locked context.Context, unlock func()) {
+	s.managers.Lock()
+	ctx, cancel := context.WithCancel(ctx)
+	return ctx, func() {
+		cancel()
+		s.managers.Unlock()
+	}
+}
+
+// beforeManagerGoes prepares the demotion or removal of a manager, or refuses if the cluster would
+// lose quorum. Another manager loses its vote until ctx ends. If this manager is the one to go, it
+// transfers leadership, and the call is retried on the next leader.
 func (s *call) beforeManagerGoes(ctx context.Context, id string) error {
 	if err := s.cfg.Cluster.CanRemoveManager(id); err != nil {
 		return err
 	}
 	if id != s.cfg.NodeID {
-		return nil
+		if s.cfg.WithholdVote == nil {
+			return nil
+		}
+		return s.cfg.WithholdVote(ctx, id)
 	}
 	if err := s.cfg.Cluster.StepDown(ctx); err != nil {
 		return warden.Wrap("handing leadership over before this manager is removed", err)
@@ -229,8 +245,8 @@ type eviction struct {
 
 func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, error) {
 	op := "removing node " + r.Reference
-	s.managers.Lock()
-	defer s.managers.Unlock()
+	ctx, unlock := s.lockManagers(ctx)
+	defer unlock()
 	var e *eviction
 	done, err := s.commit(ctx, func(v *store.View) (change, error) {
 		c := change{action: "remove node", id: r.Reference, name: r.Reference}
@@ -288,12 +304,10 @@ func (s *call) mayRemove(ctx context.Context, op string, n *api.Node, manager, f
 		return itself(warden.CodeInUse)
 	case manager && !force:
 		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "it is a manager"), "demote it first with `wardenctl node demote`, or remove it now with --force")
+	case manager && s.actor.Via == n.Id:
+		return cmp.Or(s.cfg.Cluster.CanRemoveManager(n.Id), itself(warden.CodeInvalid))
 	case manager:
-		err := s.beforeManagerGoes(ctx, n.Id)
-		if err != nil && warden.CodeOf(err) != warden.CodeNotLeader || s.actor.Via != n.Id {
-			return err
-		}
-		return itself(warden.CodeInvalid)
+		return s.beforeManagerGoes(ctx, n.Id)
 	case !force && s.cfg.Cluster.NodeStates([]string{n.Id})[0].Liveness != api.Liveness_LIVENESS_DOWN:
 		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "it is not down"),
 			fmt.Sprintf("run `wardenctl swarm leave` on it first, or remove it now with --force; a node that was switched off counts as down after %s", warden.NodeDownAfter))

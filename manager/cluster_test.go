@@ -130,6 +130,7 @@ func TestEvictedManager(t *testing.T) {
 		}
 		conns = append(conns, conn)
 	}
+	c.withholdVote(t.Context(), evil)
 	c.evict(evil)
 	since := c.first.m.store.View().Tombstone(evil.id).GetMeta().GetIndex()
 	var done, todo []string
@@ -206,6 +207,7 @@ func TestI4NothingIsAskedOfAnEvictedManager(t *testing.T) {
 				return err
 			}
 			await(t, "it answers", func() bool { return ask() == nil })
+			c.withholdVote(t.Context(), evil)
 			end(c, evil)
 			await(t, "the connection is cut", func() bool { return ask() != nil })
 			if _, err := c.first.m.peers.Client(evil.id); warden.CodeOf(err) != warden.CodeUnavailable {

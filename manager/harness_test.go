@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -48,6 +49,20 @@ type cluster struct {
 	authority *ca.Authority // of the first generation
 	issuing   []byte
 	first     *host
+	// logged, if set, is called for each message that a manager logs. The function may block.
+	logged atomic.Pointer[func(message string)]
+}
+
+// logHook passes the messages of the managers to cluster.logged.
+type logHook struct{ c *cluster }
+
+func (h logHook) Enabled(context.Context, slog.Level) bool { return h.c.logged.Load() != nil }
+func (h logHook) WithAttrs([]slog.Attr) slog.Handler       { return h }
+func (h logHook) WithGroup(string) slog.Handler            { return h }
+
+func (h logHook) Handle(_ context.Context, r slog.Record) error {
+	(*h.c.logged.Load())(r.Message)
+	return nil
 }
 
 func must[T any](t testing.TB) func(T, error) T {
@@ -118,7 +133,7 @@ func (c *cluster) config(h *host, known *api.ManagerList) Config {
 	return Config{
 		ClusterID: c.id, NodeID: h.id, Dir: c.t.TempDir(), Listen: h.address, Root: func() *x509.Certificate { return c.root }, Sealer: must[*autolock.Keyring](c.t)(autolock.NewKeyring()),
 		Certificate: func() *tls.Certificate { return h.cert }, Known: func() *api.ManagerList { return known },
-		Lock: func() *api.ManagerLock { return &api.ManagerLock{LockState: clusterkeys.LockUnlocked} }, Logger: slog.New(slog.DiscardHandler),
+		Lock: func() *api.ManagerLock { return &api.ManagerLock{LockState: clusterkeys.LockUnlocked} }, Logger: slog.New(logHook{c}),
 		clock: func() liveness.Reading {
 			h.clock.Lock()
 			defer h.clock.Unlock()
@@ -235,17 +250,26 @@ func (c *cluster) join(role api.Role, name string) *host {
 	c.t.Helper()
 	h := c.admit(role, name)
 	if role == api.Role_ROLE_MANAGER {
-		await(c.t, name+" is a voter and ready", func() bool {
-			members, _ := c.first.m.store.Configuration()
-			for _, member := range members {
-				if member.ID == h.id {
-					return member.Voter && h.m.Ready()
-				}
-			}
-			return false
-		})
+		await(c.t, name+" is a voter and ready", func() bool { return c.votes(h) && h.m.Ready() })
 	}
 	return h
+}
+
+// votes reports whether h is a voter in the first manager's configuration.
+func (c *cluster) votes(h *host) bool {
+	members, _ := c.first.m.store.Configuration()
+	return slices.Contains(members, store.Member{ID: h.id, Voter: true})
+}
+
+// withholdVote takes the vote of the second of two managers until ctx ends.
+func (c *cluster) withholdVote(ctx context.Context, h *host) {
+	c.t.Helper()
+	if err := attempt(c.t, "the manager loses its vote", func() error {
+		c.leads(c.first, h)
+		return c.first.m.members.WithholdVote(ctx, h.id)
+	}); err != nil {
+		c.t.Fatal(err)
+	}
 }
 
 // admit is join without the wait for the vote.
@@ -276,7 +300,8 @@ func (c *cluster) admit(role api.Role, name string) *host {
 // record returns the node's record as the first manager has it.
 func (c *cluster) record(h *host) *api.Node { return api.Clone(c.first.m.store.View().Node(h.id)) }
 
-// evict commits the tombstone and the removal, as the control service does.
+// evict commits the tombstone and the removal, as the control service does. To evict one of two
+// managers, call withholdVote first.
 func (c *cluster) evict(h *host) {
 	c.t.Helper()
 	n := c.record(h)

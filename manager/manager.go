@@ -211,7 +211,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.control = control.New(control.Config{
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: image.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
-		Obstacle: cfg.Obstacle,
+		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote,
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
 	m.cancel = cancel

@@ -2,8 +2,9 @@
 // whether the removal of a manager would lose the quorum.
 //
 // A manager is added as a non-voter after its first session, and becomes a voter when it has caught
-// up. A demoted or removed manager is taken out of raft, and a demoted one is then recorded as a
-// worker. The package also raises the apply version to the newest one that every manager supports.
+// up. A manager loses its vote before it is demoted or removed. Afterwards it is taken out of raft,
+// and a demoted manager is then recorded as a worker. The package also raises the apply version to
+// the newest one that every manager supports.
 //
 // Package control decides who becomes or stops being a manager. Package liveness tracks the current
 // state of the managers.
@@ -45,12 +46,15 @@ type Config struct {
 
 // Members manages the membership of the managers in raft. Safe for concurrent use.
 type Members struct {
-	cfg Config
-	due chan struct{} // signals Run to check at once
+	cfg   Config
+	due   chan struct{} // signals Run to check at once
+	votes votes
 }
 
 // New returns the Members for the raft cluster of cfg.Store.
-func New(cfg Config) *Members { return &Members{cfg: cfg, due: make(chan struct{}, 1)} }
+func New(cfg Config) *Members {
+	return &Members{cfg: cfg, due: make(chan struct{}, 1), votes: votes{withheld: map[string]context.Context{}}}
+}
 
 // Ask makes Run check the membership soon. It does not block.
 func (m *Members) Ask() {
@@ -127,10 +131,9 @@ func (m *Members) follow(ctx context.Context) error {
 				continue
 			}
 			if r, ok := m.cfg.Reports.Reported(n.Id); ok && time.Since(r.At) < warden.LeasePush && r.Applied+promotionLag >= m.cfg.Store.CommitIndex() {
-				if err := m.cfg.Store.AddVoter(ctx, n.Id); err != nil {
-					return warden.Wrap("making "+n.Id+" a voter", err)
+				if err := m.giveVote(ctx, n.Id); err != nil {
+					return err
 				}
-				m.cfg.Logger.Info("made a manager a voter", "node_id", n.Id)
 			}
 		case !is && n.Role == api.Role_ROLE_MANAGER && n.DesiredRole == api.Role_ROLE_WORKER:
 			next := api.Clone(n)
