@@ -194,14 +194,16 @@ func (t *Terminal) waits(ctx context.Context, d time.Duration) bool {
 	for start := time.Now(); ctx.Err() == nil; {
 		next := look
 		if d >= 0 {
-			next = min(look, d-time.Since(start))
-		}
-		if next < 0 {
-			return false
+			next = max(0, min(look, d-time.Since(start)))
 		}
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(t.fd()), Events: unix.POLLIN}}, int(next.Milliseconds())+1)
 		if n > 0 || err != nil && !errors.Is(err, unix.EINTR) {
 			return true // the next read will report any error
+		}
+		// Only a poll after the deadline ends the wait, because this process may have stalled while
+		// input arrived.
+		if next == 0 && err == nil {
+			return false
 		}
 	}
 	return false
