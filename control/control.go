@@ -180,14 +180,10 @@ func (s *call) onLeader(ctx context.Context, method string, req, reply proto.Mes
 	// The backoff is short, because a retry is cheap while there is no leader.
 	for wait := 25 * time.Millisecond; ; wait = min(2*wait, 100*time.Millisecond) {
 		reply, err := s.try(ctx, method, req, reply, do)
-		switch warden.CodeOf(err) {
-		case "":
+		if err == nil {
 			return reply, nil
-		case warden.CodeNoLeader, warden.CodeNotLeader, warden.CodeUnavailable, warden.CodeTimeout:
-		default:
-			return nil, err
 		}
-		if ctx.Err() != nil || time.Now().Add(wait).After(stop) {
+		if !leaderMayHaveChanged(err) || ctx.Err() != nil || time.Now().Add(wait).After(stop) {
 			return nil, err
 		}
 		select {
@@ -197,6 +193,16 @@ func (s *call) onLeader(ctx context.Context, method string, req, reply proto.Mes
 		case <-time.After(wait):
 		}
 	}
+}
+
+// leaderMayHaveChanged reports whether an election can cause err. onLeader repeats a call that
+// returns such an error.
+func leaderMayHaveChanged(err error) bool {
+	switch warden.CodeOf(err) {
+	case warden.CodeNoLeader, warden.CodeNotLeader, warden.CodeUnavailable, warden.CodeTimeout:
+		return true
+	}
+	return false
 }
 
 // itself checks whether the call demotes this manager. The demotion cuts off the leader's reply, so

@@ -190,6 +190,21 @@ func TestRemoveNodeOfAManager(t *testing.T) {
 	}
 }
 
+// An election that interrupts the rotation of keys does not reach the operator: the call is
+// repeated and reports the whole rotation.
+func TestElectionDuringTheRotationOfKeys(t *testing.T) {
+	m2 := storetest.Manager(warden.NewID())
+	w := newWorld(t, m2)
+	w.cluster.rotate = func() (done, todo []string, err error) {
+		w.cluster.rotate = nil
+		return []string{"half"}, nil, warden.Errorf(warden.CodeTimeout, "", "leadership lost")
+	}
+	r := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: m2.Id, Force: true})
+	if got, want := fmt.Sprint(r.Done, r.Todo), "[revoked 0 outstanding join tokens rotated] [root "+r.SecretsTodo+"]"; got != want {
+		t.Errorf("RemoveNode() = %s, want %s", got, want)
+	}
+}
+
 // With and without force, the answer says where to go on.
 func TestRemoveNodeItself(t *testing.T) {
 	m2 := storetest.Manager(warden.NewID())

@@ -194,7 +194,9 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 		reply.Done = append(reply.Done, fmt.Sprintf("forgot the volumes of the node (%s): their data stays on that host", strings.Join(e.volumes[:min(n, volumesShown)], ", ")+more(n-volumesShown)))
 	}
 	if e.knew { // rotate the keys before waiting for acknowledgements
-		s.afterManager(ctx, reply, e.revoked)
+		if err := s.afterManager(ctx, reply, e.revoked); err != nil {
+			return nil, err
+		}
 	}
 	reply.SilentManagers = s.cfg.Cluster.AwaitManagers(ctx, e.index)
 	if e.knew {
@@ -377,17 +379,22 @@ func fitting(all []*api.Exposure, bytesMax int) (kept []*api.Exposure, left uint
 }
 
 // afterManager performs the extra steps of a manager's eviction. It adds failed steps to reply.Todo
-// for the operator.
-func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, revoked int) {
+// for the operator. It returns an error only if an election has interrupted the steps, so that the
+// call is repeated on the next leader.
+func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, revoked int) error {
 	reply.Done = append(reply.Done, fmt.Sprintf("revoked %d outstanding join tokens", revoked))
 	done, todo, err := s.cfg.Cluster.RotateKeys(context.WithoutCancel(ctx), s.actor, reply.Index)
+	if leaderMayHaveChanged(err) {
+		return warden.Hint(warden.Wrap("node "+reply.Id+" is removed", err), "the next leader completes the rotation of the keys")
+	}
 	reply.Done, reply.Todo = append(reply.Done, done...), append(reply.Todo, todo...)
 	if err != nil {
 		s.cfg.Logger.Error("failed to rotate keys after a manager's eviction", "node_id", reply.Id, "error", err)
-		reply.Todo = append(reply.Todo, "not all keys were rotated ("+err.Error()+"): the removed manager knows the other keys. To replace them, remove another manager or build a new cluster")
+		reply.Todo = append(reply.Todo, "not all keys were rotated ("+err.Error()+"): the removed manager knows the other keys. Remove the cause, then restart the leader's daemon: each new leader completes the rotation")
 	}
 	reply.SecretsTodo = "rotate every secret with `wardenctl secret rotate`: the removed manager could read all of them"
 	reply.Todo = append(reply.Todo, reply.SecretsTodo)
+	return nil
 }
 
 // allSecrets lists every version of every secret: a manager could read them all. Times are those of
