@@ -88,3 +88,19 @@ func TestWrongClockTakesNoVote(t *testing.T) {
 		t.Errorf("WithholdVote() = %v, and the manager votes: %t; want [clock] and true", err, c.votes(second))
 	}
 }
+
+// A manager that has lost the leadership gets no reports. It must not conclude that the other
+// managers are down, because the caller would not repeat such a refusal on the next leader.
+func TestFormerLeaderDoesNotJudgeTheQuorum(t *testing.T) {
+	c := newCluster(t)
+	second, third := c.join(api.Role_ROLE_MANAGER, "second"), c.join(api.Role_ROLE_MANAGER, "third")
+	var err error
+	await(t, "the first manager follows throughout a check", func() bool {
+		c.leads(second, c.first, third)
+		err = c.first.m.members.CanRemoveManager(third.id)
+		return err != nil
+	})
+	if warden.CodeOf(err) != warden.CodeNotLeader {
+		t.Errorf("CanRemoveManager() on a follower = %v, want [not-leader]", err)
+	}
+}

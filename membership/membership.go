@@ -180,7 +180,8 @@ func (m *Members) remove(ctx context.Context, id string) error {
 const promotionLag = 1000
 
 // CanRemoveManager returns CodeNoQuorum if the remaining managers would have no quorum without the
-// manager id. The error states the numbers.
+// manager id. The error states the numbers. It returns CodeNotLeader if an election leaves the
+// answer open.
 //
 // Only managers that report after the call began count as reachable, because a manager that has
 // just died looks alive until it misses a report. The call therefore takes up to a second if it
@@ -206,7 +207,7 @@ func (m *Members) CanRemoveManager(id string) error {
 	if !isVoter {
 		return nil
 	}
-	start := time.Now()
+	start, term := time.Now(), m.cfg.Store.Term()
 	tick := time.NewTicker(warden.ReportPeriod / 20)
 	defer tick.Stop()
 	for {
@@ -217,7 +218,14 @@ func (m *Members) CanRemoveManager(id string) error {
 			}
 		}
 		err := quorumWithout(id, voters, silent)
-		if err == nil || time.Since(start) > warden.LeasePush {
+		if err == nil {
+			return nil
+		}
+		// Managers report only to the leader, so their silence proves nothing after an election.
+		if !m.cfg.Store.IsLeader() || m.cfg.Store.Term() != term {
+			return warden.Errorf(warden.CodeNotLeader, "removing manager "+id, "the leader changed meanwhile")
+		}
+		if time.Since(start) > warden.LeasePush {
 			return err
 		}
 		<-tick.C
