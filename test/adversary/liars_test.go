@@ -216,15 +216,20 @@ func (a *arena) replayedJoin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wire := &recording{}
+	var wire *recording
 	req := join.Request{Key: key, Hostname: "overheard"}
-	if _, err := join.Join(t.Context(), m.Address, a.token, req, func(ctx context.Context, addr string) (net.Conn, error) {
-		c, err := thief.DialFrom("")(ctx, addr)
-		wire.Conn = c
-		return wire, err
-	}); err != nil {
-		t.Fatal(err)
-	}
+	// The join is repeated if an election interrupts it, as a daemon would repeat it.
+	testcluster.Await(t, time.Minute, func() error {
+		_, err := join.Join(t.Context(), m.Address, a.token, req, func(ctx context.Context, addr string) (net.Conn, error) {
+			c, err := thief.DialFrom("")(ctx, addr)
+			wire = &recording{Conn: c}
+			return wire, err
+		})
+		if err != nil && !api.Transient(err) {
+			t.Fatal(err)
+		}
+		return err
+	})
 	before, was := nodes(), a.refusals(m, "join", warden.CodeUnauthentic)
 	raw, err := thief.DialFrom("")(t.Context(), m.Address)
 	if err != nil {
