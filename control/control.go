@@ -73,8 +73,8 @@ type Config struct {
 	// Obstacle returns the reason, if known, why this manager can neither lead nor follow. The
 	// field may be nil.
 	Obstacle func() error
-	// WithholdVote takes a manager's vote in raft, and keeps the manager without a vote until ctx
-	// ends. The field may be nil.
+	// WithholdVote makes sure, until ctx ends, that raft's majority does not depend on a manager
+	// that is about to be demoted or evicted. The field may be nil.
 	WithholdVote func(ctx context.Context, nodeID string) error
 }
 
@@ -174,16 +174,24 @@ func (c caller) answer(ctx context.Context, method string, req, reply proto.Mess
 }
 
 // onLeader runs the call on the leader. While there is no leader, or one goes away during the call,
-// it tries again for up to forwardFor: the request ID makes that safe.
+// it tries again for up to forwardFor after the first failure: the request ID makes that safe.
 func (s *call) onLeader(ctx context.Context, method string, req, reply proto.Message, do unary) (proto.Message, error) {
-	lost, stop := s.itself(req)
+	lost, patience := s.itself(req)
+	var stop time.Time
 	// The backoff is short, because a retry is cheap while there is no leader.
 	for wait := 25 * time.Millisecond; ; wait = min(2*wait, 100*time.Millisecond) {
 		reply, err := s.try(ctx, method, req, reply, do)
-		if err == nil {
+		switch warden.CodeOf(err) {
+		case "":
 			return reply, nil
+		case warden.CodeNoLeader, warden.CodeNotLeader, warden.CodeUnavailable, warden.CodeTimeout:
+		default:
+			return nil, err
 		}
-		if !leaderMayHaveChanged(err) || ctx.Err() != nil || time.Now().Add(wait).After(stop) {
+		if stop.IsZero() {
+			stop = time.Now().Add(patience)
+		}
+		if ctx.Err() != nil || time.Now().Add(wait).After(stop) {
 			return nil, err
 		}
 		select {
@@ -195,28 +203,17 @@ func (s *call) onLeader(ctx context.Context, method string, req, reply proto.Mes
 	}
 }
 
-// leaderMayHaveChanged reports whether an election can cause err. onLeader repeats a call that
-// returns such an error.
-func leaderMayHaveChanged(err error) bool {
-	switch warden.CodeOf(err) {
-	case warden.CodeNoLeader, warden.CodeNotLeader, warden.CodeUnavailable, warden.CodeTimeout:
-		return true
-	}
-	return false
-}
-
 // itself checks whether the call demotes this manager. The demotion cuts off the leader's reply, so
-// the closing of lost serves as the reply. stop is the deadline for retries.
-func (s *call) itself(req any) (lost <-chan struct{}, stop time.Time) {
-	stop = time.Now().Add(forwardFor)
+// the closing of lost serves as the reply. patience is how long to retry.
+func (s *call) itself(req any) (lost <-chan struct{}, patience time.Duration) {
 	r, ok := req.(*api.UpdateNodeRequest)
 	if !ok || r.Role != api.Role_ROLE_WORKER {
-		return nil, stop
+		return nil, forwardFor
 	}
 	if id, err := s.cfg.Store.View().Resolve(api.Kind_KIND_NODE, r.Reference); err != nil || id != s.cfg.NodeID {
-		return nil, stop
+		return nil, forwardFor
 	}
-	return s.cfg.Cluster.RoleLost(), stop.Add(warden.LeaseHold)
+	return s.cfg.Cluster.RoleLost(), forwardFor + warden.LeaseHold
 }
 
 // try runs the call once: here where this manager leads, and else through Config.Forward.

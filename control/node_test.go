@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -91,7 +92,8 @@ func TestLeaderGoes(t *testing.T) {
 	}
 }
 
-// A manager loses its vote before the command that demotes or evicts it, and only for that call.
+// A manager's vote is withheld before the command that demotes or evicts it, and only for that
+// call.
 func TestManagerLosesItsVoteFirst(t *testing.T) {
 	m2 := storetest.Manager(warden.NewID())
 	for method, req := range map[string]proto.Message{
@@ -191,18 +193,21 @@ func TestRemoveNodeOfAManager(t *testing.T) {
 }
 
 // An election that interrupts the rotation of keys does not reach the operator: the call is
-// repeated and reports the whole rotation.
+// repeated and reports the whole rotation, even if the first attempt has taken long.
 func TestElectionDuringTheRotationOfKeys(t *testing.T) {
-	m2 := storetest.Manager(warden.NewID())
-	w := newWorld(t, m2)
-	w.cluster.rotate = func() (done, todo []string, err error) {
-		w.cluster.rotate = nil
-		return []string{"half"}, nil, warden.Errorf(warden.CodeTimeout, "", "leadership lost")
-	}
-	r := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: m2.Id, Force: true})
-	if got, want := fmt.Sprint(r.Done, r.Todo), "[revoked 0 outstanding join tokens rotated] [root "+r.SecretsTodo+"]"; got != want {
-		t.Errorf("RemoveNode() = %s, want %s", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		m2 := storetest.Manager(warden.NewID())
+		w := newWorld(t, m2)
+		w.cluster.rotate = func() (done, todo []string, err error) {
+			w.cluster.rotate = nil
+			time.Sleep(20 * time.Second)
+			return []string{"half"}, nil, warden.Errorf(warden.CodeTimeout, "", "leadership lost")
+		}
+		r := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: m2.Id, Force: true})
+		if got, want := fmt.Sprint(r.Done, r.Todo), "[revoked 0 outstanding join tokens rotated] [root "+r.SecretsTodo+"]"; got != want {
+			t.Errorf("RemoveNode() = %s, want %s", got, want)
+		}
+	})
 }
 
 // With and without force, the answer says where to go on.

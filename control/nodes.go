@@ -158,9 +158,9 @@ func (s *call) lockManagers(ctx context.Context) (locked context.Context, unlock
 	}
 }
 
-// beforeManagerGoes prepares the demotion or removal of a manager, or refuses if the cluster would
-// lose quorum. Another manager loses its vote until ctx ends. If this manager is the one to go, it
-// transfers leadership, and the call is retried on the next leader.
+// beforeManagerGoes prepares the demotion or removal of the manager id, or refuses if the cluster
+// would lose quorum. If id is another manager, its vote is withheld until ctx ends. If id is this
+// manager, it transfers leadership, and the call is retried on the next leader.
 func (s *call) beforeManagerGoes(ctx context.Context, id string) error {
 	if err := s.cfg.Cluster.CanRemoveManager(id); err != nil {
 		return err
@@ -379,18 +379,20 @@ func fitting(all []*api.Exposure, bytesMax int) (kept []*api.Exposure, left uint
 }
 
 // afterManager performs the extra steps of a manager's eviction. It adds failed steps to reply.Todo
-// for the operator. It returns an error only if an election has interrupted the steps, so that the
-// call is repeated on the next leader.
+// for the operator. It returns an error only if an election may have interrupted the steps, so that
+// the call is repeated on the next leader.
 func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, revoked int) error {
 	reply.Done = append(reply.Done, fmt.Sprintf("revoked %d outstanding join tokens", revoked))
 	done, todo, err := s.cfg.Cluster.RotateKeys(context.WithoutCancel(ctx), s.actor, reply.Index)
-	if leaderMayHaveChanged(err) {
-		return warden.Hint(warden.Wrap("node "+reply.Id+" is removed", err), "the next leader completes the rotation of the keys")
+	if code := warden.CodeOf(err); code == warden.CodeNotLeader || code == warden.CodeTimeout {
+		return warden.Hint(warden.Wrap("rotating the keys after node "+reply.Id+" was removed", err),
+			"the next leader completes this rotation. The removed manager could read every secret, and the root key if the cluster holds it: "+
+				"run `wardenctl secret rotate` for each secret, and `wardenctl swarm ca --rotate`")
 	}
 	reply.Done, reply.Todo = append(reply.Done, done...), append(reply.Todo, todo...)
 	if err != nil {
 		s.cfg.Logger.Error("failed to rotate keys after a manager's eviction", "node_id", reply.Id, "error", err)
-		reply.Todo = append(reply.Todo, "not all keys were rotated ("+err.Error()+"): the removed manager knows the other keys. Remove the cause, then restart the leader's daemon: each new leader completes the rotation")
+		reply.Todo = append(reply.Todo, "not all keys were rotated ("+err.Error()+"): the removed manager still knows the keys that were not rotated. Fix the cause, then restart the leader's daemon: the next leader completes the rotation")
 	}
 	reply.SecretsTodo = "rotate every secret with `wardenctl secret rotate`: the removed manager could read all of them"
 	reply.Todo = append(reply.Todo, reply.SecretsTodo)
