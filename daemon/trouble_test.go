@@ -101,9 +101,14 @@ func TestFullDiskOfOneOfThree(t *testing.T) {
 			id := full.info().NodeId
 			fill()
 			for range 3 {
-				if err := other.addLargeSecret(); err != nil {
-					t.Fatal(err)
-				}
+				// On a busy machine, the elections may outlast the call's own retries.
+				await(t, "a change succeeds", func() bool {
+					err := other.addLargeSecret()
+					if err != nil && !api.Transient(err) {
+						t.Fatal(err)
+					}
+					return err == nil
+				})
 			}
 			await(t, "the leader names the cause", func() bool { _, state := other.node(id); return strings.Contains(state.Message, "no space left") })
 			free()

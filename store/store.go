@@ -423,7 +423,8 @@ func (s *Store) raftError(op string, err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
 		return s.notLeader(op)
-	// The outcome of a failed write is unknown too, because the entry may have reached the disk.
+	// The outcome is unknown after lost leadership, and after a failed write, whose entry may have
+	// reached the disk.
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrAbortedByRestore), s.anotherMayLead(err):
 		return warden.Errorf(warden.CodeTimeout, op, "%w; the outcome is unknown, and trying again with the same request ID is safe", err)
 	case errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, raft.ErrLeadershipTransferInProgress):

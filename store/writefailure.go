@@ -29,14 +29,14 @@ type failedWrite struct{ error }
 
 func (e failedWrite) Unwrap() error { return e.error }
 
-// anotherMayLead reports whether err is a failed write of this leader, and another voter can take
-// over. The request may then succeed on the next leader.
+// anotherMayLead reports whether err is a failed write of this leader, and the other voters are a
+// majority without this one. The request may then succeed on the next leader.
 func (s *Store) anotherMayLead(err error) bool {
 	if _, ok := errors.AsType[failedWrite](err); !ok {
 		return false
 	}
 	members, _ := s.Configuration() // Raft answers from memory, without an error.
-	return voters(members) > 1
+	return voters(members) > 2
 }
 
 // WriteFailure returns the error of the last write to the log, or nil if that write succeeded. raft

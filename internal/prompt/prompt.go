@@ -200,8 +200,8 @@ func (t *Terminal) waits(ctx context.Context, d time.Duration) bool {
 		if n > 0 || err != nil && !errors.Is(err, unix.EINTR) {
 			return true // the next read will report any error
 		}
-		// Only a poll after the deadline ends the wait, because this process may have stalled while
-		// input arrived.
+		// The last poll comes after the deadline, because input may have arrived while this process
+		// was stalled.
 		if next == 0 && err == nil {
 			return false
 		}
