@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -82,6 +83,10 @@ func (m *Manager) expel(ctx context.Context, r *api.RootRotation, late []*api.No
 		// new root.
 		if n = v.Node(n.Id); n == nil || n.LeafGeneration >= r.Generation {
 			continue
+		}
+		// A manager cannot remove itself, so the next leader has to remove this one.
+		if n.Id == m.cfg.NodeID && m.members.CanRemoveManager(n.Id) == nil {
+			return cmp.Or(m.members.StepDown(ctx), warden.Errorf(warden.CodeNotLeader, "removing this manager", "this manager handed leadership over"))
 		}
 		_, err := operator.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: n.Id, Force: true})
 		switch err = api.FromError(err); {

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"warden"
 	"warden/api"
 )
 
@@ -26,4 +27,22 @@ func TestRotationWaits(t *testing.T) {
 			t.Errorf("waits(%s) = %t, want %t", c.name, got, c.want)
 		}
 	}
+}
+
+// A leader that has missed the deadline itself hands leadership over, so that the next leader can
+// expel it.
+func TestLateLeaderHandsOver(t *testing.T) {
+	c := newCluster(t)
+	m := c.first.m
+	operator := m.control.As(&api.Actor{Kind: "uid", Name: "0", Via: c.first.id})
+	second := c.join(api.Role_ROLE_MANAGER, "second")
+	await(t, "a rotation has begun", func() bool {
+		_, err := operator.RotateCA(t.Context(), &api.RotateCARequest{Place: api.RootPlace_ROOT_PLACE_STATE, OnDeadline: api.OnDeadline_ON_DEADLINE_EXPEL})
+		return err == nil && m.store.View().Cluster().GetRootRotation().UnderWay()
+	})
+	await(t, "the late leader hands leadership over", func() bool {
+		c.leads(c.first, second)
+		err := m.expel(t.Context(), m.store.View().Cluster().GetRootRotation(), []*api.Node{c.record(c.first)})
+		return warden.CodeOf(err) == warden.CodeNotLeader && !m.store.IsLeader()
+	})
 }
