@@ -261,11 +261,12 @@ func (c *cluster) votes(h *host) bool {
 	return slices.Contains(members, store.Member{ID: h.id, Voter: true})
 }
 
-// withholdVote takes the vote of the second of two managers until ctx ends.
-func (c *cluster) withholdVote(ctx context.Context, h *host) {
+// withholdVote makes the first manager lead, and withholds the vote of h until ctx ends. others are
+// the remaining managers.
+func (c *cluster) withholdVote(ctx context.Context, h *host, others ...*host) {
 	c.t.Helper()
-	if err := attempt(c.t, "the manager loses its vote", func() error {
-		c.leads(c.first, h)
+	if err := attempt(c.t, "the vote is withheld", func() error {
+		c.leads(c.first, append(others, h)...)
 		return c.first.m.members.WithholdVote(ctx, h.id)
 	}); err != nil {
 		c.t.Fatal(err)

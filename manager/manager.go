@@ -504,8 +504,8 @@ func (m *Manager) concernsManagers(keys []store.Key) bool {
 func (m *Manager) Managers() *api.ManagerList { return peers.List(m.store.View()) }
 
 // hangUp closes this manager's outgoing raft connections to nodes that have stopped being managers.
-// A connection stays open while the node is still a member of raft, because the node's vote may be
-// needed to commit its removal.
+// A connection stays open while the node is still a member of raft, because an election may need
+// the node's vote if a leader of an older version has committed the change.
 func (m *Manager) hangUp() {
 	members, err := m.store.Configuration()
 	if err != nil {

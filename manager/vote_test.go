@@ -10,27 +10,32 @@ import (
 	"warden/api"
 )
 
+// stallLeaders makes each leader stall until the test ends, just before it would start to maintain
+// raft's membership. Such a leader still serves calls.
+func (c *cluster) stallLeaders(hosts ...*host) {
+	var stalled atomic.Bool
+	stall := func(message string) {
+		if message == "became leader" {
+			stalled.Store(true)
+			<-c.t.Context().Done()
+		}
+	}
+	c.logged.Store(&stall)
+	await(c.t, "a new leader stalls", func() bool {
+		if !stalled.Load() {
+			c.leader(hosts...).m.members.StepDown(c.t.Context())
+		}
+		return stalled.Load()
+	})
+}
+
 // A leader may stall or die after it has committed a demotion, and before it has removed the node
 // from raft. The demoted node stops its manager regardless. The other manager must still lead.
 func TestDemotionThatIsCutShort(t *testing.T) {
 	c := newCluster(t)
 	second := c.join(api.Role_ROLE_MANAGER, "second")
 
-	// Each new leader stalls before it starts to maintain raft's membership.
-	var stalled atomic.Bool
-	stall := func(message string) {
-		if message == "became leader" {
-			stalled.Store(true)
-			<-t.Context().Done()
-		}
-	}
-	c.logged.Store(&stall)
-	await(t, "a new leader stalls", func() bool {
-		leader, other := c.roles(c.first, second)
-		c.leads(other, leader)
-		return stalled.Load()
-	})
-
+	c.stallLeaders(c.first, second)
 	operator := c.first.m.control.As(&api.Actor{Kind: "uid", Name: "0", Via: c.first.id})
 	if err := attempt(t, "the manager is demoted", func() error {
 		c.leads(c.first, second)
@@ -48,6 +53,24 @@ func TestDemotionThatIsCutShort(t *testing.T) {
 		_, err := operator.CreateZone(t.Context(), &api.CreateZoneRequest{Name: "z" + warden.NewID()})
 		return err == nil
 	})
+}
+
+// Of three managers, the first to go keeps its vote: the majority is two either way, and the vote
+// may be needed if another manager has a wrong clock or a full disk. The second to go loses its
+// vote, even if the first is still a member of raft.
+func TestVotesOfThreeManagers(t *testing.T) {
+	c := newCluster(t)
+	second, third := c.join(api.Role_ROLE_MANAGER, "second"), c.join(api.Role_ROLE_MANAGER, "third")
+	c.stallLeaders(c.first, second, third)
+	c.withholdVote(t.Context(), third, second)
+	if !c.votes(third) {
+		t.Error("one of three managers has lost its vote")
+	}
+	c.evict(third)
+	c.withholdVote(t.Context(), second, third)
+	if c.votes(second) || c.votes(third) {
+		t.Errorf("the second manager votes: %t, the third: %t; want neither", c.votes(second), c.votes(third))
+	}
 }
 
 // A withheld vote stays away while the call that withheld it runs, and returns if that call ends
@@ -69,7 +92,7 @@ func TestWithheldVoteReturns(t *testing.T) {
 	await(t, "the manager has its vote back", func() bool { return c.votes(second) })
 }
 
-// A leader with a wrong clock cannot get a majority by taking the vote of the other manager.
+// A leader with a wrong clock cannot get a majority by removing the vote of the other manager.
 func TestWrongClockTakesNoVote(t *testing.T) {
 	c := newCluster(t)
 	second := c.join(api.Role_ROLE_MANAGER, "second")
@@ -90,7 +113,7 @@ func TestWrongClockTakesNoVote(t *testing.T) {
 }
 
 // A manager that has lost the leadership gets no reports. It must not conclude that the other
-// managers are down, because the caller would not repeat such a refusal on the next leader.
+// managers are down, because the caller does not retry [no-quorum] on the next leader.
 func TestFormerLeaderDoesNotJudgeTheQuorum(t *testing.T) {
 	c := newCluster(t)
 	second, third := c.join(api.Role_ROLE_MANAGER, "second"), c.join(api.Role_ROLE_MANAGER, "third")

@@ -2,9 +2,9 @@
 // whether the removal of a manager would lose the quorum.
 //
 // A manager is added as a non-voter after its first session, and becomes a voter when it has caught
-// up. A manager loses its vote before it is demoted or removed. Afterwards it is taken out of raft,
-// and a demoted manager is then recorded as a worker. The package also raises the apply version to
-// the newest one that every manager supports.
+// up. A demoted or removed manager is taken out of raft, and a demoted one is then recorded as a
+// worker. If the majority could depend on that manager, the manager loses its vote beforehand. The
+// package also raises the apply version to the newest one that every manager supports.
 //
 // Package control decides who becomes or stops being a manager. Package liveness tracks the current
 // state of the managers.
@@ -14,6 +14,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -71,7 +72,7 @@ func (m *Members) Run(ctx context.Context) {
 	tick := time.NewTicker(2 * warden.ReportPeriod)
 	defer tick.Stop()
 	for {
-		if err := m.follow(ctx); err != nil && ctx.Err() == nil {
+		if err := m.follow(ctx); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeNotLeader {
 			m.cfg.Logger.Warn("failed to update the members of raft", "error", err)
 		}
 		select {
@@ -87,30 +88,13 @@ func (m *Members) Run(ctx context.Context) {
 func (m *Members) follow(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	members, err := m.cfg.Store.Configuration()
+	members, v, err := m.removeFormer(ctx)
 	if err != nil {
 		return err
 	}
-	v := m.cfg.Store.View()
 	in := map[string]store.Member{}
 	for _, member := range members {
 		in[member.ID] = member
-		n := v.Node(member.ID)
-		if n != nil && n.EffectiveRole() == api.Role_ROLE_MANAGER {
-			continue
-		}
-		if n == nil && v.Tombstone(member.ID) == nil {
-			continue // The node has no record yet, because the bootstrap is in progress.
-		}
-		if member.ID == m.cfg.NodeID {
-			m.cfg.Logger.Info("handing leadership over: this node was demoted or removed")
-			return m.cfg.Store.TransferLeadership(ctx)
-		}
-		if err := m.remove(ctx, member.ID); err != nil {
-			return err
-		}
-		delete(in, member.ID)
-		m.cfg.Logger.Info("removed a manager from raft", "node_id", member.ID)
 	}
 	for _, n := range v.Managers() {
 		member, is := in[n.Id]
@@ -147,6 +131,35 @@ func (m *Members) follow(ctx context.Context) error {
 	return m.raiseRules(ctx)
 }
 
+// removeFormer takes demoted and evicted nodes out of raft. It returns the remaining members, and
+// the view by which it judged them. If this manager is such a node, it hands leadership over and
+// returns CodeNotLeader.
+func (m *Members) removeFormer(ctx context.Context) (remaining []store.Member, v *store.View, err error) {
+	members, err := m.cfg.Store.Configuration()
+	if err != nil {
+		return nil, nil, err
+	}
+	// The view must be newer than the members. Otherwise a node that has just been removed would
+	// look like a manager that has to be added.
+	v = m.cfg.Store.View()
+	for _, member := range members {
+		switch n := v.Node(member.ID); {
+		// During the bootstrap, a member has neither a record nor a tombstone.
+		case n.EffectiveRole() == api.Role_ROLE_MANAGER, n == nil && v.Tombstone(member.ID) == nil:
+			remaining = append(remaining, member)
+		case member.ID == m.cfg.NodeID:
+			m.cfg.Logger.Info("handing leadership over: this node was demoted or removed")
+			return nil, nil, cmp.Or(m.StepDown(ctx), warden.Errorf(warden.CodeNotLeader, "updating the members of raft", "this manager handed leadership over"))
+		default:
+			if err := m.remove(ctx, member.ID); err != nil {
+				return nil, nil, err
+			}
+			m.cfg.Logger.Info("removed a manager from raft", "node_id", member.ID)
+		}
+	}
+	return remaining, v, nil
+}
+
 // Expel removes every evicted node from raft's configuration, so that the leader sends these nodes
 // no further entries.
 func (m *Members) Expel(ctx context.Context) error {
@@ -180,8 +193,8 @@ func (m *Members) remove(ctx context.Context, id string) error {
 const promotionLag = 1000
 
 // CanRemoveManager returns CodeNoQuorum if the remaining managers would have no quorum without the
-// manager id. The error states the numbers. It returns CodeNotLeader if an election leaves the
-// answer open.
+// manager id. The error states the numbers. It returns CodeNotLeader if this manager stops
+// leading before enough managers have reported.
 //
 // Only managers that report after the call began count as reachable, because a manager that has
 // just died looks alive until it misses a report. The call therefore takes up to a second if it

@@ -57,13 +57,13 @@ func (s *Store) AddVoter(ctx context.Context, id string) error {
 
 // RemoveVote makes a voter follow the log without a vote. It works only on the leader.
 //
-// RemoveVote returns CodeClock if a command would be refused because of the time. Otherwise a
-// leader with a wrong clock could get a majority by taking the vote of a manager that disagrees.
+// RemoveVote returns CodeClock if the clocks forbid commands. Without this check, a leader with a
+// wrong clock could gain a majority by removing the vote of a manager whose clock differs.
 func (s *Store) RemoveVote(ctx context.Context, id string) error {
 	if _, err := s.stamp(ctx, nil); err != nil {
 		return err
 	}
-	return s.do(ctx, "taking the vote of manager "+id, func() raft.Future { return s.raft.DemoteVoter(raft.ServerID(id), 0, left(ctx)) })
+	return s.do(ctx, "making manager "+id+" a non-voter", func() raft.Future { return s.raft.DemoteVoter(raft.ServerID(id), 0, left(ctx)) })
 }
 
 // RemoveServer takes the node out of raft's configuration. It works only on the leader. A leader
