@@ -63,6 +63,11 @@ func (s *Store) RemoveVote(ctx context.Context, id string) error {
 	if _, err := s.stamp(ctx, nil); err != nil {
 		return err
 	}
+	// raft v1.8 adopts a new configuration even if it fails to store the entry (raft.go,
+	// appendConfigurationEntry). With a full disk, the barrier fails first.
+	if err := s.Barrier(ctx); err != nil {
+		return err
+	}
 	return s.do(ctx, "making manager "+id+" a non-voter", func() raft.Future { return s.raft.DemoteVoter(raft.ServerID(id), 0, left(ctx)) })
 }
 
