@@ -73,8 +73,9 @@ type Config struct {
 	// Obstacle returns the reason, if known, why this manager can neither lead nor follow. The
 	// field may be nil.
 	Obstacle func() error
-	// WithholdVote makes sure, until ctx ends, that raft's majority does not depend on a manager
-	// that is about to be demoted or evicted. The field may be nil.
+	// WithholdVote makes sure that raft's majority does not depend on a manager that is about to be
+	// demoted or evicted. If it removes the manager's vote, the vote stays away until ctx ends. The
+	// field may be nil.
 	WithholdVote func(ctx context.Context, nodeID string) error
 }
 

@@ -504,8 +504,8 @@ func (m *Manager) concernsManagers(keys []store.Key) bool {
 func (m *Manager) Managers() *api.ManagerList { return peers.List(m.store.View()) }
 
 // hangUp closes this manager's outgoing raft connections to nodes that have stopped being managers.
-// A connection stays open while the node is still a member of raft, because an election may need
-// the node's vote if a leader of an older version has committed the change.
+// A connection stays open while the node is still a member of raft. A leader of an older version
+// demotes or evicts a manager without removing its vote first, so an election may need that vote.
 func (m *Manager) hangUp() {
 	members, err := m.store.Configuration()
 	if err != nil {

@@ -139,7 +139,7 @@ func (m *Members) removeFormer(ctx context.Context) (remaining []store.Member, v
 	if err != nil {
 		return nil, nil, err
 	}
-	// The view must be newer than the members. Otherwise a node that has just been removed would
+	// Read the view after raft's configuration. Otherwise a node that has just been removed would
 	// look like a manager that has to be added.
 	v = m.cfg.Store.View()
 	for _, member := range members {

@@ -19,15 +19,16 @@ type votes struct {
 	withheld map[string]context.Context // by node ID; an entry counts until its context ends
 }
 
-// WithholdVote makes sure, until ctx ends, that raft's majority does not depend on another manager.
-// Call it on the leader, after CanRemoveManager and before the command that demotes or evicts that
-// manager. The command shuts the raft door to the node and makes the node delete its log, and the
-// leader may fail before it has removed the node from raft.
+// WithholdVote makes sure that raft's majority does not depend on the manager id, which must not be
+// this manager. Call it on the leader, after CanRemoveManager and before the command that demotes
+// or evicts that manager. The command shuts the raft door to the node and makes the node delete its
+// log, and the leader may fail before it has removed the node from raft.
 //
 // If the number of voters is even, the manager's vote raises the majority by one, so WithholdVote
 // makes the manager a non-voter. If the number is odd, the majority is the same without the
-// manager, and the manager keeps its vote to help commit the command. A non-voter gets no vote
-// until ctx ends. If the node is still a manager then, Run gives the vote back.
+// manager, and the manager keeps its vote to help commit the command. If the manager is a
+// non-voter, it stays one until ctx ends. If the node is still a manager then, Run gives the vote
+// back.
 func (m *Members) WithholdVote(ctx context.Context, id string) error {
 	m.votes.mu.Lock()
 	defer m.votes.mu.Unlock()
