@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 5
+const ApplyVersion = 6
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -72,4 +72,24 @@ const (
 	// OutsidersVersion adds the features that programs outside the cluster need: stored revocation
 	// lists, the CAs above the root, DNS names in leaves, and directory-name constraints.
 	OutsidersVersion = 5
+
+	// EditionsVersion records in a task's spec which defaults its service got when it was created
+	// (api.TaskSpec.Edition). It is also the first edition.
+	EditionsVersion = 6
+	// ProgramsVersion adds the settings that api.TaskSpec.NewSetting names, such as templates and a
+	// program that is process 1.
+	ProgramsVersion = 6
+	// PrivilegesVersion lets a zone allow set-uid programs, and makes SYS_CHROOT a standard
+	// capability.
+	PrivilegesVersion = 6
+	// ExecVersion lets operators run commands in tasks, and lets a zone forbid that.
+	ExecVersion = 6
+	// PeerNamesVersion makes single tasks, and tasks that are not ready, resolvable by name.
+	PeerNamesVersion = 6
+	// CapitalsVersion allows capital letters in the names of services, aliases, networks, secrets
+	// and configs.
+	CapitalsVersion = 6
+	// HabitsVersion adds what users of Docker's command line expect: attachable networks, long
+	// ranges of ports, spreading over nodes, and removing a secret while its last tasks stop.
+	HabitsVersion = 6
 )

@@ -596,6 +596,60 @@ func (Confinement) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
+// Init says which program is process 1 of a task.
+type Init int32
+
+const (
+	// Process 1 is Warden's init. From edition 6 on, an entrypoint that is an init itself is process
+	// 1 instead.
+	Init_INIT_UNSPECIFIED Init = 0
+	// Process 1 is Warden's init, which starts the program.
+	Init_INIT_ALWAYS Init = 1
+	// Process 1 is the program.
+	Init_INIT_NEVER Init = 2
+)
+
+// Enum value maps for Init.
+var (
+	Init_name = map[int32]string{
+		0: "INIT_UNSPECIFIED",
+		1: "INIT_ALWAYS",
+		2: "INIT_NEVER",
+	}
+	Init_value = map[string]int32{
+		"INIT_UNSPECIFIED": 0,
+		"INIT_ALWAYS":      1,
+		"INIT_NEVER":       2,
+	}
+)
+
+func (x Init) Enum() *Init {
+	p := new(Init)
+	*p = x
+	return p
+}
+
+func (x Init) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Init) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[10].Descriptor()
+}
+
+func (Init) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[10]
+}
+
+func (x Init) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Init.Descriptor instead.
+func (Init) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{10}
+}
+
 type NetworkMode int32
 
 const (
@@ -635,11 +689,11 @@ func (x NetworkMode) String() string {
 }
 
 func (NetworkMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[10].Descriptor()
+	return file_objects_proto_enumTypes[11].Descriptor()
 }
 
 func (NetworkMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[10]
+	return &file_objects_proto_enumTypes[11]
 }
 
 func (x NetworkMode) Number() protoreflect.EnumNumber {
@@ -648,7 +702,7 @@ func (x NetworkMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NetworkMode.Descriptor instead.
 func (NetworkMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 type PublishMode int32
@@ -687,11 +741,11 @@ func (x PublishMode) String() string {
 }
 
 func (PublishMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[11].Descriptor()
+	return file_objects_proto_enumTypes[12].Descriptor()
 }
 
 func (PublishMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[11]
+	return &file_objects_proto_enumTypes[12]
 }
 
 func (x PublishMode) Number() protoreflect.EnumNumber {
@@ -700,7 +754,7 @@ func (x PublishMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PublishMode.Descriptor instead.
 func (PublishMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 type EndpointMode int32
@@ -739,11 +793,11 @@ func (x EndpointMode) String() string {
 }
 
 func (EndpointMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[12].Descriptor()
+	return file_objects_proto_enumTypes[13].Descriptor()
 }
 
 func (EndpointMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[12]
+	return &file_objects_proto_enumTypes[13]
 }
 
 func (x EndpointMode) Number() protoreflect.EnumNumber {
@@ -752,7 +806,7 @@ func (x EndpointMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EndpointMode.Descriptor instead.
 func (EndpointMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 // FailureAction says what happens to an update when too many new tasks fail.
@@ -794,11 +848,11 @@ func (x FailureAction) String() string {
 }
 
 func (FailureAction) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[13].Descriptor()
+	return file_objects_proto_enumTypes[14].Descriptor()
 }
 
 func (FailureAction) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[13]
+	return &file_objects_proto_enumTypes[14]
 }
 
 func (x FailureAction) Number() protoreflect.EnumNumber {
@@ -807,7 +861,7 @@ func (x FailureAction) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FailureAction.Descriptor instead.
 func (FailureAction) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 type UpdateOrder int32
@@ -845,11 +899,11 @@ func (x UpdateOrder) String() string {
 }
 
 func (UpdateOrder) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[14].Descriptor()
+	return file_objects_proto_enumTypes[15].Descriptor()
 }
 
 func (UpdateOrder) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[14]
+	return &file_objects_proto_enumTypes[15]
 }
 
 func (x UpdateOrder) Number() protoreflect.EnumNumber {
@@ -858,7 +912,7 @@ func (x UpdateOrder) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateOrder.Descriptor instead.
 func (UpdateOrder) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 type PlacementStrategy int32
@@ -901,11 +955,11 @@ func (x PlacementStrategy) String() string {
 }
 
 func (PlacementStrategy) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[15].Descriptor()
+	return file_objects_proto_enumTypes[16].Descriptor()
 }
 
 func (PlacementStrategy) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[15]
+	return &file_objects_proto_enumTypes[16]
 }
 
 func (x PlacementStrategy) Number() protoreflect.EnumNumber {
@@ -914,7 +968,7 @@ func (x PlacementStrategy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementStrategy.Descriptor instead.
 func (PlacementStrategy) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 // ServiceMode determines how many tasks a service has. The mode and the fields that depend on it
@@ -962,11 +1016,11 @@ func (x ServiceMode) String() string {
 }
 
 func (ServiceMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[16].Descriptor()
+	return file_objects_proto_enumTypes[17].Descriptor()
 }
 
 func (ServiceMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[16]
+	return &file_objects_proto_enumTypes[17]
 }
 
 func (x ServiceMode) Number() protoreflect.EnumNumber {
@@ -975,7 +1029,7 @@ func (x ServiceMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ServiceMode.Descriptor instead.
 func (ServiceMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 type UpdateState int32
@@ -1027,11 +1081,11 @@ func (x UpdateState) String() string {
 }
 
 func (UpdateState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[17].Descriptor()
+	return file_objects_proto_enumTypes[18].Descriptor()
 }
 
 func (UpdateState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[17]
+	return &file_objects_proto_enumTypes[18]
 }
 
 func (x UpdateState) Number() protoreflect.EnumNumber {
@@ -1040,7 +1094,7 @@ func (x UpdateState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateState.Descriptor instead.
 func (UpdateState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 type TaskState int32
@@ -1106,11 +1160,11 @@ func (x TaskState) String() string {
 }
 
 func (TaskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[18].Descriptor()
+	return file_objects_proto_enumTypes[19].Descriptor()
 }
 
 func (TaskState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[18]
+	return &file_objects_proto_enumTypes[19]
 }
 
 func (x TaskState) Number() protoreflect.EnumNumber {
@@ -1119,7 +1173,7 @@ func (x TaskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TaskState.Descriptor instead.
 func (TaskState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 // Health is the result of a task's health checks. A task with a health check stays in the state
@@ -1162,11 +1216,11 @@ func (x Health) String() string {
 }
 
 func (Health) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[19].Descriptor()
+	return file_objects_proto_enumTypes[20].Descriptor()
 }
 
 func (Health) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[19]
+	return &file_objects_proto_enumTypes[20]
 }
 
 func (x Health) Number() protoreflect.EnumNumber {
@@ -1175,7 +1229,7 @@ func (x Health) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Health.Descriptor instead.
 func (Health) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 // Meta holds the version and the timestamps of a record. The store sets Meta when it applies a
@@ -2282,7 +2336,12 @@ type Ability struct {
 	SharesRoot bool `protobuf:"varint,6,opt,name=shares_root,json=sharesRoot,proto3" json:"shares_root,omitempty"`
 	// True if the executor can grant tasks any capability, including capabilities that affect the
 	// whole node.
-	GrantsAny     bool `protobuf:"varint,7,opt,name=grants_any,json=grantsAny,proto3" json:"grants_any,omitempty"`
+	GrantsAny bool `protobuf:"varint,7,opt,name=grants_any,json=grantsAny,proto3" json:"grants_any,omitempty"`
+	// The highest uid or gid that a task can run as, or 0 if the node reports no limit.
+	IdMax uint32 `protobuf:"varint,8,opt,name=id_max,json=idMax,proto3" json:"id_max,omitempty"`
+	// True if the executor cannot run images from a file or folder of the node, such as
+	// "docker-archive:".
+	LacksFiles    bool `protobuf:"varint,9,opt,name=lacks_files,json=lacksFiles,proto3" json:"lacks_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2362,6 +2421,20 @@ func (x *Ability) GetSharesRoot() bool {
 func (x *Ability) GetGrantsAny() bool {
 	if x != nil {
 		return x.GrantsAny
+	}
+	return false
+}
+
+func (x *Ability) GetIdMax() uint32 {
+	if x != nil {
+		return x.IdMax
+	}
+	return 0
+}
+
+func (x *Ability) GetLacksFiles() bool {
+	if x != nil {
+		return x.LacksFiles
 	}
 	return false
 }
@@ -2983,7 +3056,12 @@ type TaskPolicy struct {
 	Images []string `protobuf:"bytes,4,rep,name=images,proto3" json:"images,omitempty"`
 	// The absolute paths on the nodes that tasks may bind-mount, including everything below these
 	// paths. If empty, bind mounts are forbidden.
-	BindMounts    []string `protobuf:"bytes,5,rep,name=bind_mounts,json=bindMounts,proto3" json:"bind_mounts,omitempty"`
+	BindMounts []string `protobuf:"bytes,5,rep,name=bind_mounts,json=bindMounts,proto3" json:"bind_mounts,omitempty"`
+	// If true, set-uid programs such as sudo work in tasks with ordinary confinement. This field and
+	// the next require apply version 6.
+	SetuidAllowed bool `protobuf:"varint,6,opt,name=setuid_allowed,json=setuidAllowed,proto3" json:"setuid_allowed,omitempty"`
+	// If true, operators cannot run commands in the zone's tasks.
+	ExecForbidden bool `protobuf:"varint,7,opt,name=exec_forbidden,json=execForbidden,proto3" json:"exec_forbidden,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3051,6 +3129,20 @@ func (x *TaskPolicy) GetBindMounts() []string {
 		return x.BindMounts
 	}
 	return nil
+}
+
+func (x *TaskPolicy) GetSetuidAllowed() bool {
+	if x != nil {
+		return x.SetuidAllowed
+	}
+	return false
+}
+
+func (x *TaskPolicy) GetExecForbidden() bool {
+	if x != nil {
+		return x.ExecForbidden
+	}
+	return false
 }
 
 // HostPort is a port number with its protocol, such as a port of a node.
@@ -3121,7 +3213,10 @@ type Network struct {
 	Internal bool `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"`
 	// The prefix from which the network's virtual IPs are allocated. If empty, they come from the
 	// cluster's address pools.
-	Subnet        string `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`
+	Subnet string `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`
+	// Recorded for Docker's clients, and without effect: only tasks join networks. Requires apply
+	// version 6.
+	Attachable    bool `protobuf:"varint,8,opt,name=attachable,proto3" json:"attachable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3203,6 +3298,13 @@ func (x *Network) GetSubnet() string {
 		return x.Subnet
 	}
 	return ""
+}
+
+func (x *Network) GetAttachable() bool {
+	if x != nil {
+		return x.Attachable
+	}
+	return false
 }
 
 // AddressBlock is an IP prefix that belongs either to a node, for the addresses of its tasks, or to
@@ -3670,7 +3772,17 @@ type TaskSpec struct {
 	// restart_attempts_max counts consecutive restarts.
 	RestartWindowNs int64 `protobuf:"varint,19,opt,name=restart_window_ns,json=restartWindowNs,proto3" json:"restart_window_ns,omitempty"`
 	// Absent if the image's platforms are unknown. Always absent before apply version 4.
-	Platforms     *ImagePlatforms `protobuf:"bytes,30,opt,name=platforms,proto3" json:"platforms,omitempty"`
+	Platforms *ImagePlatforms `protobuf:"bytes,30,opt,name=platforms,proto3" json:"platforms,omitempty"`
+	// Selects the defaults of the service. A new service gets the newest edition that the cluster
+	// knows, and keeps that edition, so that a changed default never changes an existing service. An
+	// edition is named by the apply version that introduced it. 0 stands for the defaults from before
+	// apply version 6. A node that does not know the edition runs the task with those defaults.
+	Edition uint32 `protobuf:"varint,31,opt,name=edition,proto3" json:"edition,omitempty"`
+	// If true, the node replaces placeholders such as {{.Node.Hostname}} in the host name, the
+	// environment, and the mounts. Requires apply version 6.
+	Templates bool `protobuf:"varint,32,opt,name=templates,proto3" json:"templates,omitempty"`
+	// If absent, the node's own limits apply. Requires apply version 6.
+	Logs          *LogLimits `protobuf:"bytes,33,opt,name=logs,proto3" json:"logs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3845,6 +3957,82 @@ func (x *TaskSpec) GetPlatforms() *ImagePlatforms {
 	return nil
 }
 
+func (x *TaskSpec) GetEdition() uint32 {
+	if x != nil {
+		return x.Edition
+	}
+	return 0
+}
+
+func (x *TaskSpec) GetTemplates() bool {
+	if x != nil {
+		return x.Templates
+	}
+	return false
+}
+
+func (x *TaskSpec) GetLogs() *LogLimits {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+// LogLimits says how much of a task's output its node keeps. A field that is 0 has its default.
+type LogLimits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The size at which the node starts a new log file.
+	FileBytes int64 `protobuf:"varint,1,opt,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"`
+	// The number of files that the node keeps.
+	Files         uint32 `protobuf:"varint,2,opt,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogLimits) Reset() {
+	*x = LogLimits{}
+	mi := &file_objects_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogLimits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogLimits) ProtoMessage() {}
+
+func (x *LogLimits) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
+func (*LogLimits) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *LogLimits) GetFileBytes() int64 {
+	if x != nil {
+		return x.FileBytes
+	}
+	return 0
+}
+
+func (x *LogLimits) GetFiles() uint32 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
 // ImagePlatforms lists the platforms that an image was built for. The list matters only when a task
 // is placed.
 type ImagePlatforms struct {
@@ -3860,7 +4048,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3872,7 +4060,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3885,7 +4073,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -3926,7 +4114,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3938,7 +4126,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3951,7 +4139,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -4030,7 +4218,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4042,7 +4230,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4055,7 +4243,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Mount) GetType() MountType {
@@ -4173,14 +4361,16 @@ type Container struct {
 	DnsSearches []string `protobuf:"bytes,15,rep,name=dns_searches,json=dnsSearches,proto3" json:"dns_searches,omitempty"`
 	DnsOptions  []string `protobuf:"bytes,16,rep,name=dns_options,json=dnsOptions,proto3" json:"dns_options,omitempty"`
 	// Additional entries for the task's /etc/hosts.
-	Hosts         []*HostEntry `protobuf:"bytes,17,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	Hosts []*HostEntry `protobuf:"bytes,17,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	// Requires apply version 6.
+	Init          Init `protobuf:"varint,18,opt,name=init,proto3,enum=warden.v1.Init" json:"init,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4192,7 +4382,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4205,7 +4395,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -4327,6 +4517,13 @@ func (x *Container) GetHosts() []*HostEntry {
 	return nil
 }
 
+func (x *Container) GetInit() Init {
+	if x != nil {
+		return x.Init
+	}
+	return Init_INIT_UNSPECIFIED
+}
+
 type Ulimit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the resource, such as "nofile".
@@ -4340,7 +4537,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4549,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4562,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Ulimit) GetName() string {
@@ -4399,7 +4596,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4411,7 +4608,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4424,7 +4621,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HostEntry) GetName() string {
@@ -4454,7 +4651,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4466,7 +4663,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4479,7 +4676,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -4508,7 +4705,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4520,7 +4717,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4533,7 +4730,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -4575,7 +4772,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4587,7 +4784,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4600,7 +4797,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -4660,7 +4857,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +4869,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +4882,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -4753,7 +4950,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4765,7 +4962,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4778,7 +4975,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -4880,7 +5077,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4892,7 +5089,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4905,7 +5102,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -4968,7 +5165,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4980,7 +5177,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4993,7 +5190,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Service) GetId() string {
@@ -5069,7 +5266,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5081,7 +5278,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5094,7 +5291,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -5136,7 +5333,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5148,7 +5345,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5161,7 +5358,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -5227,7 +5424,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5239,7 +5436,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5252,7 +5449,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -5305,7 +5502,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5317,7 +5514,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5330,7 +5527,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -5451,7 +5648,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5463,7 +5660,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5476,7 +5673,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Task) GetId() string {
@@ -5638,7 +5835,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5650,7 +5847,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5663,7 +5860,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -5696,14 +5893,17 @@ type Secret struct {
 	Config bool `protobuf:"varint,7,opt,name=config,proto3" json:"config,omitempty"`
 	// Set if the secret is a registry password. Nodes use it to pull images, and tasks never receive
 	// it. Requires apply version 4.
-	Login         *RegistryLogin `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Login *RegistryLogin `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`
+	// "golang" if the node replaces the placeholders in the value, and otherwise empty. Requires apply
+	// version 6.
+	TemplateDriver string `protobuf:"bytes,21,opt,name=template_driver,json=templateDriver,proto3" json:"template_driver,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5715,7 +5915,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5728,7 +5928,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Secret) GetId() string {
@@ -5787,6 +5987,13 @@ func (x *Secret) GetLogin() *RegistryLogin {
 	return nil
 }
 
+func (x *Secret) GetTemplateDriver() string {
+	if x != nil {
+		return x.TemplateDriver
+	}
+	return ""
+}
+
 // RegistryLogin names the registry and the user that a secret logs in with. The secret's value is
 // "USER:PASSWORD".
 type RegistryLogin struct {
@@ -5800,7 +6007,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5812,7 +6019,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5825,7 +6032,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -5867,7 +6074,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5879,7 +6086,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5892,7 +6099,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -5990,7 +6197,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6002,7 +6209,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6015,7 +6222,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Exposure) GetId() string {
@@ -6124,7 +6331,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6136,7 +6343,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6149,7 +6356,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Volume) GetId() string {
@@ -6242,7 +6449,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6254,7 +6461,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6267,7 +6474,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -6625,7 +6832,7 @@ const file_objects_proto_rawDesc = "" +
 	"\vNodeNetwork\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12(\n" +
-	"\x04keys\x18\x03 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\"\xd7\x01\n" +
+	"\x04keys\x18\x03 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\"\x8f\x02\n" +
 	"\aAbility\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x18\n" +
@@ -6636,7 +6843,10 @@ const file_objects_proto_rawDesc = "" +
 	"\vshares_root\x18\x06 \x01(\bR\n" +
 	"sharesRoot\x12\x1d\n" +
 	"\n" +
-	"grants_any\x18\a \x01(\bR\tgrantsAny\"\xcb\b\n" +
+	"grants_any\x18\a \x01(\bR\tgrantsAny\x12\x15\n" +
+	"\x06id_max\x18\b \x01(\rR\x05idMax\x12\x1f\n" +
+	"\vlacks_files\x18\t \x01(\bR\n" +
+	"lacksFiles\"\xcb\b\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -6707,7 +6917,7 @@ const file_objects_proto_rawDesc = "" +
 	"host_ports\x18\x05 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x06 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\"\xcf\x01\n" +
+	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\"\x9d\x02\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -6715,10 +6925,12 @@ const file_objects_proto_rawDesc = "" +
 	"\x0fcapability_drop\x18\x03 \x03(\tR\x0ecapabilityDrop\x12\x16\n" +
 	"\x06images\x18\x04 \x03(\tR\x06images\x12\x1f\n" +
 	"\vbind_mounts\x18\x05 \x03(\tR\n" +
-	"bindMounts\"O\n" +
+	"bindMounts\x12%\n" +
+	"\x0esetuid_allowed\x18\x06 \x01(\bR\rsetuidAllowed\x12%\n" +
+	"\x0eexec_forbidden\x18\a \x01(\bR\rexecForbidden\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
-	"\x04port\x18\x02 \x01(\rR\x04port\"\x8f\x02\n" +
+	"\x04port\x18\x02 \x01(\rR\x04port\"\xaf\x02\n" +
 	"\aNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -6726,7 +6938,10 @@ const file_objects_proto_rawDesc = "" +
 	"\x06labels\x18\x04 \x03(\v2\x1e.warden.v1.Network.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05zones\x18\x05 \x03(\tR\x05zones\x12\x1a\n" +
 	"\binternal\x18\x06 \x01(\bR\binternal\x12\x16\n" +
-	"\x06subnet\x18\a \x01(\tR\x06subnet\x1a9\n" +
+	"\x06subnet\x18\a \x01(\tR\x06subnet\x12\x1e\n" +
+	"\n" +
+	"attachable\x18\b \x01(\bR\n" +
+	"attachable\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa7\x01\n" +
@@ -6775,7 +6990,7 @@ const file_objects_proto_rawDesc = "" +
 	"\ageneric\x18\x06 \x03(\v2!.warden.v1.Resources.GenericEntryR\ageneric\x1a:\n" +
 	"\fGenericEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x88\a\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xea\a\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -6797,10 +7012,17 @@ const file_objects_proto_rawDesc = "" +
 	"\x06mounts\x18\x11 \x03(\v2\x10.warden.v1.MountR\x06mounts\x12.\n" +
 	"\x06health\x18\x12 \x01(\v2\x16.warden.v1.HealthCheckR\x06health\x12*\n" +
 	"\x11restart_window_ns\x18\x13 \x01(\x03R\x0frestartWindowNs\x127\n" +
-	"\tplatforms\x18\x1e \x01(\v2\x19.warden.v1.ImagePlatformsR\tplatforms\x1a9\n" +
+	"\tplatforms\x18\x1e \x01(\v2\x19.warden.v1.ImagePlatformsR\tplatforms\x12\x18\n" +
+	"\aedition\x18\x1f \x01(\rR\aedition\x12\x1c\n" +
+	"\ttemplates\x18  \x01(\bR\ttemplates\x12(\n" +
+	"\x04logs\x18! \x01(\v2\x14.warden.v1.LogLimitsR\x04logs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"<\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"@\n" +
+	"\tLogLimits\x12\x1d\n" +
+	"\n" +
+	"file_bytes\x18\x01 \x01(\x03R\tfileBytes\x12\x14\n" +
+	"\x05files\x18\x02 \x01(\rR\x05files\"<\n" +
 	"\x0eImagePlatforms\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\tR\x05names\"\xcf\x01\n" +
@@ -6830,7 +7052,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x0ewritable_below\x18\f \x01(\bR\rwritableBelow\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9e\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x05\n" +
 	"\tContainer\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12\x1b\n" +
 	"\tread_only\x18\x02 \x01(\bR\breadOnly\x12\x12\n" +
@@ -6854,7 +7076,8 @@ const file_objects_proto_rawDesc = "" +
 	"\fdns_searches\x18\x0f \x03(\tR\vdnsSearches\x12\x1f\n" +
 	"\vdns_options\x18\x10 \x03(\tR\n" +
 	"dnsOptions\x12*\n" +
-	"\x05hosts\x18\x11 \x03(\v2\x14.warden.v1.HostEntryR\x05hosts\x1a:\n" +
+	"\x05hosts\x18\x11 \x03(\v2\x14.warden.v1.HostEntryR\x05hosts\x12#\n" +
+	"\x04init\x18\x12 \x01(\x0e2\x0f.warden.v1.InitR\x04init\x1a:\n" +
 	"\fSysctlsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"D\n" +
@@ -6982,7 +7205,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x0fmoving_since_ns\x18\x16 \x01(\x03R\rmovingSinceNs\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
-	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xca\x02\n" +
+	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xf3\x02\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -6991,7 +7214,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x05zones\x18\x05 \x03(\tR\x05zones\x12'\n" +
 	"\x0fcurrent_version\x18\x06 \x01(\x04R\x0ecurrentVersion\x12\x16\n" +
 	"\x06config\x18\a \x01(\bR\x06config\x12.\n" +
-	"\x05login\x18\x14 \x01(\v2\x18.warden.v1.RegistryLoginR\x05login\x1a9\n" +
+	"\x05login\x18\x14 \x01(\v2\x18.warden.v1.RegistryLoginR\x05login\x12'\n" +
+	"\x0ftemplate_driver\x18\x15 \x01(\tR\x0etemplateDriver\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"?\n" +
@@ -7119,7 +7343,12 @@ const file_objects_proto_rawDesc = "" +
 	"\vConfinement\x12\x1b\n" +
 	"\x17CONFINEMENT_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12CONFINEMENT_STRICT\x10\x01\x12\x18\n" +
-	"\x14CONFINEMENT_ORDINARY\x10\x02*o\n" +
+	"\x14CONFINEMENT_ORDINARY\x10\x02*=\n" +
+	"\x04Init\x12\x14\n" +
+	"\x10INIT_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vINIT_ALWAYS\x10\x01\x12\x0e\n" +
+	"\n" +
+	"INIT_NEVER\x10\x02*o\n" +
 	"\vNetworkMode\x12\x1c\n" +
 	"\x18NETWORK_MODE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NETWORK_MODE_HOST\x10\x01\x12\x15\n" +
@@ -7195,8 +7424,8 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 20)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -7208,190 +7437,194 @@ var file_objects_proto_goTypes = []any{
 	(RestartCondition)(0),     // 7: warden.v1.RestartCondition
 	(MountType)(0),            // 8: warden.v1.MountType
 	(Confinement)(0),          // 9: warden.v1.Confinement
-	(NetworkMode)(0),          // 10: warden.v1.NetworkMode
-	(PublishMode)(0),          // 11: warden.v1.PublishMode
-	(EndpointMode)(0),         // 12: warden.v1.EndpointMode
-	(FailureAction)(0),        // 13: warden.v1.FailureAction
-	(UpdateOrder)(0),          // 14: warden.v1.UpdateOrder
-	(PlacementStrategy)(0),    // 15: warden.v1.PlacementStrategy
-	(ServiceMode)(0),          // 16: warden.v1.ServiceMode
-	(UpdateState)(0),          // 17: warden.v1.UpdateState
-	(TaskState)(0),            // 18: warden.v1.TaskState
-	(Health)(0),               // 19: warden.v1.Health
-	(*Meta)(nil),              // 20: warden.v1.Meta
-	(*Cluster)(nil),           // 21: warden.v1.Cluster
-	(*RootChain)(nil),         // 22: warden.v1.RootChain
-	(*OldRoot)(nil),           // 23: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 24: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 25: warden.v1.NodeDescription
-	(*NetworkReport)(nil),     // 26: warden.v1.NetworkReport
-	(*TunnelKey)(nil),         // 27: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 28: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 29: warden.v1.Ability
-	(*Node)(nil),              // 30: warden.v1.Node
-	(*IssuedCertificate)(nil), // 31: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 32: warden.v1.Tombstone
-	(*Zone)(nil),              // 33: warden.v1.Zone
-	(*TaskPolicy)(nil),        // 34: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 35: warden.v1.HostPort
-	(*Network)(nil),           // 36: warden.v1.Network
-	(*AddressBlock)(nil),      // 37: warden.v1.AddressBlock
-	(*Token)(nil),             // 38: warden.v1.Token
-	(*SecretReference)(nil),   // 39: warden.v1.SecretReference
-	(*Resources)(nil),         // 40: warden.v1.Resources
-	(*TaskSpec)(nil),          // 41: warden.v1.TaskSpec
-	(*ImagePlatforms)(nil),    // 42: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 43: warden.v1.HealthCheck
-	(*Mount)(nil),             // 44: warden.v1.Mount
-	(*Container)(nil),         // 45: warden.v1.Container
-	(*Ulimit)(nil),            // 46: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 47: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 48: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 49: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 50: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 51: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 52: warden.v1.ServiceSpec
-	(*Placement)(nil),         // 53: warden.v1.Placement
-	(*Service)(nil),           // 54: warden.v1.Service
-	(*VirtualIP)(nil),         // 55: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 56: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 57: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 58: warden.v1.TaskStatus
-	(*Task)(nil),              // 59: warden.v1.Task
-	(*StateTime)(nil),         // 60: warden.v1.StateTime
-	(*Secret)(nil),            // 61: warden.v1.Secret
-	(*RegistryLogin)(nil),     // 62: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 63: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 64: warden.v1.Exposure
-	(*Volume)(nil),            // 65: warden.v1.Volume
-	(*Object)(nil),            // 66: warden.v1.Object
-	nil,                       // 67: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 68: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 69: warden.v1.Node.LabelsEntry
-	nil,                       // 70: warden.v1.Network.LabelsEntry
-	nil,                       // 71: warden.v1.Resources.GenericEntry
-	nil,                       // 72: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 73: warden.v1.Mount.LabelsEntry
-	nil,                       // 74: warden.v1.Container.SysctlsEntry
-	nil,                       // 75: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 76: warden.v1.Secret.LabelsEntry
-	nil,                       // 77: warden.v1.Volume.LabelsEntry
+	(Init)(0),                 // 10: warden.v1.Init
+	(NetworkMode)(0),          // 11: warden.v1.NetworkMode
+	(PublishMode)(0),          // 12: warden.v1.PublishMode
+	(EndpointMode)(0),         // 13: warden.v1.EndpointMode
+	(FailureAction)(0),        // 14: warden.v1.FailureAction
+	(UpdateOrder)(0),          // 15: warden.v1.UpdateOrder
+	(PlacementStrategy)(0),    // 16: warden.v1.PlacementStrategy
+	(ServiceMode)(0),          // 17: warden.v1.ServiceMode
+	(UpdateState)(0),          // 18: warden.v1.UpdateState
+	(TaskState)(0),            // 19: warden.v1.TaskState
+	(Health)(0),               // 20: warden.v1.Health
+	(*Meta)(nil),              // 21: warden.v1.Meta
+	(*Cluster)(nil),           // 22: warden.v1.Cluster
+	(*RootChain)(nil),         // 23: warden.v1.RootChain
+	(*OldRoot)(nil),           // 24: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 25: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 26: warden.v1.NodeDescription
+	(*NetworkReport)(nil),     // 27: warden.v1.NetworkReport
+	(*TunnelKey)(nil),         // 28: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 29: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 30: warden.v1.Ability
+	(*Node)(nil),              // 31: warden.v1.Node
+	(*IssuedCertificate)(nil), // 32: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 33: warden.v1.Tombstone
+	(*Zone)(nil),              // 34: warden.v1.Zone
+	(*TaskPolicy)(nil),        // 35: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 36: warden.v1.HostPort
+	(*Network)(nil),           // 37: warden.v1.Network
+	(*AddressBlock)(nil),      // 38: warden.v1.AddressBlock
+	(*Token)(nil),             // 39: warden.v1.Token
+	(*SecretReference)(nil),   // 40: warden.v1.SecretReference
+	(*Resources)(nil),         // 41: warden.v1.Resources
+	(*TaskSpec)(nil),          // 42: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 43: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 44: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 45: warden.v1.HealthCheck
+	(*Mount)(nil),             // 46: warden.v1.Mount
+	(*Container)(nil),         // 47: warden.v1.Container
+	(*Ulimit)(nil),            // 48: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 49: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 50: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 51: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 52: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 53: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 54: warden.v1.ServiceSpec
+	(*Placement)(nil),         // 55: warden.v1.Placement
+	(*Service)(nil),           // 56: warden.v1.Service
+	(*VirtualIP)(nil),         // 57: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 58: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 59: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 60: warden.v1.TaskStatus
+	(*Task)(nil),              // 61: warden.v1.Task
+	(*StateTime)(nil),         // 62: warden.v1.StateTime
+	(*Secret)(nil),            // 63: warden.v1.Secret
+	(*RegistryLogin)(nil),     // 64: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 65: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 66: warden.v1.Exposure
+	(*Volume)(nil),            // 67: warden.v1.Volume
+	(*Object)(nil),            // 68: warden.v1.Object
+	nil,                       // 69: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 70: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 71: warden.v1.Node.LabelsEntry
+	nil,                       // 72: warden.v1.Network.LabelsEntry
+	nil,                       // 73: warden.v1.Resources.GenericEntry
+	nil,                       // 74: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 75: warden.v1.Mount.LabelsEntry
+	nil,                       // 76: warden.v1.Container.SysctlsEntry
+	nil,                       // 77: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 78: warden.v1.Secret.LabelsEntry
+	nil,                       // 79: warden.v1.Volume.LabelsEntry
 }
 var file_objects_proto_depIdxs = []int32{
-	20,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
-	15,  // 1: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	31,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	21,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
+	16,  // 1: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	32,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 3: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	23,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	24,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	22,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	24,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	25,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	23,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	4,   // 7: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	67,  // 8: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	29,  // 9: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	26,  // 10: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	68,  // 11: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	27,  // 12: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	27,  // 13: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	20,  // 14: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	69,  // 8: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	30,  // 9: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	27,  // 10: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	70,  // 11: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	28,  // 12: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	28,  // 13: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	21,  // 14: warden.v1.Node.meta:type_name -> warden.v1.Meta
 	1,   // 15: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 16: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 17: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	69,  // 18: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	25,  // 19: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	71,  // 18: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	26,  // 19: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 20: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	28,  // 21: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	31,  // 22: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	20,  // 23: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	29,  // 21: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	32,  // 22: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	21,  // 23: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
 	1,   // 24: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	31,  // 25: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	20,  // 26: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	35,  // 27: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	34,  // 28: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	32,  // 25: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	21,  // 26: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	36,  // 27: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	35,  // 28: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
 	9,   // 29: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
 	5,   // 30: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	20,  // 31: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	70,  // 32: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	20,  // 33: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	20,  // 34: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	21,  // 31: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	72,  // 32: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	21,  // 33: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	21,  // 34: warden.v1.Token.meta:type_name -> warden.v1.Meta
 	1,   // 35: warden.v1.Token.role:type_name -> warden.v1.Role
 	6,   // 36: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	71,  // 37: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	72,  // 38: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	39,  // 39: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	40,  // 40: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	73,  // 37: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	74,  // 38: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	40,  // 39: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	41,  // 40: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
 	7,   // 41: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	48,  // 42: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	45,  // 43: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	39,  // 44: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	44,  // 45: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	43,  // 46: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	42,  // 47: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	8,   // 48: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	73,  // 49: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 50: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	74,  // 51: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	46,  // 52: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	47,  // 53: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	10,  // 54: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	49,  // 55: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 56: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	11,  // 57: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	13,  // 58: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	14,  // 59: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	75,  // 60: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	41,  // 61: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	51,  // 62: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	50,  // 63: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	12,  // 64: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	51,  // 65: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	16,  // 66: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	53,  // 67: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	15,  // 68: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	20,  // 69: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	52,  // 70: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	56,  // 71: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	57,  // 72: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	55,  // 73: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	50,  // 74: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	17,  // 75: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	52,  // 76: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	18,  // 77: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	19,  // 78: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	35,  // 79: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	20,  // 80: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	18,  // 81: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	58,  // 82: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	41,  // 83: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	39,  // 84: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	60,  // 85: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	18,  // 86: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	20,  // 87: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	76,  // 88: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	62,  // 89: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	20,  // 90: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	20,  // 91: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	20,  // 92: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	77,  // 93: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	21,  // 94: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	30,  // 95: warden.v1.Object.node:type_name -> warden.v1.Node
-	32,  // 96: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	33,  // 97: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	38,  // 98: warden.v1.Object.token:type_name -> warden.v1.Token
-	54,  // 99: warden.v1.Object.service:type_name -> warden.v1.Service
-	59,  // 100: warden.v1.Object.task:type_name -> warden.v1.Task
-	61,  // 101: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	63,  // 102: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	64,  // 103: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	36,  // 104: warden.v1.Object.network:type_name -> warden.v1.Network
-	37,  // 105: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	61,  // 106: warden.v1.Object.config:type_name -> warden.v1.Secret
-	63,  // 107: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	65,  // 108: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	109, // [109:109] is the sub-list for method output_type
-	109, // [109:109] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	50,  // 42: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	47,  // 43: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	40,  // 44: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	46,  // 45: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	45,  // 46: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	44,  // 47: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	43,  // 48: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	8,   // 49: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	75,  // 50: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 51: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	76,  // 52: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	48,  // 53: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	49,  // 54: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	10,  // 55: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 56: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	51,  // 57: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 58: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	12,  // 59: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	14,  // 60: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	15,  // 61: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	77,  // 62: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	42,  // 63: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	53,  // 64: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	52,  // 65: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	13,  // 66: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	53,  // 67: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	17,  // 68: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	55,  // 69: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	16,  // 70: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	21,  // 71: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	54,  // 72: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	58,  // 73: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	59,  // 74: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	57,  // 75: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	52,  // 76: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	18,  // 77: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	54,  // 78: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	19,  // 79: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	20,  // 80: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	36,  // 81: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	21,  // 82: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	19,  // 83: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	60,  // 84: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	42,  // 85: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	40,  // 86: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	62,  // 87: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	19,  // 88: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	21,  // 89: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	78,  // 90: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	64,  // 91: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	21,  // 92: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	21,  // 93: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	21,  // 94: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	79,  // 95: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	22,  // 96: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	31,  // 97: warden.v1.Object.node:type_name -> warden.v1.Node
+	33,  // 98: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	34,  // 99: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	39,  // 100: warden.v1.Object.token:type_name -> warden.v1.Token
+	56,  // 101: warden.v1.Object.service:type_name -> warden.v1.Service
+	61,  // 102: warden.v1.Object.task:type_name -> warden.v1.Task
+	63,  // 103: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	65,  // 104: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	66,  // 105: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	37,  // 106: warden.v1.Object.network:type_name -> warden.v1.Network
+	38,  // 107: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	63,  // 108: warden.v1.Object.config:type_name -> warden.v1.Secret
+	65,  // 109: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	67,  // 110: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	111, // [111:111] is the sub-list for method output_type
+	111, // [111:111] is the sub-list for method input_type
+	111, // [111:111] is the sub-list for extension type_name
+	111, // [111:111] is the sub-list for extension extendee
+	0,   // [0:111] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -7399,7 +7632,7 @@ func file_objects_proto_init() {
 	if File_objects_proto != nil {
 		return
 	}
-	file_objects_proto_msgTypes[46].OneofWrappers = []any{
+	file_objects_proto_msgTypes[47].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -7421,8 +7654,8 @@ func file_objects_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
-			NumEnums:      20,
-			NumMessages:   58,
+			NumEnums:      21,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

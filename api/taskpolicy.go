@@ -19,5 +19,5 @@ func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
 
 // program returns the parts of the spec that a TaskPolicy checks.
 func (s *TaskSpec) program() taskspec.Program {
-	return taskspec.Program{Image: s.GetImage(), Container: s.GetContainer().values(), Mounts: s.mounts()}
+	return taskspec.Program{Image: s.GetImage(), Container: s.container(), Mounts: s.mounts()}
 }

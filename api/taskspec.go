@@ -47,8 +47,24 @@ func (c Confinement) Word() string {
 	return c.String()
 }
 
-func (c *Container) values() taskspec.Container {
+// Word returns the name of the choice in package taskspec. For an unknown choice, it returns a name
+// that taskspec rejects.
+func (i Init) Word() string {
+	switch i {
+	case Init_INIT_UNSPECIFIED:
+		return ""
+	case Init_INIT_ALWAYS:
+		return taskspec.InitAlways
+	case Init_INIT_NEVER:
+		return taskspec.InitNever
+	}
+	return i.String()
+}
+
+func (s *TaskSpec) container() taskspec.Container {
+	c := s.GetContainer()
 	v := taskspec.Container{
+		Init: c.GetInit().Word(), Edition: s.GetEdition(),
 		Confinement: c.GetConfinement().Word(), ReadOnly: c.GetReadOnly(), User: c.GetUser(), Groups: c.GetGroups(),
 		CapabilityAdd: c.GetCapabilityAdd(), CapabilityDrop: c.GetCapabilityDrop(), Hostname: c.GetHostname(), Workdir: c.GetWorkdir(), Entrypoint: c.GetEntrypoint(),
 		TTY: c.GetTty(), StopSignal: c.GetStopSignal(), Sysctls: c.GetSysctls(),
@@ -122,7 +138,8 @@ func (s *TaskSpec) Values(applyVersion uint32) taskspec.Spec {
 	v := taskspec.Spec{Program: taskspec.Program{
 		Image: s.GetImage(), Command: s.GetCommand(), Env: s.GetEnv(), Labels: s.GetLabels(),
 		LimitNanoCPUs: r.GetLimitNanoCpus(), LimitMemoryBytes: r.GetLimitMemoryBytes(), LimitPids: r.GetLimitPids(), StopGrace: time.Duration(s.GetStopGraceNs()),
-		Network: networkWord(s.GetNetwork()), Container: s.GetContainer().values(), Mounts: s.mounts(), Health: s.GetHealth().values(),
+		Network: networkWord(s.GetNetwork()), Container: s.container(), Mounts: s.mounts(), Health: s.GetHealth().values(),
+		Logs: taskspec.LogLimits{FileBytes: s.GetLogs().GetFileBytes(), Files: s.GetLogs().GetFiles()}, Templates: s.GetTemplates(),
 	}}
 	for _, n := range s.GetNetwork().GetNetworks() {
 		v.Networks = append(v.Networks, taskspec.Attachment{Network: n.GetNetworkName(), Aliases: n.GetAliases()})

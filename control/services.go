@@ -251,6 +251,9 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 		return upgradeFirst(op, "the restart delay can be at most %s until all managers are upgraded, not %s", warden.RestartDelayMax, d)
 	}
 	rules := max(1, v.ApplyVersion())
+	if setting := t.NewSetting(); setting != "" && rules < warden.ProgramsVersion {
+		return upgradeFirst(op, "older managers do not support %s", setting)
+	}
 	if err := taskspec.Check(t.Values(rules)); err != nil {
 		return warden.Recode(warden.CodeInvalid, op, err)
 	}

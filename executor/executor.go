@@ -76,6 +76,8 @@ type Ability struct {
 	LimitsCPU, LimitsMemory bool   // whether the executor enforces these limits
 	SharesRoot              bool   // whether root of an ordinary task is root of the node
 	GrantsAny               bool   // whether tasks can get any capability, even over the node
+	IDMax                   uint32 // the highest uid or gid that a task can run as; 0: no limit
+	LacksFiles              bool   // whether images from files and folders of the node cannot run
 }
 
 // Executor runs tasks. Safe for concurrent use.

@@ -152,6 +152,9 @@ func (c *cluster) host(id string) *host {
 	if d.GetApplyVersion() >= warden.GatewayVersion {
 		h.Can |= scheduler.NameNode
 	}
+	if d.GetApplyVersion() >= warden.ProgramsVersion {
+		h.Can |= scheduler.NewSettings
+	}
 	if c.hosts == nil {
 		c.hosts = make(map[string]*host)
 	}
@@ -290,6 +293,9 @@ func (c *cluster) group(t *api.Task) *group {
 	}
 	if container.NamesNode() {
 		g.Needs |= scheduler.NameNode
+	}
+	if spec.NewSetting() != "" {
+		g.Needs |= scheduler.NewSettings
 	}
 	if why := offPolicy(c.zone(spec.GetZone()), spec); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassZone, why)

@@ -44,6 +44,8 @@ const (
 	ShareHost Needs = 1 << (iota - 1) // let a task use the node's network
 	Contain   Needs = 1 << (iota - 1) // apply the container settings in a task's spec
 	NameNode  Needs = 1 << (iota - 1) // add the node's address to a task's /etc/hosts
+	// NewSettings is the ability to apply the settings that api.TaskSpec.NewSetting names.
+	NewSettings Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -59,6 +61,7 @@ var needs = []struct {
 	{Connect, "connect tasks to networks", ClassNetwork}, {ShareHost, "run tasks on the host network: the zone forbids it", ClassNetwork},
 	{Contain, "confine tasks as the service asks: its warden is older", ClassAbility},
 	{NameNode, "resolve host-gateway: its warden is older", ClassAbility},
+	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }
 
 // Port is a port on a node that a task uses exclusively.

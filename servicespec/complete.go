@@ -95,6 +95,12 @@ func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.Ser
 	if opt.ApplyVersion >= warden.ContainersVersion {
 		completeContainer(t, current)
 	}
+	switch {
+	case current != nil:
+		t.Edition = cmp.Or(t.Edition, current.Edition)
+	case opt.ApplyVersion >= warden.EditionsVersion:
+		t.Edition = cmp.Or(t.Edition, warden.EditionsVersion)
+	}
 	var warnings []warden.Reason
 	if opt.ApplyVersion >= warden.NetworksVersion {
 		warnings = completeNetwork(ctx, spec, opt)

@@ -32,7 +32,20 @@ type Container struct {
 	DNSSearches []string
 	DNSOptions  []string
 	Hosts       []HostEntry
+
+	Init string // InitAlways or InitNever; "" leaves the choice to the edition
+	// Edition selects the defaults of the service; see api.TaskSpec.Edition.
+	Edition uint32
+	// Setuid lets set-uid programs gain privileges. It is not part of a stored spec: the node sets
+	// it if the task's zone allows such programs.
+	Setuid bool
 }
+
+// Choices of a task's process 1.
+const (
+	InitAlways = "always" // Warden's init, which starts the program
+	InitNever  = "never"  // the program
+)
 
 // Ways to confine a program.
 const (

@@ -58,6 +58,16 @@ type Program struct {
 	Container Container
 	Mounts    []Mount
 	Health    Health
+	Logs      LogLimits
+	// Templates says that the host name, the environment and the mounts may hold placeholders. The
+	// node replaces them before an executor gets the program.
+	Templates bool
+}
+
+// LogLimits says how much of a task's output is kept. A field that is 0 has its default.
+type LogLimits struct {
+	FileBytes int64  // the size at which a new file starts
+	Files     uint32 // the number of files
 }
 
 // Ways to connect a task.

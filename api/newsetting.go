@@ -1,0 +1,24 @@
+package api
+
+import (
+	"slices"
+	"strings"
+)
+
+// NewSetting names the first setting of the spec that needs warden.ProgramsVersion, or returns ""
+// if there is none. Managers refuse such a spec until all of them know that version, and place its
+// tasks only on nodes that know it.
+func (s *TaskSpec) NewSetting() string {
+	inFolder := func(r *SecretReference) bool { return strings.Contains(r.GetTarget(), "/") }
+	switch {
+	case s.GetContainer().GetInit() == Init_INIT_NEVER:
+		return "--init=false"
+	case s.GetTemplates():
+		return "placeholders"
+	case s.GetLogs() != nil:
+		return "--log-opt"
+	case slices.ContainsFunc(s.GetSecrets(), inFolder):
+		return "a path as the target of a secret"
+	}
+	return ""
+}
