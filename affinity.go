@@ -40,7 +40,7 @@ func ParseAffinity(s string) (Affinity, error) {
 	case a.value == "" || !Printable(a.value):
 		return refuse("%q has no printable value")
 	case a.key == serviceKey:
-		if err := CheckName("service", a.value); err != nil {
+		if err := CheckNameAnyCase("service", a.value); err != nil {
 			return Affinity{}, err
 		}
 		return a, nil

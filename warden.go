@@ -94,6 +94,18 @@ func CheckName(kind, s string) error {
 	return nil
 }
 
+var capitalsPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$`)
+
+// CheckNameAnyCase is like CheckName, but also allows A-Z. From CapitalsVersion on, it is the rule
+// for the names of services, networks, secrets and configs. Errors: CodeInvalid.
+func CheckNameAnyCase(kind, s string) error {
+	if len(s) > NameMax || !capitalsPattern.MatchString(s) || strings.Contains(s, "..") {
+		return Hint(Errorf(CodeInvalid, "checking the name of the "+kind, "%q is not a valid name", Clip(s)),
+			fmt.Sprintf("use 1 to %d characters of a-z, A-Z, 0-9, '.', '_', '-', with a letter or a digit at both ends", NameMax))
+	}
+	return nil
+}
+
 // CheckText refuses a text that is longer than max bytes (CodeTooLarge) or has control characters
 // (CodeInvalid). The error refers to the text by the argument what, and does not quote it.
 func CheckText(what, s string, max int) error {

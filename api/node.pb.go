@@ -1975,7 +1975,16 @@ type TaskEndpoint struct {
 	Silent []*HostPort `protobuf:"bytes,5,rep,name=silent,proto3" json:"silent,omitempty"`
 	// Set together with silent if the task has a health check. Such a task gets connections even on
 	// its silent ports.
-	Checked       bool `protobuf:"varint,6,opt,name=checked,proto3" json:"checked,omitempty"`
+	Checked bool `protobuf:"varint,6,opt,name=checked,proto3" json:"checked,omitempty"`
+	// The host name that the task's service chose, in lower case and without placeholders. Empty if
+	// the task has the default host name, or a host name that other tasks cannot look up.
+	Hostname string `protobuf:"bytes,7,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// The part of the name SERVICE.SLOT.TASK between the service's name and the task's ID.
+	Slot string `protobuf:"bytes,8,opt,name=slot,proto3" json:"slot,omitempty"`
+	// True if the task was told to stop.
+	Stopping bool `protobuf:"varint,9,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	// The edition of the task's spec.
+	Edition       uint32 `protobuf:"varint,10,opt,name=edition,proto3" json:"edition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2050,6 +2059,34 @@ func (x *TaskEndpoint) GetChecked() bool {
 		return x.Checked
 	}
 	return false
+}
+
+func (x *TaskEndpoint) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *TaskEndpoint) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *TaskEndpoint) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
+func (x *TaskEndpoint) GetEdition() uint32 {
+	if x != nil {
+		return x.Edition
+	}
+	return 0
 }
 
 type NetworkAck struct {
@@ -2629,7 +2666,7 @@ const file_node_proto_rawDesc = "" +
 	"\aaliases\x18\x03 \x03(\tR\aaliases\x12\x1d\n" +
 	"\n" +
 	"virtual_ip\x18\x04 \x01(\tR\tvirtualIp\x12+\n" +
-	"\x05ports\x18\x05 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\"\xbd\x01\n" +
+	"\x05ports\x18\x05 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\"\xa3\x02\n" +
 	"\fTaskEndpoint\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1d\n" +
 	"\n" +
@@ -2637,7 +2674,12 @@ const file_node_proto_rawDesc = "" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05ready\x18\x04 \x01(\bR\x05ready\x12+\n" +
 	"\x06silent\x18\x05 \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12\x18\n" +
-	"\achecked\x18\x06 \x01(\bR\achecked\"\xfe\x01\n" +
+	"\achecked\x18\x06 \x01(\bR\achecked\x12\x1a\n" +
+	"\bhostname\x18\a \x01(\tR\bhostname\x12\x12\n" +
+	"\x04slot\x18\b \x01(\tR\x04slot\x12\x1a\n" +
+	"\bstopping\x18\t \x01(\bR\bstopping\x12\x18\n" +
+	"\aedition\x18\n" +
+	" \x01(\rR\aedition\"\xfe\x01\n" +
 	"\n" +
 	"NetworkAck\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x123\n" +
