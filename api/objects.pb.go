@@ -2339,9 +2339,12 @@ type Ability struct {
 	GrantsAny bool `protobuf:"varint,7,opt,name=grants_any,json=grantsAny,proto3" json:"grants_any,omitempty"`
 	// The highest uid or gid that a task can run as, or 0 if the node reports no limit.
 	IdMax uint32 `protobuf:"varint,8,opt,name=id_max,json=idMax,proto3" json:"id_max,omitempty"`
-	// True if the executor cannot run images from a file or folder of the node, such as
-	// "docker-archive:".
-	LacksFiles    bool `protobuf:"varint,9,opt,name=lacks_files,json=lacksFiles,proto3" json:"lacks_files,omitempty"`
+	// True if the node cannot run images from its own files and folders, such as "docker-archive:".
+	// If this field is false on a node with apply version 6, such images run even if trouble is set.
+	LacksFiles bool `protobuf:"varint,9,opt,name=lacks_files,json=lacksFiles,proto3" json:"lacks_files,omitempty"`
+	// True if the executor cannot run a task without a network setting, because such a task needs the
+	// default bridge of a Docker Engine.
+	LacksBridge   bool `protobuf:"varint,10,opt,name=lacks_bridge,json=lacksBridge,proto3" json:"lacks_bridge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2435,6 +2438,13 @@ func (x *Ability) GetIdMax() uint32 {
 func (x *Ability) GetLacksFiles() bool {
 	if x != nil {
 		return x.LacksFiles
+	}
+	return false
+}
+
+func (x *Ability) GetLacksBridge() bool {
+	if x != nil {
+		return x.LacksBridge
 	}
 	return false
 }
@@ -6832,7 +6842,7 @@ const file_objects_proto_rawDesc = "" +
 	"\vNodeNetwork\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12(\n" +
-	"\x04keys\x18\x03 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\"\x8f\x02\n" +
+	"\x04keys\x18\x03 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\"\xb2\x02\n" +
 	"\aAbility\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x18\n" +
@@ -6846,7 +6856,9 @@ const file_objects_proto_rawDesc = "" +
 	"grants_any\x18\a \x01(\bR\tgrantsAny\x12\x15\n" +
 	"\x06id_max\x18\b \x01(\rR\x05idMax\x12\x1f\n" +
 	"\vlacks_files\x18\t \x01(\bR\n" +
-	"lacksFiles\"\xcb\b\n" +
+	"lacksFiles\x12!\n" +
+	"\flacks_bridge\x18\n" +
+	" \x01(\bR\vlacksBridge\"\xcb\b\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +

@@ -474,7 +474,8 @@ func (d *Daemon) describe() *api.NodeDescription {
 			continue
 		}
 		abilities = append(abilities, &api.Ability{Kind: a.Kind, Executor: a.Executor, Trouble: agent.OneLine(a.Trouble),
-			LimitsCpu: a.LimitsCPU, LimitsMemory: a.LimitsMemory, SharesRoot: a.SharesRoot, GrantsAny: a.GrantsAny})
+			LimitsCpu: a.LimitsCPU, LimitsMemory: a.LimitsMemory, SharesRoot: a.SharesRoot, GrantsAny: a.GrantsAny,
+			IdMax: a.IDMax, LacksFiles: a.LacksFiles, LacksBridge: a.LacksBridge})
 	}
 	return &api.NodeDescription{
 		Hostname: d.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,

@@ -9,8 +9,8 @@ import (
 type Execer interface {
 	// Exec runs a command beside the task's program, with the program's confinement, user,
 	// namespaces, limits, environment and working directory. It returns when the command has ended
-	// and its output has been written. If ctx is done first, or the daemon dies, the command and its
-	// process group are killed. The end of the task ends the command too.
+	// and its output has been written. If ctx is done first, or the daemon dies, the command and
+	// its process group are killed. The end of the task ends the command too.
 	//
 	// As in a shell, a command that is not found has the exit code 127, and a command that cannot
 	// be run has 126; Exit.Error then says why. Errors: CodeConflict if the task has ended;

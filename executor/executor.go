@@ -78,6 +78,7 @@ type Ability struct {
 	GrantsAny               bool   // whether tasks can get any capability, even over the node
 	IDMax                   uint32 // the highest uid or gid that a task can run as; 0: no limit
 	LacksFiles              bool   // whether images from files and folders of the node cannot run
+	LacksBridge             bool   // whether an image cannot run without a network setting
 }
 
 // Executor runs tasks. Safe for concurrent use.

@@ -137,7 +137,7 @@ func (c *cluster) host(id string) *host {
 			OS: d.GetOs(), Arch: d.GetArch(), Labels: n.GetLabels(), EngineLabels: d.GetEngineLabels(),
 			NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes(), Generic: d.GetGenericResources(),
 			Active: n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE, Moving: n.GetNextZone() != "", Ready: alive == api.Liveness_LIVENESS_READY,
-			Can: abilities(d) | connects(n), Trouble: trouble(d), NetworkTrouble: d.GetNetwork().GetTrouble(),
+			Can: abilities(d) | reach(d) | knowledge(d) | connects(n), Trouble: trouble(d), NetworkTrouble: d.GetNetwork().GetTrouble(),
 		},
 		down: alive == api.Liveness_LIVENESS_DOWN, drained: n.GetAvailability() == api.Availability_AVAILABILITY_DRAIN, leaves: n.Leaves(),
 		unplaced: len(d.GetNetwork().GetKeys()) > 0 && n.GetNetwork() == nil,
@@ -145,15 +145,6 @@ func (c *cluster) host(id string) *host {
 	h.zone = c.zoneOf(h)
 	if !h.zone.GetHostNetworkForbidden() {
 		h.Can |= scheduler.ShareHost
-	}
-	if d.GetApplyVersion() >= warden.ContainersVersion {
-		h.Can |= scheduler.Contain
-	}
-	if d.GetApplyVersion() >= warden.GatewayVersion {
-		h.Can |= scheduler.NameNode
-	}
-	if d.GetApplyVersion() >= warden.ProgramsVersion {
-		h.Can |= scheduler.NewSettings
 	}
 	if c.hosts == nil {
 		c.hosts = make(map[string]*host)
@@ -196,73 +187,8 @@ func sameNode(a, b *api.Node) bool {
 		a.GetAvailability() == b.GetAvailability() && maps.Equal(a.GetLabels(), b.GetLabels()) &&
 		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
 		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() && maps.Equal(d.GetGenericResources(), e.GetGenericResources()) &&
-		abilities(d) == abilities(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble() &&
+		abilities(d) == abilities(e) && reach(d) == reach(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble() &&
 		d.GetApplyVersion() == e.GetApplyVersion()
-}
-
-// connects returns scheduler.Connect if the node can connect tasks to networks, and 0 otherwise.
-func connects(n *api.Node) scheduler.Needs {
-	if n.Connects() {
-		return scheduler.Connect
-	}
-	return 0
-}
-
-// trouble returns why a node cannot run images at present, or "" if it reports no trouble.
-func trouble(d *api.NodeDescription) string {
-	for _, a := range d.GetAbilities() {
-		if a.GetKind() == warden.KindImage {
-			return a.GetTrouble()
-		}
-	}
-	return ""
-}
-
-// abilities returns what a node can do for its tasks. If the node reports no list of abilities,
-// they are derived from the name of its executor, and an unknown executor counts as able to do
-// everything. A node that has not described itself yet can run nothing.
-func abilities(d *api.NodeDescription) (can scheduler.Needs) {
-	const host, image = scheduler.RunHost | scheduler.LimitHostCPU | scheduler.LimitHostMemory, scheduler.RunImage | scheduler.LimitImageCPU | scheduler.LimitImageMemory | scheduler.Grant
-	switch {
-	case d == nil:
-		return 0
-	case len(d.GetAbilities()) > 0:
-	case d.GetExecutor() == "process":
-		return host
-	case d.GetExecutor() == "docker":
-		return image
-	default:
-		return scheduler.AllNeeds
-	}
-	for _, a := range d.GetAbilities() {
-		if a.GetTrouble() == "" {
-			can |= needs(a.GetKind(), a.GetLimitsCpu(), a.GetLimitsMemory())
-			if a.GetGrantsAny() {
-				can |= scheduler.Grant
-			}
-		}
-	}
-	return can
-}
-
-// needs returns the abilities that a node needs to run an image of the given kind. The flags cpu
-// and memory add the abilities to enforce those limits.
-func needs(kind string, cpu, memory bool) scheduler.Needs {
-	run, limitCPU, limitMemory := scheduler.RunImage, scheduler.LimitImageCPU, scheduler.LimitImageMemory
-	switch kind {
-	case warden.KindHost:
-		run, limitCPU, limitMemory = scheduler.RunHost, scheduler.LimitHostCPU, scheduler.LimitHostMemory
-	case warden.KindImage:
-	default: // a kind that a later release added
-		return 0
-	}
-	if cpu {
-		run |= limitCPU
-	}
-	if memory {
-		run |= limitMemory
-	}
-	return run
 }
 
 // group returns the requirements that the task places on a node. The group is broken, and fits no
@@ -275,27 +201,11 @@ func (c *cluster) group(t *api.Task) *group {
 	}
 	spec := t.GetSpec()
 	g := &group{Group: scheduler.Group{ServiceID: t.GetServiceId(), Zone: spec.GetZone(),
-		Needs:    needs(warden.KindOf(spec.GetImage()), spec.GetResources().GetLimitNanoCpus() > 0, spec.GetResources().GetLimitMemoryBytes() > 0),
+		Needs:    needsOf(spec),
 		NanoCPUs: spec.GetResources().GetReserveNanoCpus(), MemoryBytes: spec.GetResources().GetReserveMemoryBytes()}}
 	g.Ports, g.Remedy = c.portsOf(t.GetServiceId()), c.remedy(t)
-	switch {
-	case spec.OwnNetwork():
-		g.Needs |= scheduler.Connect
-	case spec.SharesHostNetwork():
-		g.Needs |= scheduler.ShareHost
-	}
-	if spec.GetContainer() != nil || spec.GetHealth() != nil || spec.GetResources().GetLimitPids() != 0 || len(spec.GetConfigs())+len(spec.GetMounts()) > 0 {
-		g.Needs |= scheduler.Contain
-	}
-	container := spec.Values(0).Container
-	if container.NodeCapability() != "" {
-		g.Needs |= scheduler.Grant
-	}
-	if container.NamesNode() {
-		g.Needs |= scheduler.NameNode
-	}
-	if spec.NewSetting() != "" {
-		g.Needs |= scheduler.NewSettings
+	if why := neverRuns(g.Needs); why != "" {
+		g.refused = scheduler.Unfit(scheduler.ClassAbility, why)
 	}
 	if why := offPolicy(c.zone(spec.GetZone()), spec); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassZone, why)

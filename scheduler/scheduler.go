@@ -26,7 +26,7 @@ package scheduler
 import "warden"
 
 // Needs is a bit set of the abilities that a task requires of its node.
-type Needs uint16
+type Needs uint32
 
 // These are the abilities that a task can require.
 const (
@@ -46,6 +46,10 @@ const (
 	NameNode  Needs = 1 << (iota - 1) // add the node's address to a task's /etc/hosts
 	// NewSettings is the ability to apply the settings that api.TaskSpec.NewSetting names.
 	NewSettings Needs = 1 << (iota - 1)
+
+	RunFile Needs = 1 << (iota - 1) // run an image from a file or folder of the node
+	HighIDs Needs = 1 << (iota - 1) // run a task with a uid or gid above 65535
+	Bridge  Needs = 1 << (iota - 1) // connect a task to the default bridge of a Docker Engine
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -55,9 +59,12 @@ var needs = []struct {
 	text, class string
 }{
 	{RunHost, `run the image "host"`, ClassAbility}, {RunImage, "run images", ClassAbility},
+	{RunFile, "run images from files", ClassAbility},
 	{LimitHostCPU, "limit CPU", ClassAbility}, {LimitImageCPU, "limit the CPU of images", ClassAbility},
 	{LimitHostMemory, "limit memory", ClassAbility}, {LimitImageMemory, "limit the memory of images", ClassAbility},
 	{Grant, "give tasks capabilities over the node, such as NET_ADMIN: only a Docker Engine does", ClassAbility},
+	{HighIDs, "run tasks with a uid or gid above 65535: only a Docker Engine that does not remap users does", ClassAbility},
+	{Bridge, "run an image without a network: only a Docker Engine has a default bridge, so give the service a network", ClassNetwork},
 	{Connect, "connect tasks to networks", ClassNetwork}, {ShareHost, "run tasks on the host network: the zone forbids it", ClassNetwork},
 	{Contain, "confine tasks as the service asks: its warden is older", ClassAbility},
 	{NameNode, "resolve host-gateway: its warden is older", ClassAbility},

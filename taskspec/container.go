@@ -271,6 +271,8 @@ func checkAskedContainer(c Container, image, network string) error {
 	switch {
 	case c.User != "" && !userPattern.MatchString(c.User):
 		return warden.Hint(invalid("%q is not a user", warden.Clip(c.User)), "write NAME or UID, or with a group: NAME:GROUP")
+	case c.HighestID() > idMax:
+		return invalid("the uid or gid %d is too large; the highest is %d", c.HighestID(), idMax)
 	case c.Hostname != "" && (len(c.Hostname) > hostnameMax || !hostPattern.MatchString(c.Hostname)):
 		return warden.Hint(invalid("%q is not a hostname", warden.Clip(c.Hostname)), "use up to 63 letters, digits, '-' and '.'")
 	case c.Workdir != "" && !path.IsAbs(c.Workdir):

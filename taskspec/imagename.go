@@ -62,6 +62,13 @@ func nameImage(ref string) (n imageName) {
 	return n
 }
 
+// IsFile reports whether an image comes from a file or folder of the node, as in
+// "docker-archive:/srv/app.tar". "oci:1.2" is the image "oci" of a registry.
+func IsFile(image string) bool {
+	kind, rest, _ := strings.Cut(image, ":")
+	return (kind == "docker-archive" || kind == "oci-archive" || kind == "oci") && strings.HasPrefix(rest, "/")
+}
+
 // IsPinned reports whether an image needs no digest lookup, because it has a digest or is a program
 // of the host.
 func IsPinned(image string) bool {

@@ -15,6 +15,7 @@ import (
 	"warden/executor"
 	"warden/executor/docker"
 	"warden/executor/mounts"
+	"warden/taskspec"
 )
 
 // answerTime is how long the daemon waits at its start for the Docker Engine to report its
@@ -108,9 +109,9 @@ func hasTasks(dir string) bool {
 	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.IsDir() && warden.ValidID(e.Name()) })
 }
 
-// both combines the two executors of a node. With "auto", the Docker Engine runs images if the node
-// has an engine, and the process executor runs everything else. Otherwise the chosen executor
-// starts all tasks, and the other one only adopts its existing tasks.
+// both combines the two executors of a node. With "auto", the Docker Engine runs the images of
+// registries if the node has an engine, and the process executor runs everything else. Otherwise
+// the chosen executor starts all tasks, and the other one only adopts its existing tasks.
 type both struct {
 	chosen          string
 	process, docker executor.Executor
@@ -145,10 +146,20 @@ func (b both) Name() string {
 func (b both) SecretMounts() string { return b.starter(warden.KindHost).SecretMounts() }
 
 // Ability returns the ability of the executor that starts tasks of this kind of image.
-func (b both) Ability(kind string) (executor.Ability, bool) { return b.starter(kind).Ability(kind) }
+func (b both) Ability(kind string) (executor.Ability, bool) {
+	a, able := b.starter(kind).Ability(kind)
+	if b.chosen == "auto" && b.starter(kind) == b.docker {
+		own, runs := b.process.Ability(kind)
+		a.LacksFiles = !runs || own.LacksFiles
+	}
+	return a, able
+}
 
 // Start starts the task on the executor that runs its image.
 func (b both) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
+	if b.chosen == "auto" && taskspec.IsFile(spec.Image) {
+		return b.process.Start(ctx, spec)
+	}
 	return b.starter(warden.KindOf(spec.Image)).Start(ctx, spec)
 }
 

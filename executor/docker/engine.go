@@ -180,7 +180,7 @@ func (e *engine) lookUp(ctx context.Context, ref string) (img image, err error) 
 		if err != nil {
 			return err
 		}
-		img.ID, img.platform, img.tags, img.digests = r.ID, r.Os+"/"+r.Architecture, r.RepoTags, r.RepoDigests
+		img.ID, img.platform, img.tags, img.digests = r.ID, r.Os+"/"+r.Architecture, onlyTags(r.RepoTags), r.RepoDigests
 		if c := r.Config; c != nil {
 			img.user, img.entrypoint, img.command, img.env = c.User, c.Entrypoint, c.Cmd, c.Env
 			for v := range c.Volumes {

@@ -33,7 +33,7 @@ func (e *Executor) ListImages(ctx context.Context) (all []executor.Image, err er
 		}
 		all = nil
 		for _, i := range found.Items {
-			names := i.RepoTags
+			names := onlyTags(i.RepoTags)
 			if len(names) == 0 {
 				names = i.RepoDigests
 			}
@@ -43,6 +43,12 @@ func (e *Executor) ListImages(ctx context.Context) (all []executor.Image, err er
 		return nil
 	})
 	return all, err
+}
+
+// onlyTags returns the entries of an image's RepoTags that really are tags. With the containerd
+// image store, which is the default of Engine 29, the list also has names such as "nginx@sha256:…".
+func onlyTags(repoTags []string) []string {
+	return slices.DeleteFunc(slices.Clone(repoTags), func(name string) bool { return strings.Contains(name, "@") })
 }
 
 // broughtDir is the subdirectory of the state directory that records the images that were pulled

@@ -38,7 +38,12 @@ type fakeEngine struct {
 	pulled   int
 	asked    []string // requested paths, without the version prefix
 	warnings []string // returned for every container that is created
+	tags     []string // the RepoTags of the pulled image
+	removed  bool     // whether the pulled image was removed
 }
+
+// pulledByDigest is the name of the image that the fake engine pulls.
+var pulledByDigest = "nginx@sha256:" + strings.Repeat("1", 64)
 
 var versioned = regexp.MustCompile(`^/v(\d\.\d+)(/.*)$`)
 
@@ -114,8 +119,11 @@ func (f *fakeEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if line == "" {
 			f.pulled++
 		}
+	case path == "/images/sha256:1" && r.Method == http.MethodDelete:
+		f.removed = true
+		fmt.Fprintln(w, "[]")
 	case strings.HasPrefix(path, "/images/") && f.pulled > 0:
-		_ = json.NewEncoder(w).Encode(map[string]any{"Id": "sha256:1", "Config": map[string]any{"Cmd": []string{"run"}}})
+		_ = json.NewEncoder(w).Encode(map[string]any{"Id": "sha256:1", "RepoTags": f.tags, "RepoDigests": []string{pulledByDigest}, "Config": map[string]any{"Cmd": []string{"run"}}})
 	case path == "/containers/create":
 		_ = json.NewEncoder(w).Encode(container.CreateResponse{ID: "c1", Warnings: f.warnings})
 	case path == "/containers/json":
@@ -216,6 +224,48 @@ func TestPodmanIsNoEngine(t *testing.T) {
 	}
 	if _, err := e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: "a", Command: []string{"b"}}}); !errors.Is(err, docker.ErrPodman) {
 		t.Errorf("Start() = %v", err)
+	}
+}
+
+// TestPruneWithContainerdStore checks that a name with a digest does not count as a tag. The
+// containerd image store lists such names under RepoTags (collectRepoTagsAndDigests in the engine's
+// source).
+func TestPruneWithContainerdStore(t *testing.T) {
+	t.Parallel()
+	for _, tagged := range []bool{false, true} {
+		e, f := openFake(t)
+		f.change(func() { f.pulls, f.tags = []string{""}, []string{pulledByDigest} })
+		// The start pulls the image, and then fails because the fake engine runs no container.
+		_, _ = e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: pulledByDigest}})
+		if tagged {
+			f.change(func() { f.tags = append(f.tags, "nginx:mine") })
+		}
+		removed, _, err := e.PruneImages(t.Context(), nil)
+		f.change(func() {
+			if err != nil || f.removed == tagged || len(removed) == 0 != tagged {
+				t.Errorf("PruneImages() with RepoTags %q = %v, %v; the engine removed the image: %t", f.tags, removed, err, f.removed)
+			}
+		})
+	}
+}
+
+// TestUnfitEngines checks that an engine on which no task can start is reported as trouble, and
+// that tasks are refused before their image is pulled.
+func TestUnfitEngines(t *testing.T) {
+	t.Parallel()
+	e, f := openFake(t)
+	for option, want := range map[string]string{"name=rootless": "is rootless", "name=selinux": "SELinux"} {
+		f.change(func() { f.info.SecurityOptions = []string{"name=seccomp,profile=builtin", option} })
+		if err := e.Look(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if a, _ := e.Ability(warden.KindImage); !strings.Contains(a.Trouble, want) || !strings.Contains(a.Trouble, "--executor process") {
+			t.Errorf("%s: Trouble = %q, want %q and a remedy", option, a.Trouble, want)
+		}
+		_, err := e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: "a"}})
+		if warden.CodeOf(err) != warden.CodeUnsupported || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: Start() = %v, want %q", option, err, want)
+		}
 	}
 }
 

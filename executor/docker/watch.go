@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -31,7 +32,9 @@ type facts struct {
 	memory, cpu, pids bool // which limits the engine enforces
 	swap              bool // whether the engine can limit swap
 	cpus              int
-	remapped          bool // whether root in a container is an unprivileged uid of the host
+	remapped          bool   // whether root in a container is an unprivileged uid of the host
+	idMax             uint32 // the highest uid or gid in a container; 0 if unknown
+	unfit             error  // why no task can start on this engine, or nil
 }
 
 // facts returns the cached features of the engine, and queries the engine if none are cached.
@@ -62,9 +65,7 @@ func (e *engine) learn(ctx context.Context) (f facts, err error) {
 			return err
 		}
 		f = facts{version: v.Version, memory: i.Info.MemoryLimit, cpu: i.Info.CPUCfsQuota && i.Info.CPUCfsPeriod, pids: i.Info.PidsLimit, swap: i.Info.SwapLimit, cpus: i.Info.NCPU}
-		f.remapped = slices.ContainsFunc(i.Info.SecurityOptions, func(s string) bool {
-			return strings.HasPrefix(s, "name=userns") || strings.HasPrefix(s, "name=rootless")
-		})
+		f.readSecurity(i.Info, os.DirFS("/"))
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if e.cli == cli {
@@ -133,8 +134,8 @@ func (e *Executor) Watch(ctx context.Context) {
 			return
 		}
 		if a, _ := e.Ability(warden.KindImage); a.Trouble != said {
-			if said = a.Trouble; err != nil {
-				e.logger.Info("cannot run images", "reason", err)
+			if said = a.Trouble; said != "" {
+				e.logger.Info("cannot run images", "reason", said)
 			} else {
 				e.logger.Info("found the Docker Engine", "host", e.engine.host)
 			}
@@ -157,10 +158,10 @@ func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 	e.engine.mu.Lock()
 	known, trouble := e.engine.info, cause(e.engine.trouble)
 	e.engine.mu.Unlock()
-	a := executor.Ability{Kind: warden.KindImage, Executor: e.Name()}
+	a := executor.Ability{Kind: warden.KindImage, Executor: e.Name(), LacksFiles: true}
 	e.gate.Lock()
 	if known != nil {
-		trouble = e.gate.trouble
+		trouble = cmp.Or(known.unfit, e.gate.trouble)
 	}
 	e.gate.Unlock()
 	switch {
@@ -170,6 +171,7 @@ func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 		a.Trouble = "the daemon has not connected to the Docker Engine yet"
 	default:
 		a.LimitsCPU, a.LimitsMemory, a.SharesRoot, a.GrantsAny = known.cpu, known.limitsMemory(), !known.remapped, true
+		a.IDMax = known.idMax
 	}
 	return a, kind == warden.KindImage
 }
@@ -213,8 +215,11 @@ func hasSwap() bool {
 	return err != nil || strings.Count(string(b), "\n") > 1 // the first line names the columns
 }
 
-// check refuses limits that the engine cannot enforce.
+// check refuses a task if the engine is unfit for all tasks or cannot enforce the task's limits.
 func (f facts) check(spec executor.Spec) error {
+	if f.unfit != nil {
+		return warden.Recode(warden.CodeUnsupported, "checking the engine", f.unfit)
+	}
 	for _, c := range []struct {
 		asked, can bool
 		what, hint string

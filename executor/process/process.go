@@ -216,6 +216,7 @@ func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 	a := executor.Ability{Kind: kind, Executor: e.Name(), LimitsCPU: e.cgroups["cpu"] != "", LimitsMemory: e.cgroups["memory"] != ""}
 	if kind == warden.KindImage && (e.images != nil || e.noImages != "") {
 		_, a.Trouble = e.tried()
+		a.IDMax, a.LacksFiles, a.LacksBridge = confine.IDsPerTask-1, a.Trouble != "", true
 		return a, true
 	}
 	return a, kind == warden.KindHost

@@ -1,0 +1,59 @@
+package orchestrator
+
+import (
+	"testing"
+
+	"warden"
+	"warden/api"
+)
+
+// TestPlacementAgreesWithExecutors checks that a node counts as able to run a spec exactly if its
+// executors would accept the spec.
+func TestPlacementAgreesWithExecutors(t *testing.T) {
+	host := &api.Ability{Kind: warden.KindHost, Executor: "process", LimitsMemory: true}
+	node := func(version uint32, image *api.Ability) *api.NodeDescription {
+		image.Kind = warden.KindImage
+		return &api.NodeDescription{ApplyVersion: version, Abilities: []*api.Ability{host, image}}
+	}
+	const now, old = warden.ApplyVersion, warden.GatewayVersion
+	nodes := []struct {
+		name string
+		*api.NodeDescription
+	}{
+		{"plain", node(now, &api.Ability{Executor: "process", IdMax: 65535, LacksBridge: true})},
+		{"auto", node(now, &api.Ability{Executor: "docker", GrantsAny: true})},
+		{"stopped", node(now, &api.Ability{Executor: "docker", Trouble: "the engine is not reachable"})},
+		{"remapped", node(now, &api.Ability{Executor: "docker", IdMax: 65535, LacksFiles: true})},
+		{"old-plain", node(old, &api.Ability{Executor: "process"})},
+		{"old-engine", node(old, &api.Ability{Executor: "docker"})},
+	}
+	const file = "docker-archive:/srv/app.tar"
+	none := &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE}
+	for _, c := range []struct {
+		spec *api.TaskSpec
+		want string
+	}{
+		{&api.TaskSpec{Image: "nginx", Network: none, Container: &api.Container{User: "65535:app"}}, " plain auto remapped old-plain old-engine"},
+		{&api.TaskSpec{Image: "nginx", Network: none, Container: &api.Container{User: "1000650000"}}, " auto old-engine"},
+		{&api.TaskSpec{Image: "nginx", Network: none, Container: &api.Container{User: "app:65536"}}, " auto old-engine"},
+		{&api.TaskSpec{Image: "nginx", Network: none, Container: &api.Container{Groups: []string{"70000"}}}, " auto old-engine"},
+		{&api.TaskSpec{Image: "nginx", Network: none, Container: &api.Container{Init: api.Init_INIT_NEVER}}, " plain auto remapped"},
+		{&api.TaskSpec{Image: "nginx"}, " auto remapped old-plain old-engine"},
+		{&api.TaskSpec{Image: "oci:1.2", Network: none}, " plain auto remapped old-plain old-engine"},
+		{&api.TaskSpec{Image: file, Network: none, Resources: &api.Resources{LimitMemoryBytes: 1 << 30}}, " plain auto stopped old-plain"},
+		{&api.TaskSpec{Image: "oci:/srv/app", Network: none}, " plain auto stopped old-plain"},
+		{&api.TaskSpec{Image: file}, ""},
+		{&api.TaskSpec{Image: file, Network: none, Container: &api.Container{User: "1000650000"}}, ""},
+		{&api.TaskSpec{Image: file, Network: none, Container: &api.Container{CapabilityAdd: []string{"NET_ADMIN"}}}, ""},
+	} {
+		needs, got := needsOf(c.spec), ""
+		for _, n := range nodes {
+			if d := n.NodeDescription; neverRuns(needs) == "" && (abilities(d)|reach(d)|knowledge(d))&needs == needs {
+				got += " " + n.name
+			}
+		}
+		if got != c.want {
+			t.Errorf("nodes for %v = %q, want %q", c.spec, got, c.want)
+		}
+	}
+}
