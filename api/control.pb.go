@@ -2465,7 +2465,9 @@ type CreateNetworkRequest struct {
 	Zones    []string `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"`
 	Internal bool     `protobuf:"varint,4,opt,name=internal,proto3" json:"internal,omitempty"`
 	// If empty, the virtual IPs come from the cluster's address pools.
-	Subnet        string `protobuf:"bytes,5,opt,name=subnet,proto3" json:"subnet,omitempty"`
+	Subnet string `protobuf:"bytes,5,opt,name=subnet,proto3" json:"subnet,omitempty"`
+	// See Network.attachable. Requires apply version 6.
+	Attachable    bool `protobuf:"varint,6,opt,name=attachable,proto3" json:"attachable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2533,6 +2535,13 @@ func (x *CreateNetworkRequest) GetSubnet() string {
 		return x.Subnet
 	}
 	return ""
+}
+
+func (x *CreateNetworkRequest) GetAttachable() bool {
+	if x != nil {
+		return x.Attachable
+	}
+	return false
 }
 
 type DiagnoseNetworkRequest struct {
@@ -5801,13 +5810,16 @@ const file_control_proto_rawDesc = "" +
 	"\x0fbind_mounts_add\x18\v \x03(\tR\rbindMountsAdd\x12-\n" +
 	"\x10offline_limit_ns\x18\f \x01(\x03H\x01R\x0eofflineLimitNs\x88\x01\x01B\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
-	"\x11_offline_limit_ns\"\xf4\x01\n" +
+	"\x11_offline_limit_ns\"\x94\x02\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x1a\n" +
 	"\binternal\x18\x04 \x01(\bR\binternal\x12\x16\n" +
-	"\x06subnet\x18\x05 \x01(\tR\x06subnet\x1a9\n" +
+	"\x06subnet\x18\x05 \x01(\tR\x06subnet\x12\x1e\n" +
+	"\n" +
+	"attachable\x18\x06 \x01(\bR\n" +
+	"attachable\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"4\n" +

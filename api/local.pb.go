@@ -146,7 +146,10 @@ type InitRequest struct {
 	IssuingCert []byte `protobuf:"bytes,10,opt,name=issuing_cert,json=issuingCert,proto3" json:"issuing_cert,omitempty"`
 	IssuingKey  []byte `protobuf:"bytes,11,opt,name=issuing_key,json=issuingKey,proto3" json:"issuing_key,omitempty"`
 	// Optional. The first revocation list of root_cert, in DER.
-	RootCrl       []byte `protobuf:"bytes,20,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
+	RootCrl []byte `protobuf:"bytes,20,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
+	// The IP address or interface on which the manager listens, with an optional port. If empty, the
+	// daemon's own setting applies. Daemons that do not support apply version 6 ignore this field.
+	Listen        string `protobuf:"bytes,21,opt,name=listen,proto3" json:"listen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -272,6 +275,13 @@ func (x *InitRequest) GetRootCrl() []byte {
 	return nil
 }
 
+func (x *InitRequest) GetListen() string {
+	if x != nil {
+		return x.Listen
+	}
+	return ""
+}
+
 type InitReply struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -334,11 +344,13 @@ func (x *InitReply) GetUnlockKeyId() string {
 }
 
 type LocalJoinRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	Availability  Availability           `protobuf:"varint,3,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
-	Advertise     string                 `protobuf:"bytes,4,opt,name=advertise,proto3" json:"advertise,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Token        string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	Addresses    []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Availability Availability           `protobuf:"varint,3,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
+	Advertise    string                 `protobuf:"bytes,4,opt,name=advertise,proto3" json:"advertise,omitempty"`
+	// See InitRequest.listen.
+	Listen        string `protobuf:"bytes,5,opt,name=listen,proto3" json:"listen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -397,6 +409,13 @@ func (x *LocalJoinRequest) GetAvailability() Availability {
 func (x *LocalJoinRequest) GetAdvertise() string {
 	if x != nil {
 		return x.Advertise
+	}
+	return ""
+}
+
+func (x *LocalJoinRequest) GetListen() string {
+	if x != nil {
+		return x.Listen
 	}
 	return ""
 }
@@ -943,7 +962,7 @@ const file_local_proto_rawDesc = "" +
 	"\x0eReconnectReply\x12\x1d\n" +
 	"\n" +
 	"manager_id\x18\x01 \x01(\tR\tmanagerId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xe1\x03\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xf9\x03\n" +
 	"\vInitRequest\x12\x1c\n" +
 	"\tadvertise\x18\x01 \x01(\tR\tadvertise\x12\x1a\n" +
 	"\bautolock\x18\x02 \x01(\bR\bautolock\x12\x1e\n" +
@@ -959,17 +978,19 @@ const file_local_proto_rawDesc = "" +
 	" \x01(\fR\vissuingCert\x12\x1f\n" +
 	"\vissuing_key\x18\v \x01(\fR\n" +
 	"issuingKey\x12\x19\n" +
-	"\broot_crl\x18\x14 \x01(\fR\arootCrl\"g\n" +
+	"\broot_crl\x18\x14 \x01(\fR\arootCrl\x12\x16\n" +
+	"\x06listen\x18\x15 \x01(\tR\x06listen\"g\n" +
 	"\tInitReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\"\n" +
-	"\runlock_key_id\x18\x03 \x01(\tR\vunlockKeyId\"\xa1\x01\n" +
+	"\runlock_key_id\x18\x03 \x01(\tR\vunlockKeyId\"\xb9\x01\n" +
 	"\x10LocalJoinRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12;\n" +
 	"\favailability\x18\x03 \x01(\x0e2\x17.warden.v1.AvailabilityR\favailability\x12\x1c\n" +
-	"\tadvertise\x18\x04 \x01(\tR\tadvertise\"\x9d\x01\n" +
+	"\tadvertise\x18\x04 \x01(\tR\tadvertise\x12\x16\n" +
+	"\x06listen\x18\x05 \x01(\tR\x06listen\"\x9d\x01\n" +
 	"\x0eLocalJoinReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +

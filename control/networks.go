@@ -40,9 +40,12 @@ func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (
 		if err := needsNetworks(op, v.ApplyVersion()); err != nil {
 			return change{kind: api.Kind_KIND_NETWORK, action: op, name: r.Name}, err
 		}
-		c, err := create(v, op, r.Name, &api.Network{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, Internal: r.Internal, Subnet: r.Subnet})
+		c, err := create(v, op, r.Name, &api.Network{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, Internal: r.Internal, Subnet: r.Subnet, Attachable: r.Attachable})
 		if err != nil || c.already != nil {
 			return c, err
+		}
+		if r.Attachable && v.ApplyVersion() < warden.HabitsVersion {
+			return c, upgradeFirst(op, "older managers do not support --attachable")
 		}
 		for _, z := range zones {
 			if v.Zone(z) == nil {
