@@ -48,6 +48,7 @@ func Network(n *api.Network, use *api.NetworkUse, blocks []*api.AddressBlock, ta
 		Member{"Driver", NetworkDriver},
 		Member{"Scope", NetworkScope},
 		Member{"Internal", n.GetInternal()},
+		Member{"Attachable", n.GetAttachable()},
 		Member{"Zones", List(n.GetZones())},
 		Member{"Labels", labelsOf(n.GetLabels())},
 		Member{"Subnet", n.GetSubnet()},

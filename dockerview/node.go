@@ -81,8 +81,15 @@ func zoneMove(n *api.Node, st *api.NodeState) Object {
 func abilityViews(abilities []*api.Ability) []Object {
 	views := make([]Object, 0, len(abilities))
 	for _, a := range abilities {
-		views = append(views, Object{{"Image", a.GetKind()}, {"Executor", a.GetExecutor()}, {"Trouble", a.GetTrouble()},
-			{"LimitsCPU", a.GetLimitsCpu()}, {"LimitsMemory", a.GetLimitsMemory()}, {"SharesRoot", a.GetSharesRoot()}, {"GrantsAny", a.GetGrantsAny()}})
+		view := Object{{"Image", a.GetKind()}, {"Executor", a.GetExecutor()}, {"Trouble", a.GetTrouble()},
+			{"LimitsCPU", a.GetLimitsCpu()}, {"LimitsMemory", a.GetLimitsMemory()}, {"SharesRoot", a.GetSharesRoot()}, {"GrantsAny", a.GetGrantsAny()}}
+		if a.GetIdMax() != 0 {
+			view = append(view, Member{"IDMax", a.GetIdMax()})
+		}
+		if a.GetLacksFiles() {
+			view = append(view, Member{"LacksFiles", true})
+		}
+		views = append(views, view)
 	}
 	return views
 }

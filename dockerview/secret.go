@@ -31,6 +31,9 @@ func file(s *api.Secret, uses []*api.SecretUse, spec ...Member) Object {
 			{"Tasks", u.GetTasks()},
 		})
 	}
+	if driver := s.GetTemplateDriver(); driver != "" {
+		spec = append(spec, Member{"Templating", Object{{"Name", driver}}})
+	}
 	return record(s.GetId(), s.GetMeta(),
 		Member{"Spec", append(Object{
 			{"Name", s.GetName()},

@@ -3,6 +3,7 @@ package dockerview
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"warden/api"
@@ -73,7 +74,7 @@ func TaskSpec(t *api.TaskSpec) Object { return taskSpec(t, nil) }
 // Placement.
 func taskSpec(t *api.TaskSpec, place Object) Object {
 	r := t.GetResources()
-	return Object{
+	view := Object{
 		{"ContainerSpec", append(Object{
 			{"Image", t.GetImage()},
 			{"Args", List(t.GetCommand())},
@@ -99,6 +100,28 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 		{"NetworkMode", t.GetNetwork().GetMode().Word()},
 		{"Networks", networksOf(t)},
 	}
+	if t.GetLogs() != nil {
+		view = append(view, Member{"LogDriver", logDriver(t.GetLogs())})
+	}
+	if t.GetEdition() != 0 {
+		view = append(view, Member{"Edition", t.GetEdition()})
+	}
+	if t.GetTemplates() {
+		view = append(view, Member{"Templates", true})
+	}
+	return view
+}
+
+// logDriver shows the limits of a task's log as options of Docker's driver "local".
+func logDriver(l *api.LogLimits) Object {
+	options := map[string]string{}
+	if l.GetFileBytes() != 0 {
+		options["max-size"] = strconv.FormatInt(l.GetFileBytes(), 10)
+	}
+	if l.GetFiles() != 0 {
+		options["max-file"] = strconv.FormatUint(uint64(l.GetFiles()), 10)
+	}
+	return Object{{"Name", "local"}, {"Options", labelsOf(options)}}
 }
 
 // healthcheck shows a health check. It returns nil if the image's check applies.
