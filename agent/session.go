@@ -16,8 +16,8 @@ import (
 	"warden/executor"
 )
 
-// callsMax limits the concurrent calls of a manager. It exceeds the number of logs that package
-// dispatcher reads from one node at once, so that other calls always have room.
+// callsMax limits the concurrent calls of a manager. It exceeds the number of logs and commands
+// that package dispatcher asks of one node at once, so that other calls always have room.
 const callsMax = 1024
 
 // windowSize is the flow control window of a stream, in bytes. It is large enough for an assignment
@@ -53,6 +53,11 @@ type session struct {
 
 	assigning chan struct{} // semaphore that admits one Assign stream at a time
 	assigned  Assignment    // used only by the admitted Assign stream
+
+	// The fields below are guarded by Agent.mu.
+	ruled bool // the session has delivered the zone's task policy
+	// execs holds a function that ends the command, for each call of Exec that was accepted.
+	execs map[*api.ExecStart]context.CancelCauseFunc
 }
 
 func newSession(a *Agent, manager string) *session {
@@ -293,6 +298,7 @@ func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
 	if err := s.assigned.Take(set); err != nil {
 		return err
 	}
+	a.ruleExecs(s, set.GetTaskPolicy())
 	a.hostForbidden, a.taskPolicy = set.GetHostNetworkForbidden(), set.GetTaskPolicy()
 	a.nodeAddress = set.GetNodeAddress()
 	for _, m := range set.GetPutSecrets() {

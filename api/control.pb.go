@@ -2339,8 +2339,10 @@ type UpdateZoneRequest struct {
 	BindMountsAdd    []string `protobuf:"bytes,11,rep,name=bind_mounts_add,json=bindMountsAdd,proto3" json:"bind_mounts_add,omitempty"`
 	// If absent, the limit is unchanged. 0 removes the limit.
 	OfflineLimitNs *int64 `protobuf:"varint,12,opt,name=offline_limit_ns,json=offlineLimitNs,proto3,oneof" json:"offline_limit_ns,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// If absent, the setting is unchanged.
+	ExecForbidden *bool `protobuf:"varint,20,opt,name=exec_forbidden,json=execForbidden,proto3,oneof" json:"exec_forbidden,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
@@ -2455,6 +2457,13 @@ func (x *UpdateZoneRequest) GetOfflineLimitNs() int64 {
 		return *x.OfflineLimitNs
 	}
 	return 0
+}
+
+func (x *UpdateZoneRequest) GetExecForbidden() bool {
+	if x != nil && x.ExecForbidden != nil {
+		return *x.ExecForbidden
+	}
+	return false
 }
 
 type CreateNetworkRequest struct {
@@ -5605,6 +5614,7 @@ var File_control_proto protoreflect.FileDescriptor
 const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
+	"exec.proto\x1a\n" +
 	"node.proto\"\x80\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
@@ -5793,7 +5803,7 @@ const file_control_proto_rawDesc = "" +
 	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\xeb\x04\n" +
+	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\xaa\x05\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bH\x00R\x14hostNetworkForbidden\x88\x01\x01\x12?\n" +
@@ -5808,9 +5818,11 @@ const file_control_proto_rawDesc = "" +
 	"\x12bind_mounts_remove\x18\n" +
 	" \x03(\tR\x10bindMountsRemove\x12&\n" +
 	"\x0fbind_mounts_add\x18\v \x03(\tR\rbindMountsAdd\x12-\n" +
-	"\x10offline_limit_ns\x18\f \x01(\x03H\x01R\x0eofflineLimitNs\x88\x01\x01B\x19\n" +
+	"\x10offline_limit_ns\x18\f \x01(\x03H\x01R\x0eofflineLimitNs\x88\x01\x01\x12*\n" +
+	"\x0eexec_forbidden\x18\x14 \x01(\bH\x02R\rexecForbidden\x88\x01\x01B\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
-	"\x11_offline_limit_ns\"\x94\x02\n" +
+	"\x11_offline_limit_nsB\x11\n" +
+	"\x0f_exec_forbidden\"\x94\x02\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -6092,7 +6104,7 @@ const file_control_proto_rawDesc = "" +
 	"\x15ZONE_STEP_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fZONE_STEP_DRAIN\x10\x01\x12\x12\n" +
 	"\x0eZONE_STEP_WIPE\x10\x02\x12\x15\n" +
-	"\x11ZONE_STEP_REISSUE\x10\x032\xf5\x17\n" +
+	"\x11ZONE_STEP_REISSUE\x10\x032\xae\x18\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -6140,7 +6152,8 @@ const file_control_proto_rawDesc = "" +
 	"\fRemoveVolume\x12\x1e.warden.v1.RemoveVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12:\n" +
 	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\x12S\n" +
 	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart0\x01\x12<\n" +
-	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x126\n" +
+	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x127\n" +
+	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x126\n" +
 	"\x06Events\x12\x18.warden.v1.EventsRequest\x1a\x10.warden.v1.Event0\x01B\fZ\n" +
 	"warden/apib\x06proto3"
 
@@ -6248,8 +6261,10 @@ var file_control_proto_goTypes = []any{
 	(Confinement)(0),                // 86: warden.v1.Confinement
 	(*NetworkFinding)(nil),          // 87: warden.v1.NetworkFinding
 	(*ServiceSpec)(nil),             // 88: warden.v1.ServiceSpec
-	(*ImagesReply)(nil),             // 89: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 90: warden.v1.LogChunk
+	(*ExecInput)(nil),               // 89: warden.v1.ExecInput
+	(*ImagesReply)(nil),             // 90: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 91: warden.v1.LogChunk
+	(*ExecOutput)(nil),              // 92: warden.v1.ExecOutput
 }
 var file_control_proto_depIdxs = []int32{
 	75,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -6356,52 +6371,54 @@ var file_control_proto_depIdxs = []int32{
 	51,  // 101: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
 	69,  // 102: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
 	66,  // 103: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	67,  // 104: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	3,   // 105: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	9,   // 106: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	14,  // 107: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	14,  // 108: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	14,  // 109: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	14,  // 110: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 111: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 112: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	14,  // 113: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	24,  // 114: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	26,  // 115: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	14,  // 116: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	14,  // 117: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	14,  // 118: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	29,  // 119: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	14,  // 120: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	14,  // 121: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	14,  // 122: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	14,  // 123: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	14,  // 124: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	34,  // 125: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	14,  // 126: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	14,  // 127: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	14,  // 128: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	14,  // 129: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	14,  // 130: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	14,  // 131: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	41,  // 132: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	43,  // 133: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	89,  // 134: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	14,  // 135: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	48,  // 136: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	14,  // 137: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	14,  // 138: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	14,  // 139: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	48,  // 140: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	14,  // 141: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	14,  // 142: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	14,  // 143: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	53,  // 144: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	70,  // 145: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	90,  // 146: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	68,  // 147: warden.v1.Control.Events:output_type -> warden.v1.Event
-	105, // [105:148] is the sub-list for method output_type
-	62,  // [62:105] is the sub-list for method input_type
+	89,  // 104: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	67,  // 105: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	3,   // 106: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	9,   // 107: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	14,  // 108: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	14,  // 109: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	14,  // 110: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	14,  // 111: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 112: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 113: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	14,  // 114: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	24,  // 115: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	26,  // 116: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	14,  // 117: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	14,  // 118: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	14,  // 119: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	29,  // 120: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	14,  // 121: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	14,  // 122: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	14,  // 123: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	14,  // 124: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	14,  // 125: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	34,  // 126: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	14,  // 127: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	14,  // 128: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	14,  // 129: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	14,  // 130: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	14,  // 131: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	14,  // 132: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	41,  // 133: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	43,  // 134: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	90,  // 135: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	14,  // 136: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	48,  // 137: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	14,  // 138: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	14,  // 139: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	14,  // 140: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	48,  // 141: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	14,  // 142: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	14,  // 143: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	14,  // 144: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	53,  // 145: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	70,  // 146: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	91,  // 147: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	92,  // 148: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	68,  // 149: warden.v1.Control.Events:output_type -> warden.v1.Event
+	106, // [106:150] is the sub-list for method output_type
+	62,  // [62:106] is the sub-list for method input_type
 	62,  // [62:62] is the sub-list for extension type_name
 	62,  // [62:62] is the sub-list for extension extendee
 	0,   // [0:62] is the sub-list for field type_name
@@ -6413,6 +6430,7 @@ func file_control_proto_init() {
 		return
 	}
 	file_objects_proto_init()
+	file_exec_proto_init()
 	file_node_proto_init()
 	file_control_proto_msgTypes[8].OneofWrappers = []any{}
 	file_control_proto_msgTypes[14].OneofWrappers = []any{}

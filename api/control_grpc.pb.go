@@ -61,6 +61,7 @@ const (
 	Control_Status_FullMethodName           = "/warden.v1.Control/Status"
 	Control_RevocationList_FullMethodName   = "/warden.v1.Control/RevocationList"
 	Control_Logs_FullMethodName             = "/warden.v1.Control/Logs"
+	Control_Exec_FullMethodName             = "/warden.v1.Control/Exec"
 	Control_Events_FullMethodName           = "/warden.v1.Control/Events"
 )
 
@@ -170,6 +171,9 @@ type ControlClient interface {
 	RevocationList(ctx context.Context, in *RevocationListRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RevocationListPart], error)
 	// Logs streams the logs of tasks, on whichever nodes they run.
 	Logs(ctx context.Context, in *ControlLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
+	// Exec runs a command in a task, on whichever node the task runs. ExecInput describes the steps.
+	// Requires apply version 6.
+	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// Events streams committed changes as this manager applies them.
 	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error)
 }
@@ -629,9 +633,22 @@ func (c *controlClient) Logs(ctx context.Context, in *ControlLogsRequest, opts .
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_LogsClient = grpc.ServerStreamingClient[LogChunk]
 
+func (c *controlClient) Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[3], Control_Exec_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExecInput, ExecOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_ExecClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
+
 func (c *controlClient) Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[3], Control_Events_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_Events_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -754,6 +771,9 @@ type ControlServer interface {
 	RevocationList(*RevocationListRequest, grpc.ServerStreamingServer[RevocationListPart]) error
 	// Logs streams the logs of tasks, on whichever nodes they run.
 	Logs(*ControlLogsRequest, grpc.ServerStreamingServer[LogChunk]) error
+	// Exec runs a command in a task, on whichever node the task runs. ExecInput describes the steps.
+	// Requires apply version 6.
+	Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// Events streams committed changes as this manager applies them.
 	Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error
 	mustEmbedUnimplementedControlServer()
@@ -891,6 +911,9 @@ func (UnimplementedControlServer) RevocationList(*RevocationListRequest, grpc.Se
 }
 func (UnimplementedControlServer) Logs(*ControlLogsRequest, grpc.ServerStreamingServer[LogChunk]) error {
 	return status.Error(codes.Unimplemented, "method Logs not implemented")
+}
+func (UnimplementedControlServer) Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
+	return status.Error(codes.Unimplemented, "method Exec not implemented")
 }
 func (UnimplementedControlServer) Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error {
 	return status.Error(codes.Unimplemented, "method Events not implemented")
@@ -1651,6 +1674,13 @@ func _Control_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_LogsServer = grpc.ServerStreamingServer[LogChunk]
 
+func _Control_Exec_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ControlServer).Exec(&grpc.GenericServerStream[ExecInput, ExecOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_ExecServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
+
 func _Control_Events_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(EventsRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -1841,6 +1871,12 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Logs",
 			Handler:       _Control_Logs_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "Exec",
+			Handler:       _Control_Exec_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 		{
 			StreamName:    "Events",

@@ -28,6 +28,7 @@ const (
 	Session_CheckNetwork_FullMethodName = "/warden.v1.Session/CheckNetwork"
 	Session_Images_FullMethodName       = "/warden.v1.Session/Images"
 	Session_Logs_FullMethodName         = "/warden.v1.Session/Logs"
+	Session_Exec_FullMethodName         = "/warden.v1.Session/Exec"
 	Session_DeleteVolume_FullMethodName = "/warden.v1.Session/DeleteVolume"
 	Session_Wipe_FullMethodName         = "/warden.v1.Session/Wipe"
 	Session_Evict_FullMethodName        = "/warden.v1.Session/Evict"
@@ -66,6 +67,9 @@ type SessionClient interface {
 	// Images lists the images on the node, or removes the unneeded images.
 	Images(ctx context.Context, in *ImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
 	Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
+	// Exec runs a command in one of the node's tasks, unless the task policy in the last assignment
+	// set forbids that. ExecInput describes the steps. Nodes of older versions answer Unimplemented.
+	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// DeleteVolume deletes one of the node's volumes, including its data. A manager makes this call
 	// only when an operator removes the volume.
 	DeleteVolume(ctx context.Context, in *DeleteVolumeRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error)
@@ -194,6 +198,19 @@ func (c *sessionClient) Logs(ctx context.Context, in *LogsRequest, opts ...grpc.
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Session_LogsClient = grpc.ServerStreamingClient[LogChunk]
 
+func (c *sessionClient) Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Session_ServiceDesc.Streams[4], Session_Exec_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExecInput, ExecOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Session_ExecClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
+
 func (c *sessionClient) DeleteVolume(ctx context.Context, in *DeleteVolumeRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DeleteVolumeReply)
@@ -257,6 +274,9 @@ type SessionServer interface {
 	// Images lists the images on the node, or removes the unneeded images.
 	Images(context.Context, *ImagesRequest) (*ImagesReply, error)
 	Logs(*LogsRequest, grpc.ServerStreamingServer[LogChunk]) error
+	// Exec runs a command in one of the node's tasks, unless the task policy in the last assignment
+	// set forbids that. ExecInput describes the steps. Nodes of older versions answer Unimplemented.
+	Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// DeleteVolume deletes one of the node's volumes, including its data. A manager makes this call
 	// only when an operator removes the volume.
 	DeleteVolume(context.Context, *DeleteVolumeRequest) (*DeleteVolumeReply, error)
@@ -303,6 +323,9 @@ func (UnimplementedSessionServer) Images(context.Context, *ImagesRequest) (*Imag
 }
 func (UnimplementedSessionServer) Logs(*LogsRequest, grpc.ServerStreamingServer[LogChunk]) error {
 	return status.Error(codes.Unimplemented, "method Logs not implemented")
+}
+func (UnimplementedSessionServer) Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
+	return status.Error(codes.Unimplemented, "method Exec not implemented")
 }
 func (UnimplementedSessionServer) DeleteVolume(context.Context, *DeleteVolumeRequest) (*DeleteVolumeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteVolume not implemented")
@@ -456,6 +479,13 @@ func _Session_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Session_LogsServer = grpc.ServerStreamingServer[LogChunk]
 
+func _Session_Exec_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(SessionServer).Exec(&grpc.GenericServerStream[ExecInput, ExecOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Session_ExecServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
+
 func _Session_DeleteVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DeleteVolumeRequest)
 	if err := dec(in); err != nil {
@@ -573,6 +603,12 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Logs",
 			Handler:       _Session_Logs_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "Exec",
+			Handler:       _Session_Exec_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "node.proto",

@@ -5904,8 +5904,8 @@ type Secret struct {
 	// Set if the secret is a registry password. Nodes use it to pull images, and tasks never receive
 	// it. Requires apply version 4.
 	Login *RegistryLogin `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`
-	// "golang" if the node replaces the placeholders in the value, and otherwise empty. Requires apply
-	// version 6.
+	// "golang" if the node replaces the placeholders in the value, and otherwise empty. Requires
+	// apply version 6.
 	TemplateDriver string `protobuf:"bytes,21,opt,name=template_driver,json=templateDriver,proto3" json:"template_driver,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

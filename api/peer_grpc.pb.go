@@ -25,6 +25,7 @@ const (
 	Peer_RelayCheck_FullMethodName  = "/warden.v1.Peer/RelayCheck"
 	Peer_RelayDelete_FullMethodName = "/warden.v1.Peer/RelayDelete"
 	Peer_RelayImages_FullMethodName = "/warden.v1.Peer/RelayImages"
+	Peer_RelayExec_FullMethodName   = "/warden.v1.Peer/RelayExec"
 	Peer_Propose_FullMethodName     = "/warden.v1.Peer/Propose"
 	Peer_Recipient_FullMethodName   = "/warden.v1.Peer/Recipient"
 )
@@ -53,6 +54,9 @@ type PeerClient interface {
 	// RelayImages makes a node list or prune its images. The node must have its session with the
 	// called manager.
 	RelayImages(ctx context.Context, in *RelayImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
+	// RelayExec runs a command in a task. The task's node must have its session with the called
+	// manager.
+	RelayExec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// Propose commits one command on the leader on behalf of another manager, for example for a join
 	// or a renewal.
 	Propose(ctx context.Context, in *Command, opts ...grpc.CallOption) (*Result, error)
@@ -138,6 +142,19 @@ func (c *peerClient) RelayImages(ctx context.Context, in *RelayImagesRequest, op
 	return out, nil
 }
 
+func (c *peerClient) RelayExec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[1], Peer_RelayExec_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExecInput, ExecOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_RelayExecClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
+
 func (c *peerClient) Propose(ctx context.Context, in *Command, opts ...grpc.CallOption) (*Result, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Result)
@@ -182,6 +199,9 @@ type PeerServer interface {
 	// RelayImages makes a node list or prune its images. The node must have its session with the
 	// called manager.
 	RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error)
+	// RelayExec runs a command in a task. The task's node must have its session with the called
+	// manager.
+	RelayExec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// Propose commits one command on the leader on behalf of another manager, for example for a join
 	// or a renewal.
 	Propose(context.Context, *Command) (*Result, error)
@@ -215,6 +235,9 @@ func (UnimplementedPeerServer) RelayDelete(context.Context, *RelayDeleteRequest)
 }
 func (UnimplementedPeerServer) RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RelayImages not implemented")
+}
+func (UnimplementedPeerServer) RelayExec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
+	return status.Error(codes.Unimplemented, "method RelayExec not implemented")
 }
 func (UnimplementedPeerServer) Propose(context.Context, *Command) (*Result, error) {
 	return nil, status.Error(codes.Unimplemented, "method Propose not implemented")
@@ -344,6 +367,13 @@ func _Peer_RelayImages_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_RelayExec_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PeerServer).RelayExec(&grpc.GenericServerStream[ExecInput, ExecOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_RelayExecServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
+
 func _Peer_Propose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(Command)
 	if err := dec(in); err != nil {
@@ -421,6 +451,12 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Relay",
 			Handler:       _Peer_Relay_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "RelayExec",
+			Handler:       _Peer_RelayExec_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "peer.proto",

@@ -191,6 +191,18 @@ func (c caller) Logs(r *api.ControlLogsRequest, to grpc.ServerStreamingServer[ap
 	return stream(c, api.Control_Logs_FullMethodName, r, to, (*call).logs)
 }
 
+func (c caller) Exec(from grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]) error {
+	first, err := from.Recv()
+	if err != nil {
+		return api.Error(err)
+	}
+	s, err := c.server.decide(c.actor, api.Control_Exec_FullMethodName, first.GetStart())
+	if err == nil {
+		err = s.exec(from, first.GetStart())
+	}
+	return api.Error(err)
+}
+
 func (c caller) Events(r *api.EventsRequest, to grpc.ServerStreamingServer[api.Event]) error {
 	return stream(c, api.Control_Events_FullMethodName, r, to, (*call).events)
 }

@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -77,6 +78,9 @@ type Config struct {
 	// demoted or evicted. If it removes the manager's vote, the vote stays away until ctx ends. The
 	// field may be nil.
 	WithholdVote func(ctx context.Context, nodeID string) error
+	// OpenExec offers a command to a node, and returns the call once the node has accepted the
+	// command. If the field is nil, Exec is refused.
+	OpenExec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)
 }
 
 // Server answers calls. Safe for concurrent use.
@@ -91,6 +95,7 @@ type Server struct {
 
 	resolving chan struct{} // semaphore for calls that contact a registry
 	silent    silent
+	execs     atomic.Int64 // number of calls of Exec in progress
 }
 
 // New returns a Server.

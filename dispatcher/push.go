@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -21,6 +22,7 @@ type pusher struct {
 	have     assignment
 	managers *api.ManagerList
 	offline  int64              // offline limit that was last sent, in ns
+	policy   *api.TaskPolicy    // task policy that was last sent
 	broken   map[version]string // versions that failed to decrypt in this run
 	refused  map[string]string  // last logged reason, by task ID
 }
@@ -62,7 +64,7 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 		managers = nil
 	}
 	zone := view.Zone(want.zone)
-	if next.empty() && managers == nil && p.complete && p.offline == zone.GetOfflineLimitNs() {
+	if next.empty() && managers == nil && p.complete && p.offline == zone.GetOfflineLimitNs() && proto.Equal(p.policy, zone.GetTaskPolicy()) {
 		p.s.checkMove(view)
 		return true, nil
 	}
@@ -89,6 +91,8 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 	p.sequence++
 	p.complete = p.complete || set.GetComplete()
 	p.have, p.offline = next.apply(p.have, want.secrets), set.GetOfflineLimitNs()
+	p.policy = set.GetTaskPolicy()
+	p.s.mayExec.Store(p.complete && !p.policy.GetExecForbidden())
 	if managers != nil {
 		p.managers = managers
 	}

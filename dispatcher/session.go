@@ -36,6 +36,8 @@ type session struct {
 	pusher *pusher                 // nil if RenewOnly; one goroutine at a time uses it
 
 	logs      atomic.Int64  // number of logs being read
+	execs     atomic.Int64  // number of commands being run
+	mayExec   atomic.Bool   // the node has its tasks, and a task policy that allows exec
 	renewKick chan struct{} // capacity 1; tells renew that the store has changed
 	warned    warnings      // used only by the goroutine that receives answers
 

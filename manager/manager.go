@@ -211,7 +211,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.control = control.New(control.Config{
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: image.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
-		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote,
+		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
 	m.cancel = cancel
@@ -225,6 +225,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	peerListener := door.NewListener()
 	peerServer := peers.NewServer(peers.ServerConfig{
 		Store: m.store, Run: m.control.Run, Report: m.leader.Report, Logs: m.dispatcher.Logs, Check: m.dispatcher.CheckNetwork, Images: m.dispatcher.Images, Delete: m.dispatcher.DeleteVolume,
+		Exec:    m.dispatcher.OpenExec,
 		Judge:   func(id ca.Identity) error { return judge(m.store.View(), warden.DoorPeer, id, true, true) },
 		Refused: func(err error) { m.counts.refusal(warden.DoorPeer, err) },
 		Lock:    func() *api.LockState { return clusterkeys.LockStateOf(m.store.View().Cluster()) },

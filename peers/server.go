@@ -30,6 +30,8 @@ type ServerConfig struct {
 	Images  func(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error)
 	// Delete deletes a volume on a node that has its session with this manager.
 	Delete func(ctx context.Context, nodeID, name string) error
+	// Exec offers a command to a node that has its session with this manager.
+	Exec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)
 }
 
 // Server answers the calls of other managers at the peer door.
@@ -60,7 +62,7 @@ func (s *Server) caller(ctx context.Context) (ca.Identity, error) {
 }
 
 // callsMax limits the concurrent calls of one manager. Further calls wait. Each followed log
-// occupies one call.
+// and each command in a task occupies one call.
 const callsMax = 4096
 
 // refusals counts the calls that gRPC rejects before they reach a method, because they are too

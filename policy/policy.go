@@ -106,6 +106,7 @@ var table = map[string][]string{
 	control + "ResetTime":      {KindUID},
 	control + "Status":         {KindUID},
 	control + "Logs":           {KindUID},
+	control + "Exec":           {KindUID},
 	control + "Events":         {KindUID},
 	control + "RevocationList": {KindUID},
 	local + "Init":             {KindUID},
