@@ -3258,13 +3258,15 @@ func (x *NodeVerdict) GetReasonClass() string {
 }
 
 type CreateSecretRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Zones         []string               `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"`
-	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Labels map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Zones  []string               `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"`
+	Data   []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	// See Secret.template_driver. Managers before apply version 6 ignore this field.
+	TemplateDriver string `protobuf:"bytes,5,opt,name=template_driver,json=templateDriver,proto3" json:"template_driver,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CreateSecretRequest) Reset() {
@@ -3323,6 +3325,13 @@ func (x *CreateSecretRequest) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *CreateSecretRequest) GetTemplateDriver() string {
+	if x != nil {
+		return x.TemplateDriver
+	}
+	return ""
 }
 
 type LogInRequest struct {
@@ -5877,12 +5886,13 @@ const file_control_proto_rawDesc = "" +
 	"\x05tasks\x18\x04 \x01(\rR\x05tasks\x12\x12\n" +
 	"\x04fits\x18\x05 \x01(\bR\x04fits\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12!\n" +
-	"\freason_class\x18\a \x01(\tR\vreasonClass\"\xd2\x01\n" +
+	"\freason_class\x18\a \x01(\tR\vreasonClass\"\xfb\x01\n" +
 	"\x13CreateSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12B\n" +
 	"\x06labels\x18\x02 \x03(\v2*.warden.v1.CreateSecretRequest.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\x1a9\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\x12'\n" +
+	"\x0ftemplate_driver\x18\x05 \x01(\tR\x0etemplateDriver\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +

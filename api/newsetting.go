@@ -15,6 +15,8 @@ func (s *TaskSpec) NewSetting() string {
 		return "--init=false"
 	case s.GetTemplates():
 		return "placeholders"
+	case s.HasTemplatedFiles():
+		return "a secret or config with a template driver"
 	case s.GetLogs() != nil:
 		return "--log-opt"
 	case slices.ContainsFunc(s.GetSecrets(), inFolder):

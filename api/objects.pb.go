@@ -3563,7 +3563,10 @@ type SecretReference struct {
 	// How a running task gets a new version.
 	OnChange OnChange `protobuf:"varint,8,opt,name=on_change,json=onChange,proto3,enum=warden.v1.OnChange" json:"on_change,omitempty"`
 	// The signal to send, such as "SIGHUP". Used only with ON_CHANGE_SIGNAL.
-	Signal        string `protobuf:"bytes,9,opt,name=signal,proto3" json:"signal,omitempty"`
+	Signal string `protobuf:"bytes,9,opt,name=signal,proto3" json:"signal,omitempty"`
+	// True if the secret or config has a template driver. Managers fill it in. Requires apply version
+	// 6.
+	Templated     bool `protobuf:"varint,10,opt,name=templated,proto3" json:"templated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3659,6 +3662,13 @@ func (x *SecretReference) GetSignal() string {
 		return x.Signal
 	}
 	return ""
+}
+
+func (x *SecretReference) GetTemplated() bool {
+	if x != nil {
+		return x.Templated
+	}
+	return false
 }
 
 type Resources struct {
@@ -3792,7 +3802,10 @@ type TaskSpec struct {
 	// environment, and the mounts. Requires apply version 6.
 	Templates bool `protobuf:"varint,32,opt,name=templates,proto3" json:"templates,omitempty"`
 	// If absent, the node's own limits apply. Requires apply version 6.
-	Logs          *LogLimits `protobuf:"bytes,33,opt,name=logs,proto3" json:"logs,omitempty"`
+	Logs *LogLimits `protobuf:"bytes,33,opt,name=logs,proto3" json:"logs,omitempty"`
+	// A copy of the service's labels that placeholders can refer to. Managers fill it in. Requires
+	// apply version 6.
+	ServiceLabels map[string]string `protobuf:"bytes,34,rep,name=service_labels,json=serviceLabels,proto3" json:"service_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3984,6 +3997,13 @@ func (x *TaskSpec) GetTemplates() bool {
 func (x *TaskSpec) GetLogs() *LogLimits {
 	if x != nil {
 		return x.Logs
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetServiceLabels() map[string]string {
+	if x != nil {
+		return x.ServiceLabels
 	}
 	return nil
 }
@@ -5652,6 +5672,9 @@ type Task struct {
 	// which the old task has had to leave. The old task keeps running until this task is ready.
 	// Requires apply version 5.
 	MovingSinceNs int64 `protobuf:"varint,22,opt,name=moving_since_ns,json=movingSinceNs,proto3" json:"moving_since_ns,omitempty"`
+	// The store sets this field when it places a task that has placeholders or templates. The values
+	// never change, so that the node and all managers get the same names. Requires apply version 6.
+	Node          *TaskNode `protobuf:"bytes,23,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5833,6 +5856,75 @@ func (x *Task) GetMovingSinceNs() int64 {
 	return 0
 }
 
+func (x *Task) GetNode() *TaskNode {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+// TaskNode holds the values of the placeholders that describe a task's node. The node reported
+// them, so they are not trusted.
+type TaskNode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hostname      string                 `protobuf:"bytes,1,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Os            string                 `protobuf:"bytes,2,opt,name=os,proto3" json:"os,omitempty"`
+	Arch          string                 `protobuf:"bytes,3,opt,name=arch,proto3" json:"arch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskNode) Reset() {
+	*x = TaskNode{}
+	mi := &file_objects_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskNode) ProtoMessage() {}
+
+func (x *TaskNode) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
+func (*TaskNode) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *TaskNode) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *TaskNode) GetOs() string {
+	if x != nil {
+		return x.Os
+	}
+	return ""
+}
+
+func (x *TaskNode) GetArch() string {
+	if x != nil {
+		return x.Arch
+	}
+	return ""
+}
+
 // StateTime records when a task entered a state.
 type StateTime struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5845,7 +5937,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5857,7 +5949,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5870,7 +5962,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -5913,7 +6005,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5925,7 +6017,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5938,7 +6030,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Secret) GetId() string {
@@ -6017,7 +6109,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6029,7 +6121,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6042,7 +6134,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -6084,7 +6176,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6096,7 +6188,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6109,7 +6201,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -6207,7 +6299,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6219,7 +6311,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6232,7 +6324,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Exposure) GetId() string {
@@ -6341,7 +6433,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6353,7 +6445,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6366,7 +6458,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Volume) GetId() string {
@@ -6459,7 +6551,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6471,7 +6563,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6484,7 +6576,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -6980,7 +7072,7 @@ const file_objects_proto_rawDesc = "" +
 	" \x01(\fR\x03key\x12\x1d\n" +
 	"\n" +
 	"revoked_ns\x18\v \x01(\x03R\trevokedNs\x12\x1b\n" +
-	"\troot_hash\x18\f \x01(\fR\brootHash\"\x83\x02\n" +
+	"\troot_hash\x18\f \x01(\fR\brootHash\"\xa1\x02\n" +
 	"\x0fSecretReference\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x1f\n" +
 	"\vsecret_name\x18\x02 \x01(\tR\n" +
@@ -6991,7 +7083,9 @@ const file_objects_proto_rawDesc = "" +
 	"\x03gid\x18\x06 \x01(\rR\x03gid\x12\x12\n" +
 	"\x04mode\x18\a \x01(\rR\x04mode\x120\n" +
 	"\ton_change\x18\b \x01(\x0e2\x13.warden.v1.OnChangeR\bonChange\x12\x16\n" +
-	"\x06signal\x18\t \x01(\tR\x06signal\"\xd7\x02\n" +
+	"\x06signal\x18\t \x01(\tR\x06signal\x12\x1c\n" +
+	"\ttemplated\x18\n" +
+	" \x01(\bR\ttemplated\"\xd7\x02\n" +
 	"\tResources\x12*\n" +
 	"\x11reserve_nano_cpus\x18\x01 \x01(\x03R\x0freserveNanoCpus\x120\n" +
 	"\x14reserve_memory_bytes\x18\x02 \x01(\x03R\x12reserveMemoryBytes\x12&\n" +
@@ -7002,7 +7096,7 @@ const file_objects_proto_rawDesc = "" +
 	"\ageneric\x18\x06 \x03(\v2!.warden.v1.Resources.GenericEntryR\ageneric\x1a:\n" +
 	"\fGenericEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xea\a\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xfb\b\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -7027,8 +7121,12 @@ const file_objects_proto_rawDesc = "" +
 	"\tplatforms\x18\x1e \x01(\v2\x19.warden.v1.ImagePlatformsR\tplatforms\x12\x18\n" +
 	"\aedition\x18\x1f \x01(\rR\aedition\x12\x1c\n" +
 	"\ttemplates\x18  \x01(\bR\ttemplates\x12(\n" +
-	"\x04logs\x18! \x01(\v2\x14.warden.v1.LogLimitsR\x04logs\x1a9\n" +
+	"\x04logs\x18! \x01(\v2\x14.warden.v1.LogLimitsR\x04logs\x12M\n" +
+	"\x0eservice_labels\x18\" \x03(\v2&.warden.v1.TaskSpec.ServiceLabelsEntryR\rserviceLabels\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
+	"\x12ServiceLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"@\n" +
 	"\tLogLimits\x12\x1d\n" +
@@ -7189,7 +7287,7 @@ const file_objects_proto_rawDesc = "" +
 	"\trefreshes\x18\b \x01(\rR\trefreshes\x12)\n" +
 	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\x12+\n" +
 	"\x06silent\x18\n" +
-	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\"\xe6\x05\n" +
+	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\"\x8f\x06\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -7214,7 +7312,12 @@ const file_objects_proto_rawDesc = "" +
 	"\trefreshes\x18\x0f \x01(\rR\trefreshes\x120\n" +
 	"\x05login\x18\x14 \x01(\v2\x1a.warden.v1.SecretReferenceR\x05login\x12,\n" +
 	"\x06states\x18\x15 \x03(\v2\x14.warden.v1.StateTimeR\x06states\x12&\n" +
-	"\x0fmoving_since_ns\x18\x16 \x01(\x03R\rmovingSinceNs\"P\n" +
+	"\x0fmoving_since_ns\x18\x16 \x01(\x03R\rmovingSinceNs\x12'\n" +
+	"\x04node\x18\x17 \x01(\v2\x13.warden.v1.TaskNodeR\x04node\"J\n" +
+	"\bTaskNode\x12\x1a\n" +
+	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
+	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
+	"\x04arch\x18\x03 \x01(\tR\x04arch\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
 	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xf3\x02\n" +
@@ -7437,7 +7540,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -7501,24 +7604,26 @@ var file_objects_proto_goTypes = []any{
 	(*PreviousSpec)(nil),      // 59: warden.v1.PreviousSpec
 	(*TaskStatus)(nil),        // 60: warden.v1.TaskStatus
 	(*Task)(nil),              // 61: warden.v1.Task
-	(*StateTime)(nil),         // 62: warden.v1.StateTime
-	(*Secret)(nil),            // 63: warden.v1.Secret
-	(*RegistryLogin)(nil),     // 64: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 65: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 66: warden.v1.Exposure
-	(*Volume)(nil),            // 67: warden.v1.Volume
-	(*Object)(nil),            // 68: warden.v1.Object
-	nil,                       // 69: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 70: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 71: warden.v1.Node.LabelsEntry
-	nil,                       // 72: warden.v1.Network.LabelsEntry
-	nil,                       // 73: warden.v1.Resources.GenericEntry
-	nil,                       // 74: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 75: warden.v1.Mount.LabelsEntry
-	nil,                       // 76: warden.v1.Container.SysctlsEntry
-	nil,                       // 77: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 78: warden.v1.Secret.LabelsEntry
-	nil,                       // 79: warden.v1.Volume.LabelsEntry
+	(*TaskNode)(nil),          // 62: warden.v1.TaskNode
+	(*StateTime)(nil),         // 63: warden.v1.StateTime
+	(*Secret)(nil),            // 64: warden.v1.Secret
+	(*RegistryLogin)(nil),     // 65: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 66: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 67: warden.v1.Exposure
+	(*Volume)(nil),            // 68: warden.v1.Volume
+	(*Object)(nil),            // 69: warden.v1.Object
+	nil,                       // 70: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 71: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 72: warden.v1.Node.LabelsEntry
+	nil,                       // 73: warden.v1.Network.LabelsEntry
+	nil,                       // 74: warden.v1.Resources.GenericEntry
+	nil,                       // 75: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 76: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 77: warden.v1.Mount.LabelsEntry
+	nil,                       // 78: warden.v1.Container.SysctlsEntry
+	nil,                       // 79: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 80: warden.v1.Secret.LabelsEntry
+	nil,                       // 81: warden.v1.Volume.LabelsEntry
 }
 var file_objects_proto_depIdxs = []int32{
 	21,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -7529,17 +7634,17 @@ var file_objects_proto_depIdxs = []int32{
 	25,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	23,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	4,   // 7: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	69,  // 8: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	70,  // 8: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
 	30,  // 9: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
 	27,  // 10: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	70,  // 11: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	71,  // 11: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
 	28,  // 12: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
 	28,  // 13: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
 	21,  // 14: warden.v1.Node.meta:type_name -> warden.v1.Meta
 	1,   // 15: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 16: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 17: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	71,  // 18: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	72,  // 18: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
 	26,  // 19: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 20: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
 	29,  // 21: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
@@ -7553,13 +7658,13 @@ var file_objects_proto_depIdxs = []int32{
 	9,   // 29: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
 	5,   // 30: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
 	21,  // 31: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	72,  // 32: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	73,  // 32: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
 	21,  // 33: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
 	21,  // 34: warden.v1.Token.meta:type_name -> warden.v1.Meta
 	1,   // 35: warden.v1.Token.role:type_name -> warden.v1.Role
 	6,   // 36: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	73,  // 37: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	74,  // 38: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	74,  // 37: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	75,  // 38: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
 	40,  // 39: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
 	41,  // 40: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
 	7,   // 41: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
@@ -7570,73 +7675,75 @@ var file_objects_proto_depIdxs = []int32{
 	45,  // 46: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
 	44,  // 47: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
 	43,  // 48: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	8,   // 49: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	75,  // 50: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 51: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	76,  // 52: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	48,  // 53: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	49,  // 54: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	10,  // 55: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 56: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	51,  // 57: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 58: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	12,  // 59: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	14,  // 60: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	15,  // 61: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	77,  // 62: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	42,  // 63: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	53,  // 64: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	52,  // 65: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	13,  // 66: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	53,  // 67: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	17,  // 68: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	55,  // 69: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	16,  // 70: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	21,  // 71: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	54,  // 72: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	58,  // 73: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	59,  // 74: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	57,  // 75: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	52,  // 76: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	18,  // 77: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	54,  // 78: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	19,  // 79: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	20,  // 80: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	36,  // 81: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	21,  // 82: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	19,  // 83: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	60,  // 84: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	42,  // 85: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	40,  // 86: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	62,  // 87: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	19,  // 88: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	21,  // 89: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	78,  // 90: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	64,  // 91: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	21,  // 92: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	21,  // 93: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	21,  // 94: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	79,  // 95: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	22,  // 96: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	31,  // 97: warden.v1.Object.node:type_name -> warden.v1.Node
-	33,  // 98: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	34,  // 99: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	39,  // 100: warden.v1.Object.token:type_name -> warden.v1.Token
-	56,  // 101: warden.v1.Object.service:type_name -> warden.v1.Service
-	61,  // 102: warden.v1.Object.task:type_name -> warden.v1.Task
-	63,  // 103: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	65,  // 104: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	66,  // 105: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	37,  // 106: warden.v1.Object.network:type_name -> warden.v1.Network
-	38,  // 107: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	63,  // 108: warden.v1.Object.config:type_name -> warden.v1.Secret
-	65,  // 109: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	67,  // 110: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	111, // [111:111] is the sub-list for method output_type
-	111, // [111:111] is the sub-list for method input_type
-	111, // [111:111] is the sub-list for extension type_name
-	111, // [111:111] is the sub-list for extension extendee
-	0,   // [0:111] is the sub-list for field type_name
+	76,  // 49: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	8,   // 50: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	77,  // 51: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 52: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	78,  // 53: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	48,  // 54: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	49,  // 55: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	10,  // 56: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 57: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	51,  // 58: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 59: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	12,  // 60: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	14,  // 61: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	15,  // 62: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	79,  // 63: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	42,  // 64: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	53,  // 65: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	52,  // 66: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	13,  // 67: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	53,  // 68: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	17,  // 69: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	55,  // 70: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	16,  // 71: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	21,  // 72: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	54,  // 73: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	58,  // 74: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	59,  // 75: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	57,  // 76: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	52,  // 77: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	18,  // 78: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	54,  // 79: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	19,  // 80: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	20,  // 81: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	36,  // 82: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	21,  // 83: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	19,  // 84: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	60,  // 85: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	42,  // 86: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	40,  // 87: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	63,  // 88: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	62,  // 89: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	19,  // 90: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	21,  // 91: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	80,  // 92: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	65,  // 93: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	21,  // 94: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	21,  // 95: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	21,  // 96: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	81,  // 97: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	22,  // 98: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	31,  // 99: warden.v1.Object.node:type_name -> warden.v1.Node
+	33,  // 100: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	34,  // 101: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	39,  // 102: warden.v1.Object.token:type_name -> warden.v1.Token
+	56,  // 103: warden.v1.Object.service:type_name -> warden.v1.Service
+	61,  // 104: warden.v1.Object.task:type_name -> warden.v1.Task
+	64,  // 105: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	66,  // 106: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	67,  // 107: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	37,  // 108: warden.v1.Object.network:type_name -> warden.v1.Network
+	38,  // 109: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	64,  // 110: warden.v1.Object.config:type_name -> warden.v1.Secret
+	66,  // 111: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	68,  // 112: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	113, // [113:113] is the sub-list for method output_type
+	113, // [113:113] is the sub-list for method input_type
+	113, // [113:113] is the sub-list for extension type_name
+	113, // [113:113] is the sub-list for extension extendee
+	0,   // [0:113] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -7644,7 +7751,7 @@ func file_objects_proto_init() {
 	if File_objects_proto != nil {
 		return
 	}
-	file_objects_proto_msgTypes[47].OneofWrappers = []any{
+	file_objects_proto_msgTypes[48].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -7667,7 +7774,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   59,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -46,8 +47,9 @@ var stays = map[protoreflect.Name]bool{"constraints": true, "platforms": true, "
 
 // Changed reports whether a task must be replaced because its spec (has) differs from the wanted
 // spec (want). Both specs must come from Resolve. Changed compares every field except the fields in
-// stays, network aliases, and the differences that Refreshed can apply to a running task. The order
-// of secrets, configs and networks is ignored.
+// stays, network aliases, service labels that no placeholder of the spec uses, and the differences
+// that Refreshed can apply to a running task. The order of secrets, configs and networks is
+// ignored.
 func Changed(want, has *TaskSpec) bool {
 	if want == has {
 		return false
@@ -59,6 +61,10 @@ func Changed(want, has *TaskSpec) bool {
 		case stays[f.Name()]:
 		case f.Name() == "network":
 			if !sameNetwork(want, has) {
+				return true
+			}
+		case f.Name() == "service_labels":
+			if !maps.Equal(want.GetServiceLabels(), has.GetServiceLabels()) && !maps.Equal(want.LabelsUsed(want.GetServiceLabels()), want.LabelsUsed(has.GetServiceLabels())) {
 				return true
 			}
 		case f.Name() == "secrets":

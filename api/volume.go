@@ -14,11 +14,8 @@ func (t *Task) Volumes() iter.Seq2[string, map[string]string] {
 	return func(yield func(string, map[string]string) bool) {
 		var seen []string
 		for _, m := range t.GetSpec().GetMounts() {
-			if m.GetType() != MountType_MOUNT_TYPE_VOLUME || m.GetSource() == "" {
-				continue
-			}
-			name := taskspec.VolumeName(m.GetSource(), t.GetServiceName(), t.GetSlot())
-			if slices.Contains(seen, name) {
+			name := t.VolumeName(m)
+			if name == "" || slices.Contains(seen, name) {
 				continue
 			}
 			seen = append(seen, name)
@@ -27,6 +24,24 @@ func (t *Task) Volumes() iter.Seq2[string, map[string]string] {
 			}
 		}
 	}
+}
+
+// VolumeName returns the name of the volume that one of the task's mounts refers to. It returns ""
+// if the mount has no named volume, or if its placeholders give no valid name, in which case the
+// node rejects the task. While the task has no node, the placeholders of the node stay in the name.
+func (t *Task) VolumeName(m *Mount) string {
+	switch {
+	case m.GetType() != MountType_MOUNT_TYPE_VOLUME || m.GetSource() == "":
+		return ""
+	case !t.GetSpec().GetTemplates():
+		return taskspec.VolumeName(m.GetSource(), t.GetServiceName(), t.GetSlot())
+	}
+	facts := t.Facts()
+	if t.GetNodeId() == "" {
+		return facts.VolumePattern(m.GetSource())
+	}
+	name, _ := facts.VolumeName(m.GetSource())
+	return name
 }
 
 // HasVolume reports whether the task mounts the named volume. An empty name matches any named

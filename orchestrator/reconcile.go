@@ -620,7 +620,7 @@ func edit(t *api.Task) *api.Task {
 		Id: t.GetId(), Meta: t.GetMeta(), ServiceId: t.GetServiceId(), ServiceName: t.GetServiceName(), Slot: t.GetSlot(), NodeId: t.GetNodeId(),
 		DesiredState: t.GetDesiredState(), Spec: t.GetSpec(), SpecVersion: t.GetSpecVersion(), StartAfterNs: t.GetStartAfterNs(), Restarts: t.GetRestarts(), RunningNs: t.GetRunningNs(),
 		OnlyNode: t.GetOnlyNode(), Attempts: t.GetAttempts(), AttemptsSinceNs: t.GetAttemptsSinceNs(), MovingSinceNs: t.GetMovingSinceNs(),
-		Address: t.GetAddress(), Refreshes: t.GetRefreshes(), Login: t.GetLogin(), States: t.GetStates(),
+		Address: t.GetAddress(), Refreshes: t.GetRefreshes(), Login: t.GetLogin(), States: t.GetStates(), Node: t.GetNode(),
 		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(), Health: s.GetHealth(), Silent: s.GetSilent()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())

@@ -174,6 +174,9 @@ func Check(s Spec) error {
 			return err
 		}
 	}
+	if s.Templates && (s.Placement == nil || p.ApplyVersion >= warden.ProgramsVersion) {
+		s.Mounts = withSampleVolumes(s.Mounts)
+	}
 	if err := checkMounts(s.Mounts, s.Configs); err != nil {
 		return err
 	}

@@ -18,12 +18,14 @@ var (
 	placeholder   = regexp.MustCompile(`\{\{\s*(\.[A-Za-z.]+)\s*\}\}`)
 )
 
+var volumeNameHint = fmt.Sprintf("use 2 to %d letters, digits, '_', '.' and '-', and begin with a letter or digit", volumeNameMax)
+
 // CheckVolumeName applies Docker's rules for volume names. Errors: CodeInvalid.
 func CheckVolumeName(name string) error {
 	if len(name) <= volumeNameMax && volumePattern.MatchString(name) {
 		return nil
 	}
-	hint := fmt.Sprintf("use 2 to %d letters, digits, '_', '.' and '-', and begin with a letter or digit", volumeNameMax)
+	hint := volumeNameHint
 	if path.IsAbs(name) {
 		hint = "to mount a folder of the node, use type=bind"
 	}
@@ -48,14 +50,8 @@ func CheckVolumeSource(source string) error {
 	return CheckVolumeName(source)
 }
 
-// The placeholders that a volume's name may contain, as in Docker.
-const (
-	taskSlot    = ".Task.Slot"
-	serviceName = ".Service.Name"
-)
-
-// VolumeName expands the placeholders in a mount's source for the task in the given slot. For
-// example, data-{{.Task.Slot}} becomes data-1 in slot 1. Pure.
+// VolumeName expands {{.Task.Slot}} and {{.Service.Name}} in a mount's source, which every node can
+// do without Program.Templates. For example, data-{{.Task.Slot}} becomes data-1 in slot 1. Pure.
 func VolumeName(source, service string, slot uint64) string {
 	if !strings.Contains(source, "{{") {
 		return source

@@ -198,7 +198,7 @@ func checkTaskSpec(x *tx, s *api.TaskSpec) error {
 			return err
 		}
 	}
-	return nil
+	return checkTemplates(x, s)
 }
 
 func firstError(errs ...error) error {

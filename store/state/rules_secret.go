@@ -40,6 +40,9 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 			return err
 		}
 	}
+	if err := ruleTemplateDriver(x, old, next); err != nil {
+		return err
+	}
 	x.after = append(x.after, func(x *tx) error {
 		current := as[*api.Secret](x.find(kind, next.GetId()))
 		if v := current.GetCurrentVersion(); v != 0 && x.find(versionsOf(kind), SecretVersionID(next.GetId(), v)) == nil {

@@ -86,6 +86,9 @@ func ruleTask(x *tx, old, next *api.Task) error {
 	if x.version() >= warden.ContainersVersion {
 		next.Login = old.GetLogin()
 	}
+	if x.version() >= warden.ProgramsVersion {
+		next.Node = old.GetNode()
+	}
 	if x.version() >= warden.RefreshVersion {
 		if err := refreshTask(x, old, next); err != nil {
 			return err
@@ -204,6 +207,9 @@ func placeTask(x *tx, next *api.Task) error {
 			node.GetHostname(), node.GetZone(), warden.Clip(next.GetSpec().GetZone()))
 	}
 	if err := checkCapacity(x, node, next); err != nil {
+		return err
+	}
+	if err := noteNodeFacts(x, node, next); err != nil {
 		return err
 	}
 	if err := filesMayEnter(x, next.GetSpec(), node.GetZone()); err != nil {
