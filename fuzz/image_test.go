@@ -132,6 +132,7 @@ func FuzzLayer(f *testing.F) {
 		tar.Header{Typeflag: tar.TypeLink, Name: "c", Linkname: "a/b"}, tar.Header{Typeflag: tar.TypeSymlink, Name: "d", Linkname: "/a"}, tar.Header{Typeflag: tar.TypeReg, Name: "d/e"}))
 	f.Add(layerOf(tar.Header{Typeflag: tar.TypeReg, Name: "a/.wh.b"}, tar.Header{Typeflag: tar.TypeReg, Name: "a/b/c"}, tar.Header{Typeflag: tar.TypeReg, Name: "a/.wh..wh..opq"}))
 	f.Add(layerOf(tar.Header{Typeflag: tar.TypeSymlink, Name: "up", Linkname: "/../../../.."}, tar.Header{Typeflag: tar.TypeReg, Name: "up/canary"}))
+	f.Add(layerOf(tar.Header{Typeflag: tar.TypeSymlink, Name: "up", Linkname: "../../.."}, tar.Header{Typeflag: tar.TypeReg, Name: "up/canary", Uid: 1 << 20, Gid: 1 << 20}))
 	f.Add(layerOf(tar.Header{Typeflag: tar.TypeChar, Name: "null", Devmajor: 1, Devminor: 3}, tar.Header{Typeflag: tar.TypeFifo, Name: "pipe"}, tar.Header{Typeflag: tar.TypeLink, Name: "x", Linkname: "../canary"}))
 	f.Fuzz(func(t *testing.T, layer []byte) { s.get(t, "docker-archive", saved(layer)) })
 }

@@ -330,7 +330,7 @@ func ociImage(ctx context.Context, r reference, s shelf) (*found, error) {
 		if raw, err = from.manifest(ctx, digest); err != nil {
 			return nil, err
 		}
-		return find(ctx, raw, digest, from)
+		return find(ctx, raw, digest, fits(fitting[0].Platform), from)
 	case len(fitting) == 0 || fitting[0].Platform == nil:
 		return nil, choose(r, tags)
 	}
@@ -342,7 +342,7 @@ func ociImage(ctx context.Context, r reference, s shelf) (*found, error) {
 	if raw, err = json.Marshal(v1.IndexManifest{SchemaVersion: 2, Manifests: fitting}); err != nil {
 		return nil, err
 	}
-	return find(ctx, raw, digest, from)
+	return find(ctx, raw, digest, false, from)
 }
 
 // layout implements blobs for an OCI image layout.

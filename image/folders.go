@@ -28,6 +28,12 @@ type meta struct {
 	time     time.Time
 }
 
+// impliedMeta is the metadata of a folder that has no entry of its own.
+var impliedMeta = meta{mode: 0o755, time: time.Unix(0, 0)}
+
+// sameRights reports whether m and o have the same owner, group and mode.
+func (m meta) sameRights(o meta) bool { return m.uid == o.uid && m.gid == o.gid && m.mode == o.mode }
+
 // folders creates files below a root folder and never outside it, because the kernel resolves all
 // paths as if that folder were "/". It keeps the current folder open in the field in, since
 // consecutive entries of a layer are usually in the same folder. It restores that folder's
@@ -37,6 +43,7 @@ type folders struct {
 	name     string        // path of the current folder, as passed to enter; "" is the root
 	depth    int           // depth of the current folder
 	time     unix.Timespec // modification time to restore on the current folder
+	implies  bool          // some folder was marked as implied
 }
 
 func openFolders(root string) (*folders, error) {
@@ -132,6 +139,7 @@ func descriptor(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 // mkdir creates the folder base unless it exists. If the folder replaces another kind of file, it
 // is made opaque, so that it hides the lower layers. implied means that the folder has no entry of
 // its own and only appears in another entry's path. Such a folder may replace only a whiteout.
+// Unless it does, it is marked, so that it inherits from the lower layers; see implied.go.
 func (f *folders) mkdir(base string, implied bool) error {
 	if f.depth >= depthMax {
 		return warden.Errorf(warden.CodeInvalid, "", "it is more than %d folders deep", depthMax)
@@ -144,7 +152,10 @@ func (f *folders) mkdir(base string, implied bool) error {
 			return failed("looking at what is there", err)
 		}
 		if st.Mode&unix.S_IFMT == unix.S_IFDIR {
-			return nil
+			if implied {
+				return nil
+			}
+			return failed("making the folder", f.at(base, unmark))
 		}
 		if implied && !isWhiteout(&st) {
 			return warden.Errorf(warden.CodeInvalid, "", "it is below %s, which is no folder of this layer", short(base))
@@ -157,10 +168,22 @@ func (f *folders) mkdir(base string, implied bool) error {
 	if err == nil && replaced {
 		err = f.at(base, func(fd int) error { return unix.Fsetxattr(fd, opaque, []byte(opaqueYes), 0) })
 	}
+	if err == nil && implied && !replaced {
+		f.implies = true
+		err = f.at(base, func(fd int) error { return setFlag(fd, impliedAttr, true) })
+	}
 	if err == nil {
-		err = f.own(base, meta{mode: 0o755, time: time.Unix(0, 0)})
+		err = f.own(base, impliedMeta)
 	}
 	return failed("making the folder", err)
+}
+
+// unmark records that a folder inherits nothing from the lower layers.
+func unmark(fd int) error {
+	if err := unix.Fremovexattr(fd, impliedAttr); !errors.Is(err, unix.ENODATA) {
+		return err
+	}
+	return nil
 }
 
 // at opens the folder base and calls g with its descriptor.
@@ -281,7 +304,7 @@ func (f *folders) hide(base string) error {
 	if st.Mode&unix.S_IFMT != unix.S_IFDIR {
 		return nil
 	}
-	return failed("making the whiteout", f.at(base, func(fd int) error { return unix.Fsetxattr(fd, opaque, []byte(opaqueYes), 0) }))
+	return failed("making the whiteout", f.at(base, func(fd int) error { return errors.Join(unmark(fd), unix.Fsetxattr(fd, opaque, []byte(opaqueYes), 0)) }))
 }
 
 // hideBelow makes the current folder opaque, which hides its content in all lower layers.

@@ -8,7 +8,7 @@
 // Invariants:
 //   - A layer under its final name and an image in List are complete, even after a crash.
 //   - Every byte is checked against the digest of the image.
-//   - Credentials appear in no error, log or file.
+//   - Credentials appear in no error, log or file, and are not sent to a mirror.
 //   - Unpacking a layer writes nothing outside the layer's folder.
 //
 // CodeInvalid, CodeTooLarge, CodeCorrupt and CodeUnsupported mean that the image can never run on
@@ -28,7 +28,7 @@ type Image struct {
 	// Digest is the digest of the manifest for this node's platform. For a docker-archive without a
 	// manifest, it is the digest of the configuration.
 	Digest string
-	// Layers lists the folders of the layers, lowest first. They share one parent folder.
+	// Layers lists the folders of the layers, lowest first.
 	Layers []string
 	// Config holds the image's defaults: entrypoint, command, environment, user, working folder,
 	// volumes, ports, stop signal and health check.
@@ -36,6 +36,10 @@ type Image struct {
 
 	// Health is the image's complete health check, or nil. Config has only some of its fields.
 	Health *dockerspec.HealthcheckConfig
+
+	// Unconfirmed is set if the image is the node's copy of a tag that the registry could not
+	// confirm. It says why.
+	Unconfirmed error
 
 	hold *os.File
 }

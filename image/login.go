@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
 	"warden"
@@ -16,11 +15,7 @@ import (
 // credentials. Errors: CodeDenied if the registry refuses them; any other code means that the
 // answer is unknown.
 func LogIn(ctx context.Context, registry string, c sensitive.Login) error {
-	var options []name.Option
-	if isLoopback(registry) {
-		options = append(options, name.Insecure) // try HTTPS first, then plain HTTP
-	}
-	r, err := name.NewRegistry(registry, options...)
+	r, err := endpoint(registry)
 	if err != nil {
 		return warden.Errorf(warden.CodeInvalid, "", "%q is not a registry", short(registry))
 	}

@@ -20,6 +20,7 @@ import (
 // daemon, too, takes registries' CAs from the host's. Processes that tests start of this program do
 // one thing and end.
 func TestMain(m *testing.M) {
+	image.StayOnLoopback()
 	if do, ok := children[os.Getenv("IMAGE_TEST_CHILD")]; ok {
 		do()
 		return
@@ -42,7 +43,7 @@ func TestMain(m *testing.M) {
 }
 
 // children are what this program does in the place of tests.
-var children = map[string]func(){"get": childGet, "hold": childHold, "full": childFull}
+var children = map[string]func(){"get": childGet, "hold": childHold, "full": childFull, "proxied": childProxied}
 
 func check(err error) {
 	if err != nil {

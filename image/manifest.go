@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"runtime"
-	"slices"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -35,6 +33,9 @@ type found struct {
 	// digest that the reference resolves to: that of a multi-platform index, or of the image
 	named  string
 	digest string // digest of the image for this platform
+	// listed is true if an index names the image for this node's platform. The platform in the
+	// configuration is then ignored, because cross builds often leave the builder's platform there.
+	listed bool
 	config []byte
 	layers []layer // lowest first
 }
@@ -46,42 +47,9 @@ type layer struct {
 	open func(ctx context.Context) (io.ReadCloser, error)
 }
 
-// platform is the platform of this node.
-var platform = v1.Platform{OS: "linux", Architecture: runtime.GOARCH}
-
-// baseline maps an architecture to the variant that all of its machines can run.
-var baseline = map[string]string{"amd64": "v1", "arm64": "v8"}
-
-// fits reports whether an image for p runs on this node.
-func fits(p *v1.Platform) bool {
-	return p != nil && p.OS == platform.OS && p.Architecture == platform.Architecture && (p.Variant == "" || p.Variant == baseline[p.Architecture])
-}
-
-// platformsOf returns the distinct platforms of an index. It returns nil if raw is not an index, or
-// if the platform of some image is not stated. It skips build attestations, which have the platform
-// "unknown". It omits variants, because each node checks those itself.
-func platformsOf(raw []byte) (names []string) {
-	var index struct {
-		Manifests []v1.Descriptor `json:"manifests"`
-	}
-	if json.Unmarshal(raw, &index) != nil {
-		return nil
-	}
-	for _, d := range index.Manifests {
-		if d.Platform == nil || d.Platform.OS == "" || d.Platform.Architecture == "" || d.MediaType.IsIndex() {
-			return nil
-		}
-		if name := d.Platform.OS + "/" + d.Platform.Architecture; d.Platform.OS != "unknown" && !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 // pick returns the manifest for this node's platform and its digest. If raw is an index, pick
-// follows it, and also a nested index.
-func pick(ctx context.Context, raw []byte, digest v1.Hash, from blobs) ([]byte, v1.Hash, error) {
+// follows it, and also a nested index. listed reports whether an index names the platform.
+func pick(ctx context.Context, raw []byte, digest v1.Hash, from blobs) (_ []byte, _ v1.Hash, listed bool, _ error) {
 	for range 3 {
 		var kind struct {
 			MediaType     types.MediaType `json:"mediaType"`
@@ -90,53 +58,44 @@ func pick(ctx context.Context, raw []byte, digest v1.Hash, from blobs) ([]byte, 
 			Layers        json.RawMessage `json:"layers"`
 		}
 		if err := json.Unmarshal(raw, &kind); err != nil {
-			return nil, digest, warden.Errorf(warden.CodeCorrupt, "", "its manifest is damaged: %w", err)
+			return nil, digest, false, warden.Errorf(warden.CodeCorrupt, "", "its manifest is damaged: %w", err)
 		}
 		if kind.SchemaVersion == 1 {
-			return nil, digest, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "its manifest has the format of before 2016"), "push it again with a newer version of Docker")
+			return nil, digest, false, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "its manifest has the format of before 2016"), "push it again with a newer version of Docker")
 		}
 		if kind.Manifests == nil && !kind.MediaType.IsIndex() {
-			return raw, digest, nil
+			return raw, digest, listed, nil
 		}
 		if kind.Layers != nil { // ambiguous: two programs could read it as different images
-			return nil, digest, warden.Errorf(warden.CodeInvalid, "", "its manifest is both one of an image and a list of images")
+			return nil, digest, false, warden.Errorf(warden.CodeInvalid, "", "its manifest is both one of an image and a list of images")
 		}
 		var next *v1.Descriptor
 		var others []string
+		best := 0
 		for i, d := range kind.Manifests {
-			switch {
-			case d.Platform == nil && len(kind.Manifests) == 1, fits(d.Platform):
-				next = &kind.Manifests[i]
+			switch fit := fitness(d.Platform, platform); {
+			case fit > best, d.Platform == nil && len(kind.Manifests) == 1:
+				next, best = &kind.Manifests[i], fit
 			case d.Platform != nil && d.Platform.OS != "unknown": // skip build attestations
 				others = append(others, d.Platform.String())
 			}
-			if next != nil {
-				break
-			}
 		}
 		if next == nil {
-			return nil, digest, otherPlatform(others)
+			return nil, digest, false, otherPlatform(others)
 		}
 		var err error
 		if raw, err = from.manifest(ctx, next.Digest); err != nil {
-			return nil, digest, err
+			return nil, digest, false, err
 		}
-		digest = next.Digest
+		digest, listed = next.Digest, listed || best > 0
 	}
-	return nil, digest, warden.Errorf(warden.CodeInvalid, "", "its manifest is a list of lists of lists")
-}
-
-func otherPlatform(have []string) error {
-	if len(have) == 0 {
-		have = []string{"no platform"}
-	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "it is for %s; this node runs %s", short(strings.Join(have, ", ")), platform), "build the image for "+platform.String())
+	return nil, digest, false, warden.Errorf(warden.CodeInvalid, "", "its manifest is a list of lists of lists")
 }
 
 // find reads the manifest and the configuration of an image. raw is a manifest or an index, and
-// named is its digest.
-func find(ctx context.Context, raw []byte, named v1.Hash, from blobs) (*found, error) {
-	raw, digest, err := pick(ctx, raw, named, from)
+// named is its digest. listed says that an index has already named raw for this node's platform.
+func find(ctx context.Context, raw []byte, named v1.Hash, listed bool, from blobs) (*found, error) {
+	raw, digest, picked, err := pick(ctx, raw, named, from)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +107,7 @@ func find(ctx context.Context, raw []byte, named v1.Hash, from blobs) (*found, e
 	if t := m.Config.MediaType; !t.IsConfig() && t != "application/octet-stream" {
 		return nil, warden.Errorf(warden.CodeInvalid, "", "it is no image of a program, but %q", short(string(m.Config.MediaType)))
 	}
-	f := &found{named: named.String(), digest: digest.String()}
+	f := &found{named: named.String(), digest: digest.String(), listed: listed || picked}
 	r, err := from.blob(ctx, m.Config.Digest)
 	if err != nil {
 		return nil, err
@@ -172,7 +131,7 @@ func (f *found) check() error {
 	if err != nil {
 		return warden.Errorf(warden.CodeCorrupt, "", "its configuration is damaged: %w", err)
 	}
-	if p := c.Platform(); p != nil && p.OS+p.Architecture != "" && !fits(p) {
+	if p := c.Platform(); !f.listed && p != nil && p.OS+p.Architecture != "" && !fits(p) {
 		return otherPlatform([]string{p.String()})
 	}
 	switch ids := c.RootFS.DiffIDs; {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -34,7 +35,8 @@ func (s *Store) list() ([]Info, error) {
 	for _, r := range s.images {
 		i := Info{Digest: r.Digest}
 		for name, digest := range s.names {
-			if digest == r.Digest {
+			// Only the digest of an index has no slash.
+			if digest == r.Digest && strings.Contains(name, "/") {
 				i.Names = append(i.Names, familiar(name))
 			}
 		}
@@ -96,6 +98,9 @@ func (s *Store) Prune(keep func(Info) bool) (removed []Info, freed int64, err er
 	}
 	for _, i := range removed {
 		delete(s.images, i.Digest)
+	}
+	if err := s.tidyCovers(); err != nil {
+		return removed, 0, warden.Wrap("removing images", err)
 	}
 	before := len(s.names)
 	maps.DeleteFunc(s.names, func(_, digest string) bool { return s.images[digest] == nil })

@@ -3,6 +3,7 @@ package image
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -33,46 +34,116 @@ func (c *authenticator) Authorization() (*authn.AuthConfig, error) {
 	return a, err
 }
 
-// registry implements blobs for one repository of a registry.
+// hubHost is where Docker Engines reach Docker Hub, and therefore the host that firewalls and
+// proxies allow. The names of images keep name.DefaultRegistry.
+const hubHost = "registry-1.docker.io"
+
+// endpoint returns the server that answers for a registry's name.
+func endpoint(host string) (name.Registry, error) {
+	if isLoopback(host) {
+		return name.NewRegistry(host, name.Insecure) // try HTTPS first, then plain HTTP
+	}
+	r, err := name.NewRegistry(host)
+	if err == nil && r.Name() == name.DefaultRegistry {
+		return name.NewRegistry(hubHost)
+	}
+	return r, err
+}
+
+// registry implements blobs for one repository of a registry or of its mirror.
 type registry struct {
 	repository name.Repository
+	named      name.Reference // the tag or digest that the caller asks for
+	auth       authn.Authenticator
 	puller     *remote.Puller
+	patience   time.Duration // the limit for a request for a manifest; 0 means no limit
 }
 
-func dial(r reference, c sensitive.Login) (*registry, error) {
-	auth := authn.Anonymous
+// dial prepares the requests to server for the image that r names.
+func dial(server name.Registry, r reference, c sensitive.Login) (g *registry, err error) {
+	g = &registry{repository: server.Repo(r.remote.Context().RepositoryStr()), auth: authn.Anonymous}
+	if g.named = g.repository.Tag(r.remote.Identifier()); r.digest != "" {
+		g.named = g.repository.Digest(r.digest)
+	}
 	if c.User != "" || c.Password.Len() > 0 {
-		if auth = (*authenticator)(&c); c.User == "" || c.Password.Len() == 0 {
-			return nil, warden.Errorf(warden.CodeInvalid, "", "the credentials for registry %s lack the user or the password", r.remote.Context().RegistryStr())
+		if g.auth = (*authenticator)(&c); c.User == "" || c.Password.Len() == 0 {
+			return nil, warden.Errorf(warden.CodeInvalid, "", "the credentials for registry %s lack the user or the password", server.Name())
 		}
 	}
-	p, err := remote.NewPuller(remote.WithAuth(auth), remote.WithTransport(transports), remote.WithUserAgent("warden"), remote.WithJobs(2*unpacking))
-	return &registry{r.remote.Context(), p}, err
+	g.puller, err = remote.NewPuller(remote.WithAuth(g.auth), remote.WithTransport(transports), remote.WithUserAgent(userAgent), remote.WithJobs(2*unpacking))
+	return g, err
 }
 
-// top returns the manifest or index that the reference names, and its digest.
-func (g *registry) top(ctx context.Context, r reference) ([]byte, v1.Hash, error) {
-	d, err := g.puller.Get(ctx, r.remote)
+const userAgent = "warden"
+
+// request calls f within g.patience, and explains its error.
+func (g *registry) request(ctx context.Context, f func(context.Context) error) error {
+	limited := ctx
+	if g.patience != 0 {
+		var cancel context.CancelFunc
+		limited, cancel = context.WithTimeout(ctx, g.patience)
+		defer cancel()
+	}
+	switch err := f(limited); {
+	case err == nil:
+		return nil
+	case limited.Err() != nil && ctx.Err() == nil:
+		return warden.Errorf(warden.CodeUnavailable, asking(g.repository.RegistryStr()), "it does not answer in time")
+	default:
+		return explain(ctx, g.repository.RegistryStr(), err)
+	}
+}
+
+// head returns the digest that g.named has at the registry, without downloading the manifest. It
+// returns "" and no error if only a GET request can tell, because not all registries answer HEAD.
+func (g *registry) head(ctx context.Context) (digest string, err error) {
+	err = g.request(ctx, func(ctx context.Context) error {
+		d, err := g.puller.Head(ctx, g.named)
+		if err == nil {
+			digest = d.Digest.String()
+			return nil
+		}
+		if t, ok := errors.AsType[*transport.Error](err); ok {
+			busy := t.StatusCode == http.StatusTooManyRequests || t.StatusCode >= 500 && t.StatusCode != http.StatusNotImplemented
+			if busy || t.Request == nil || t.Request.Method != http.MethodHead {
+				return err
+			}
+		} else if _, unanswered := errors.AsType[*url.Error](err); unanswered {
+			return err
+		}
+		return nil
+	})
+	return digest, err
+}
+
+// top returns the manifest or index that ref names, and its digest.
+func (g *registry) top(ctx context.Context, ref name.Reference) ([]byte, v1.Hash, error) {
+	var d *remote.Descriptor
+	err := g.request(ctx, func(ctx context.Context) (err error) {
+		d, err = g.puller.Get(ctx, ref)
+		return err
+	})
 	if err != nil {
-		return nil, v1.Hash{}, explain(ctx, g.repository.RegistryStr(), err)
+		return nil, v1.Hash{}, err
 	}
 	if len(d.Manifest) > manifestMax {
 		return nil, v1.Hash{}, warden.Errorf(warden.CodeTooLarge, "", "its manifest has more than %d bytes", manifestMax)
+	}
+	// A web server in the place of a mirror may answer every path with a page. Its digest must not
+	// end up in a service.
+	if !json.Valid(d.Manifest) {
+		return nil, v1.Hash{}, senseless(g.repository.RegistryStr())
 	}
 	return d.Manifest, d.Digest, nil
 }
 
 func (g *registry) manifest(ctx context.Context, digest v1.Hash) ([]byte, error) {
-	r, err := parse(g.repository.Name() + "@" + digest.String())
-	if err != nil {
-		return nil, err
-	}
-	raw, _, err := g.top(ctx, r)
+	raw, _, err := g.top(ctx, g.repository.Digest(digest.String()))
 	return raw, err
 }
 
 func (g *registry) blob(ctx context.Context, digest v1.Hash) (io.ReadCloser, error) {
-	l, err := g.puller.Layer(ctx, g.repository.Digest(digest.String()))
+	l, err := g.puller.Layer(context.WithValue(ctx, originKey{}, &origin{g, digest}), g.repository.Digest(digest.String()))
 	if err != nil {
 		return nil, explain(ctx, g.repository.RegistryStr(), err)
 	}
@@ -134,7 +205,10 @@ func explain(ctx context.Context, host string, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	op := "asking registry " + host
+	op := asking(host)
+	if why := explainProxy(op, err); why != nil {
+		return why
+	}
 	if t, ok := errors.AsType[*transport.Error](err); ok {
 		status := t.StatusCode
 		for _, d := range t.Errors {
@@ -180,11 +254,17 @@ func explain(ctx context.Context, host string, err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok && u.Timeout() {
 		return warden.Errorf(warden.CodeUnavailable, op, "it does not answer in time")
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "its answer makes no sense"), "check that a registry answers at "+host)
+	return senseless(host)
+}
+
+func asking(host string) string { return "asking registry " + host }
+
+func senseless(host string) error {
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, asking(host), "its answer makes no sense"), "check that a registry answers at "+host)
 }
 
 func refused(host string, status int) error {
-	op := "asking registry " + host
+	op := asking(host)
 	switch {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "it does not have the image, or wants other credentials"), "check the name of the image; or log in, on a manager: `wardenctl registry login --username USER "+host+"`")
@@ -207,14 +287,15 @@ func (p *plainHTTP) Error() string {
 
 // transports is the HTTP transport for all requests to registries.
 var transports = &carrier{inner: &http.Transport{
-	Proxy:                 http.ProxyFromEnvironment,
-	DialContext:           (&net.Dialer{Timeout: 30 * time.Second}).DialContext,
-	ForceAttemptHTTP2:     true,
-	MaxIdleConnsPerHost:   2 * unpacking,
-	IdleConnTimeout:       10 * time.Second,
-	TLSHandshakeTimeout:   10 * time.Second,
-	ResponseHeaderTimeout: time.Minute,
-	DisableCompression:    true, // digests cover the bytes as they are stored
+	Proxy:                  http.ProxyFromEnvironment,
+	OnProxyConnectResponse: checkTunnel,
+	DialContext:            (&net.Dialer{Timeout: 30 * time.Second}).DialContext,
+	ForceAttemptHTTP2:      true,
+	MaxIdleConnsPerHost:    2 * unpacking,
+	IdleConnTimeout:        10 * time.Second,
+	TLSHandshakeTimeout:    10 * time.Second,
+	ResponseHeaderTimeout:  time.Minute,
+	DisableCompression:     true, // digests cover the bytes as they are stored
 }, patience: time.Minute, pause: 500 * time.Millisecond}
 
 // carrier is an http.RoundTripper that allows plain HTTP only to loopback addresses, and resumes
@@ -237,104 +318,12 @@ func (c *carrier) RoundTrip(q *http.Request) (*http.Response, error) {
 		cancel()
 		return nil, err
 	}
-	b := &body{carrier: c, request: q, now: a.Body, cancel: cancel}
-	if q.Method == http.MethodGet && a.StatusCode == http.StatusOK {
+	b := &body{carrier: c, ctx: q.Context(), request: q, origin: originOf(q), now: a.Body, cancel: cancel}
+	// A request with a range belongs to a body that resumes the download itself.
+	if q.Method == http.MethodGet && a.StatusCode == http.StatusOK && q.Header.Get("Range") == "" {
 		b.size = a.ContentLength
 	}
 	a.Body = b
 	a.Request = q
 	return a, nil
-}
-
-// A download is resumed at most tries times. The count is reset once the download has advanced by
-// the number of bytes in further.
-const (
-	tries   = 5
-	further = 1 << 20
-)
-
-// brokenOff is the error for an interrupted download that could not be resumed.
-type brokenOff struct{ cause error }
-
-func (b *brokenOff) Error() string { return "the download broke off: " + b.cause.Error() }
-
-var errStalled = errors.New("nothing came for a minute")
-
-// body is a response body that resumes an interrupted download with a range request. The code that
-// reads it must check the digest.
-type body struct {
-	*carrier
-	request *http.Request
-	now     io.ReadCloser
-	cancel  context.CancelFunc // cancels the request that the field now reads from
-	// offset and total size; size <= 0 if the download cannot be resumed
-	at, size int64
-	mark     int64 // the offset at which failures was last reset
-	failures int
-}
-
-func (b *body) Read(p []byte) (int, error) {
-	for {
-		n, err := b.next(p)
-		if b.at += int64(n); n > 0 {
-			return n, nil // the next call will get any error again
-		}
-		if err == nil || b.at >= b.size || b.request.Context().Err() != nil {
-			return 0, err
-		}
-		if b.at-b.mark >= further {
-			b.failures, b.mark = 0, b.at
-		}
-		for err != nil {
-			if b.failures++; b.failures > tries || !warden.Sleep(b.request.Context(), b.pause<<(b.failures-1)) {
-				return 0, &brokenOff{err}
-			}
-			err = b.again()
-		}
-	}
-}
-
-// next reads from the current response. It fails if no data arrives within b.patience.
-func (b *body) next(p []byte) (int, error) {
-	stalled := time.AfterFunc(b.patience, func() { b.cancel() })
-	n, err := b.now.Read(p)
-	if !stalled.Stop() && err != nil {
-		err = errStalled
-	}
-	return n, err
-}
-
-// again requests the rest of the body, starting at b.at.
-func (b *body) again() error {
-	b.Close()
-	ctx, cancel := context.WithCancel(b.request.Context())
-	q := b.request.Clone(ctx)
-	q.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", b.at, b.size-1))
-	a, err := b.inner.RoundTrip(q)
-	if err != nil {
-		cancel()
-		return err
-	}
-	b.now, b.cancel = a.Body, cancel
-	switch {
-	case a.StatusCode == http.StatusPartialContent && strings.HasPrefix(a.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", b.at)):
-		return nil
-	case a.StatusCode != http.StatusOK:
-		return fmt.Errorf("it answers with HTTP status %d", a.StatusCode)
-	}
-	// The server ignored the range and sends the whole body, so skip the bytes already read.
-	skip := make([]byte, 64<<10)
-	for left := b.at; left > 0; {
-		n, err := b.next(skip[:min(left, int64(len(skip)))])
-		if left -= int64(n); err != nil && left > 0 {
-			return err
-		}
-	}
-	return nil
-}
-
-func (b *body) Close() error {
-	err := b.now.Close()
-	b.cancel()
-	return err
 }

@@ -17,12 +17,10 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/internal/durable"
-	"warden/internal/sensitive"
 )
 
 // The entries of a store's folder.
@@ -31,6 +29,7 @@ const (
 	// imagesDir has a record for each complete image, named by its digest. A process holds an image
 	// by locking its record.
 	imagesDir = "images"
+	coversDir = "covers"     // a folder for each image that needs a cover, named by its digest
 	namesFile = "names.json" // the references by which images were fetched
 	workDir   = "work"       // files being created or removed; emptied by Open
 	lockFile  = "lock"       // locked by the process that has the store open
@@ -53,11 +52,17 @@ type Store struct {
 	most  bounds
 	turns chan struct{} // semaphore that limits how many layers are unpacked at once
 
+	mirrors Mirrors
+
 	mu     sync.Mutex // guards the fields below, and the names in imagesDir and layersDir
 	images map[string]*record
-	names  map[string]string        // the image digest that each reference resolved to
+	// names has the image digest that each reference resolved to. The digest of an index that a tag
+	// has named is a key too.
+	names  map[string]string
 	layers map[string]int64         // size in bytes of each complete layer
 	busy   map[string]chan struct{} // layers being unpacked; the channel is closed when that ends
+	// pulling has the references that are being pulled for the first time; see queue.
+	pulling map[string]chan struct{}
 	// pins counts the calls of Get that need each layer. Prune keeps a pinned layer even if no
 	// record names it yet.
 	pins    map[string]int
@@ -72,7 +77,12 @@ type record struct {
 	Layers []string        `json:"layers"` // names of folders, lowest first
 
 	used time.Time // when the image was last used
+
+	covering chan struct{} // a lock that guards compared and the image's cover
+	compared bool          // the image has its cover, or needs none
 }
+
+func newRecord() *record { return &record{covering: make(chan struct{}, 1)} }
 
 // Open opens the store in dir. If dir is missing, Open creates it so that only root can read it.
 // The leftovers of a killed process are removed in the background. Errors: CodeInUse if another
@@ -80,7 +90,7 @@ type record struct {
 // file system cannot hold overlayfs layers.
 func Open(dir string) (*Store, error) {
 	op := "opening the images in " + dir
-	for _, d := range []string{dir, filepath.Join(dir, layersDir), filepath.Join(dir, imagesDir), filepath.Join(dir, workDir)} {
+	for _, d := range []string{dir, filepath.Join(dir, layersDir), filepath.Join(dir, imagesDir), filepath.Join(dir, coversDir), filepath.Join(dir, workDir)} {
 		if err := durable.MkdirPrivate(d); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
@@ -104,7 +114,7 @@ func Open(dir string) (*Store, error) {
 	}
 	s := &Store{dir: dir, boot: strings.TrimSpace(string(boot)), lock: lock, most: usual, turns: make(chan struct{}, unpacking),
 		images: map[string]*record{}, names: map[string]string{}, layers: map[string]int64{},
-		busy: map[string]chan struct{}{}, pins: map[string]int{}}
+		busy: map[string]chan struct{}{}, pulling: map[string]chan struct{}{}, pins: map[string]int{}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.load(); err != nil {
@@ -169,7 +179,7 @@ func (s *Store) load() error {
 		return err
 	}
 	for _, e := range images {
-		r := &record{}
+		r := newRecord()
 		raw, err := os.ReadFile(s.path(imagesDir, e.Name()))
 		if err == nil {
 			err = json.Unmarshal(raw, r)
@@ -192,7 +202,7 @@ func (s *Store) load() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return warden.Hint(fmt.Errorf("reading %s: %w", s.path(namesFile), err), "remove the file: it only says by which names images were got")
 	}
-	return nil
+	return s.tidyCovers()
 }
 
 // noted returns the size and boot ID that note has stored on a layer's folder.
@@ -301,119 +311,6 @@ func roomIn(dir string, size int64) error {
 
 func megabytes(n int64) string { return strconv.FormatInt((n+1<<20-1)>>20, 10) + " MiB" }
 
-// Resolve pins a registry reference to the digest that its tag currently names, as in
-// "nginx:1.27@sha256:…". With the pinned reference, every node gets the same image for its
-// platform. Resolve also returns the platforms of a multi-platform image, or nil if they are
-// unknown. It downloads only one manifest.
-func Resolve(ctx context.Context, ref string, c sensitive.Login) (pinned string, platforms []string, err error) {
-	r, err := parse(ref)
-	if err != nil || r.digest != "" {
-		return ref, nil, err
-	}
-	if r.remote == nil {
-		return "", nil, warden.Errorf(warden.CodeUnsupported, "looking for image "+short(ref), "each node has a file of its own")
-	}
-	g, err := dial(r, c)
-	if err != nil {
-		return "", nil, err
-	}
-	raw, digest, err := g.top(ctx, r)
-	if err != nil {
-		return "", nil, err
-	}
-	return r.pinned(digest.String()), platformsOf(raw), nil
-}
-
-// look finds the image that a reference names. The image's layers can be opened until done is
-// called.
-func (s *Store) look(ctx context.Context, r reference, c sensitive.Login) (f *found, done func(), err error) {
-	if r.remote != nil {
-		g, err := dial(r, c)
-		if err != nil {
-			return nil, nil, err
-		}
-		raw, digest, err := g.top(ctx, r)
-		if err != nil {
-			return nil, nil, err
-		}
-		f, err = find(ctx, raw, digest, g)
-		return f, func() {}, err
-	}
-	files, err := s.openShelf(ctx, r)
-	if err != nil {
-		return nil, nil, err
-	}
-	if f, err = local(ctx, r, files); err != nil {
-		files.Close()
-		return nil, nil, err
-	}
-	return f, func() { files.Close() }, nil
-}
-
-// Get returns an image, and downloads it if the node does not have it. For a reference without a
-// digest it always asks the registry, and falls back to the node's copy if the registry is
-// unreachable. Concurrent calls share their downloads. The caller must close the image.
-func (s *Store) Get(ctx context.Context, ref string, c sensitive.Login) (*Image, error) {
-	r, err := parse(ref)
-	if err != nil {
-		return nil, err
-	}
-	if r.digest != "" {
-		if img, err := s.have(r); img != nil || err != nil {
-			return img, warden.Wrap("getting image "+short(ref), err)
-		}
-	}
-	img, err := s.get(ctx, r, c)
-	if warden.CodeOf(err) == warden.CodeUnavailable && ctx.Err() == nil && r.remote != nil {
-		if old, _ := s.have(r); old != nil {
-			return old, nil
-		}
-	}
-	return img, warden.Wrap("getting image "+short(ref), err)
-}
-
-// have returns the stored image that the reference last resolved to, or nil if the node does not
-// have it.
-func (s *Store) have(r reference) (*Image, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	rec := s.images[r.digest]
-	if rec == nil {
-		rec = s.images[s.names[r.String()]]
-	}
-	if rec == nil {
-		return nil, nil
-	}
-	if err := s.name(r.String(), rec.Digest); err != nil {
-		return nil, err
-	}
-	return s.take(rec)
-}
-
-func (s *Store) get(ctx context.Context, r reference, c sensitive.Login) (*Image, error) {
-	f, done, err := s.look(ctx, r, c)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-
-	missing := s.begin(f)
-	defer s.end(f)
-	if err := s.room(missing); err != nil {
-		return nil, err
-	}
-	group, ctx := errgroup.WithContext(ctx)
-	for i, l := range f.layers {
-		group.Go(func() error {
-			return warden.Wrap(fmt.Sprintf("layer %d of %d, %s", i+1, len(f.layers), l.id), s.layer(ctx, l))
-		})
-	}
-	if err := group.Wait(); err != nil {
-		return nil, err
-	}
-	return s.keep(r, f)
-}
-
 // layer unpacks a layer unless the store has it, and returns when the layer is complete. If several
 // calls need the same layer, one unpacks it and the others wait.
 func (s *Store) layer(ctx context.Context, l layer) error {
@@ -456,11 +353,29 @@ func (s *Store) layer(ctx context.Context, l layer) error {
 
 // unpack unpacks a layer into a temporary folder, and renames the folder once it is complete.
 func (s *Store) unpack(ctx context.Context, l layer) error {
+	return s.extract(ctx, l, func(temp string, size int64) error {
+		if err := note(temp, size, s.boot); err != nil {
+			return failed("noting its size", err)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err := os.Rename(temp, s.path(layersDir, l.id.Hex)); err != nil {
+			return failed("naming its folder", err)
+		}
+		s.layers[l.id.Hex] = size
+		s.settle(l.id.Hex)
+		return nil
+	})
+}
+
+// extract unpacks a layer into a temporary folder, and calls use with the folder and the size of
+// its files. It then removes the folder, unless use has renamed it.
+func (s *Store) extract(ctx context.Context, l layer, use func(temp string, size int64) error) error {
 	temp, err := os.MkdirTemp(s.path(workDir), "layer-")
 	if err != nil {
 		return failed("making a folder", err)
 	}
-	defer s.sweep(filepath.Base(temp)) // a no-op after the rename
+	defer s.sweep(filepath.Base(temp))
 	if err := os.Chmod(temp, 0o755); err != nil {
 		return failed("making a folder", err)
 	}
@@ -482,17 +397,7 @@ func (s *Store) unpack(ctx context.Context, l layer) error {
 	if err != nil {
 		return err
 	}
-	if err := note(temp, size, s.boot); err != nil {
-		return failed("noting its size", err)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := os.Rename(temp, s.path(layersDir, l.id.Hex)); err != nil {
-		return failed("naming its folder", err)
-	}
-	s.layers[l.id.Hex] = size
-	s.settle(l.id.Hex)
-	return nil
+	return use(temp, size)
 }
 
 // keep writes the record of an image whose layers are complete, and returns the image.
@@ -501,7 +406,8 @@ func (s *Store) keep(r reference, f *found) (*Image, error) {
 	defer s.mu.Unlock()
 	rec := s.images[f.digest]
 	if rec == nil {
-		rec = &record{Digest: f.digest, Config: f.config}
+		rec = newRecord()
+		rec.Digest, rec.Config = f.digest, f.config
 		for _, l := range f.layers {
 			rec.Layers = append(rec.Layers, l.id.Hex)
 		}
@@ -514,6 +420,11 @@ func (s *Store) keep(r reference, f *found) (*Image, error) {
 		}
 		s.images[rec.Digest] = rec
 	}
+	if r.remote != nil && r.digest == "" && f.named != f.digest {
+		if err := s.name(f.named, rec.Digest); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.name(r.String(), rec.Digest); err != nil {
 		return nil, err
 	}
@@ -522,9 +433,11 @@ func (s *Store) keep(r reference, f *found) (*Image, error) {
 
 func (s *Store) record(r *record) string { return s.path(imagesDir, r.file()) }
 
-func (r *record) file() string {
+func (r *record) file() string { return r.hex() + ".json" }
+
+func (r *record) hex() string {
 	_, hex, _ := strings.Cut(r.Digest, ":")
-	return hex + ".json"
+	return hex
 }
 
 // name records that ref resolves to digest. The caller must hold mu.

@@ -71,7 +71,7 @@ func unpack(ctx context.Context, r io.Reader, root string, most bounds, room fun
 	if err := u.all(); err != nil {
 		return 0, err
 	}
-	return most.bytes - u.left.bytes, nil
+	return most.bytes - u.left.bytes, failed("marking its folder", setFlag(into.root, impliesAttr, into.implies))
 }
 
 func (u *unpacker) all() error {
@@ -145,9 +145,6 @@ func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
 	if err != nil {
 		return warden.Recode(warden.CodeInvalid, "", err)
 	}
-	if h.Uid < 0 || h.Uid > idMax || h.Gid < 0 || h.Gid > idMax {
-		return warden.Errorf(warden.CodeInvalid, "", "it belongs to user %d and group %d; tasks have 0 to %d", h.Uid, h.Gid, idMax)
-	}
 	parent, base := path.Split(name)
 	if err := u.into.enter(strings.TrimSuffix(parent, "/")); err != nil {
 		return err
@@ -163,16 +160,15 @@ func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
 		}
 		return u.into.hide(rest)
 	}
-	m := meta{uid: h.Uid, gid: h.Gid, mode: uint32(h.Mode) & 0o7777, time: h.ModTime}
+	m := metaOf(h)
 	switch h.Typeflag {
 	case tar.TypeDir:
 		return u.into.folder(base, m)
 	case tar.TypeReg, tar.TypeGNUSparse:
 		return u.file(base, m, h, content)
 	case tar.TypeSymlink:
-		if !path.IsAbs(h.Linkname) && leaves(path.Join(parent, h.Linkname)) {
-			return warden.Errorf(warden.CodeInvalid, "", "it is a symlink to %s, which leaves the image's root", short(h.Linkname))
-		}
+		// The target may have any number of "..". Like the kernel in a task, folders stays at the
+		// root when it follows such a link.
 		return u.into.symlink(base, h.Linkname, m)
 	case tar.TypeLink:
 		target, err := within(h.Linkname)
@@ -186,6 +182,20 @@ func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
 		return nil // skipped, because the executor provides a task's devices
 	}
 	return warden.Errorf(warden.CodeInvalid, "", "it has the unknown type %q", h.Typeflag)
+}
+
+// metaOf returns the metadata of an entry. An owner or a group that tasks do not have becomes
+// idMax, which no distribution gives to a user. The file's rights therefore pass to no account of
+// the image, as they would with root or nobody. Such a file also loses its set-uid or set-gid bit.
+func metaOf(h *tar.Header) meta {
+	m := meta{uid: h.Uid, gid: h.Gid, mode: uint32(h.Mode) & 0o7777, time: h.ModTime}
+	if m.uid < 0 || m.uid > idMax {
+		m.uid, m.mode = idMax, m.mode&^unix.S_ISUID
+	}
+	if m.gid < 0 || m.gid > idMax {
+		m.gid, m.mode = idMax, m.mode&^unix.S_ISGID
+	}
+	return m
 }
 
 // file writes a regular file. It checks the size in the header before it writes anything.
