@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"warden"
 	"warden/executor"
 	"warden/taskspec"
@@ -46,26 +44,18 @@ func WithoutImages(why string) Option { return func(e *Executor) { e.noImages = 
 // LayerBytesMax.
 func WithLayerBytes(n int64) Option { return func(e *Executor) { e.layerBytes = n } }
 
-// Linux 5.19 is the first kernel that supports overlayfs on id-mapped layers.
-const kernelMajor, kernelMinor = 5, 19
-
 // tryImages tests whether this machine can run images by starting a trial task with an empty image.
-// It returns the value for job.Blank, or the reason why images cannot run.
+// It returns the value for job.Blank, or the reason why images cannot run. The kernel's version
+// decides nothing, because distributions add features to old kernels.
 func (e *Executor) tryImages() (blank, trouble string) {
 	defer func() {
 		if trouble != "" {
 			e.logger.Warn("cannot run images", "error", trouble)
 		}
 	}()
-	var name unix.Utsname
-	if err := unix.Uname(&name); err == nil {
-		trouble = oldKernel(unix.ByteSliceToString(name.Release[:]))
-	}
 	switch {
 	case e.noImages != "":
 		return "", e.noImages
-	case trouble != "":
-		return "", trouble
 	case !e.userNS:
 		return "", "this node has no user namespaces for tasks, which images need: the daemon's log says why"
 	}
@@ -76,21 +66,12 @@ func (e *Executor) tryImages() (blank, trouble string) {
 	// Some machines have no loop devices or no mkfs.ext4, so try again without a size limit.
 	if err != nil {
 		if trial := e.probe(true, ""); trial != nil {
-			return "", fmt.Sprintf("this node cannot mount images: %v", trial)
+			return "", fmt.Sprintf("this node cannot mount images, which needs overlayfs on ID-mapped mounts (Linux 5.19, or a kernel with that backport): %v", trial)
 		}
 		e.logger.Warn("cannot limit what tasks write to their images", "error", err)
 		return "", ""
 	}
 	return blank, ""
-}
-
-// oldKernel returns the reason why the given kernel release cannot run images, or "" if it can.
-func oldKernel(release string) string {
-	var major, minor int
-	if n, _ := fmt.Sscanf(release, "%d.%d", &major, &minor); n == 2 && (major < kernelMajor || major == kernelMajor && minor < kernelMinor) {
-		return fmt.Sprintf("images need Linux %d.%d or later without a Docker Engine; this node has %.100s", kernelMajor, kernelMinor, release)
-	}
-	return ""
 }
 
 // fromImage fills in the image's defaults for the settings that the service leaves open. Errors:

@@ -3,20 +3,11 @@ package process
 import (
 	"reflect"
 	"slices"
-	"strings"
 	"testing"
 
 	"warden"
 	"warden/taskspec"
 )
-
-func TestOldKernel(t *testing.T) {
-	for release, old := range map[string]bool{"5.18.0-4-amd64": true, "4.19.0": true, "5.19.0": false, "6.1.176": false, "5.190": false, "10.0": false, "odd": false} {
-		if got := oldKernel(release); (got != "") != old || old && !strings.Contains(got, release) {
-			t.Errorf("oldKernel(%q) = %q", release, got)
-		}
-	}
-}
 
 func TestUserOf(t *testing.T) {
 	const passwd = "root:x:0:0:root:/root:/bin/sh\nbroken\napp:x:100:101::/srv/app:/bin/sh\nnohome:x:7:7:::\nfar:x:70000:0::/:\n"
