@@ -1983,8 +1983,11 @@ type NodeDescription struct {
 	Network *NetworkReport `protobuf:"bytes,13,opt,name=network,proto3" json:"network,omitempty"`
 	// Other resources that tasks can reserve, such as {"gpu": 2}.
 	GenericResources map[string]int64 `protobuf:"bytes,14,rep,name=generic_resources,json=genericResources,proto3" json:"generic_resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The highest level of x86-64 that the processor supports, such as "v3". Empty on other
+	// architectures, and if the node's version does not report the level.
+	ArchVariant   string `protobuf:"bytes,15,opt,name=arch_variant,json=archVariant,proto3" json:"arch_variant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeDescription) Reset() {
@@ -2113,6 +2116,13 @@ func (x *NodeDescription) GetGenericResources() map[string]int64 {
 		return x.GenericResources
 	}
 	return nil
+}
+
+func (x *NodeDescription) GetArchVariant() string {
+	if x != nil {
+		return x.ArchVariant
+	}
+	return ""
 }
 
 // NetworkReport says whether a node can connect its tasks to networks, and how other nodes reach
@@ -4070,7 +4080,8 @@ type ImagePlatforms struct {
 	// The image that the list describes, spelled as in the spec. The name reveals a stale list,
 	// because an older client can change the spec's image without updating the platforms.
 	Image string `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
-	// The platforms in the form that scheduler.Platform returns, such as "linux/amd64".
+	// The platforms in the form that scheduler.Platform returns, such as "linux/amd64". From apply
+	// version 6 on, the lowest level of x86-64 that the image needs may follow: "linux/amd64/v3".
 	Names         []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6898,7 +6909,7 @@ const file_objects_proto_rawDesc = "" +
 	"actor_kind\x18\a \x01(\tR\tactorKind\x12\x1d\n" +
 	"\n" +
 	"actor_name\x18\b \x01(\tR\tactorName\x12#\n" +
-	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\"\xcd\x05\n" +
+	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\"\xf0\x05\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -6914,7 +6925,8 @@ const file_objects_proto_rawDesc = "" +
 	"\rapply_version\x18\v \x01(\rR\fapplyVersion\x120\n" +
 	"\tabilities\x18\f \x03(\v2\x12.warden.v1.AbilityR\tabilities\x122\n" +
 	"\anetwork\x18\r \x01(\v2\x18.warden.v1.NetworkReportR\anetwork\x12]\n" +
-	"\x11generic_resources\x18\x0e \x03(\v20.warden.v1.NodeDescription.GenericResourcesEntryR\x10genericResources\x1a?\n" +
+	"\x11generic_resources\x18\x0e \x03(\v20.warden.v1.NodeDescription.GenericResourcesEntryR\x10genericResources\x12!\n" +
+	"\farch_variant\x18\x0f \x01(\tR\varchVariant\x1a?\n" +
 	"\x11EngineLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aC\n" +

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -51,8 +52,20 @@ func (s *call) resolveImage(ctx context.Context, r *api.ResolveImageRequest) (*a
 		return reply, nil
 	}
 	log.Info("found the digest of an image", "pinned", pinned)
+	if v.ApplyVersion() < warden.ProgramsVersion {
+		platforms = withoutVariants(platforms) // An older leader would find no node for a variant.
+	}
 	reply.Image, reply.Platforms = pinned, platforms
 	return reply, nil
+}
+
+// withoutVariants shortens platforms such as "linux/amd64/v3" to "linux/amd64".
+func withoutVariants(platforms []string) (short []string) {
+	for _, p := range platforms {
+		parts := strings.Split(p, "/")
+		short = append(short, strings.Join(parts[:min(2, len(parts))], "/"))
+	}
+	return short
 }
 
 // askRegistry returns the image with its digest, and the platforms that it is made for, where the

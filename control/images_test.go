@@ -24,7 +24,7 @@ func TestResolveImage(t *testing.T) {
 	var refuses error
 	w.config.Resolve = func(_ context.Context, ref string, _ sensitive.Login) (string, []string, error) {
 		asked = append(asked, ref)
-		return ref + digest, []string{"linux/arm64"}, refuses
+		return ref + digest, []string{"linux/amd64/v3", "linux/arm64"}, refuses
 	}
 	w.Server = control.New(w.config)
 	do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", ImagesAdd: []string{"registry.example/shop/*", "registry.example/one" + digest, "host"}})

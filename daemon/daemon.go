@@ -31,6 +31,7 @@ import (
 	"warden/ca"
 	"warden/executor"
 	"warden/internal/courier"
+	"warden/internal/cpulevel"
 	"warden/internal/durable"
 	"warden/manager"
 )
@@ -62,6 +63,9 @@ type Config struct {
 	// CRL is the address that serves revocation lists, in the same syntax as Metrics.
 	CRL    string
 	Logger *slog.Logger
+
+	// RegistryMirrors are the mirrors that a manager asks for digests; see image.Mirrors.
+	RegistryMirrors []string
 
 	// Network starts the network process, or attaches to a running one, and keeps the process alive
 	// until ctx ends. The process is not stopped when ctx ends. The daemon calls Network if the
@@ -267,6 +271,7 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 		Facts:    d.facts,
 		Obstacle: d.obstacle,
 		Logger:   d.logger,
+		Mirrors:  d.cfg.RegistryMirrors,
 	}
 }
 
@@ -478,7 +483,7 @@ func (d *Daemon) describe() *api.NodeDescription {
 			IdMax: a.IDMax, LacksFiles: a.LacksFiles, LacksBridge: a.LacksBridge})
 	}
 	return &api.NodeDescription{
-		Hostname: d.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
+		Hostname: d.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, ArchVariant: cpulevel.Highest(), NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
 		EngineLabels: d.cfg.EngineLabels, GenericResources: d.cfg.GenericResources, Version: d.cfg.Version, Executor: d.cfg.Executor.Name(), SecretMounts: d.cfg.Executor.SecretMounts(),
 		Advertise: d.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities,
 	}

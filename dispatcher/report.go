@@ -170,7 +170,7 @@ func checkDescription(d *api.NodeDescription) error {
 	case len(d.GetEngineLabels()) > warden.LabelsMax:
 		return bad("the list of labels")
 	}
-	for _, s := range []string{d.GetOs(), d.GetArch(), d.GetVersion(), d.GetExecutor(), d.GetSecretMounts()} {
+	for _, s := range []string{d.GetOs(), d.GetArch(), d.GetArchVariant(), d.GetVersion(), d.GetExecutor(), d.GetSecretMounts()} {
 		if !isText(s, warden.NameMax) {
 			return bad("the platform, version, executor or kind of secret mounts")
 		}

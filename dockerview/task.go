@@ -197,6 +197,7 @@ func platforms(p *api.ImagePlatforms) []Object {
 	all := make([]Object, 0, len(p.GetNames()))
 	for _, name := range p.GetNames() {
 		system, architecture, _ := strings.Cut(name, "/")
+		architecture, _, _ = strings.Cut(architecture, "/") // Docker's API has no variant here.
 		all = append(all, Object{{"Architecture", architecture}, {"OS", system}})
 	}
 	return all

@@ -65,6 +65,7 @@ type Config struct {
 	// Obstacle returns the local problem that keeps this manager from leading or following, if the
 	// daemon knows of one. The field may be nil.
 	Obstacle func() error
+	Mirrors  image.Mirrors // asked for the digest of an image before its registry
 
 	clock func() liveness.Reading // set by tests; nil means the host's clock
 }
@@ -210,7 +211,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.images = &peers.Images{Peers: m.peers, Own: m.dispatcher.Images, Claim: claim}
 	m.control = control.New(control.Config{
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
-		Resolve: image.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
+		Resolve: cfg.Mirrors.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())

@@ -45,7 +45,7 @@ func (r *reconciler) perNode(w *want, used []*slot) (keep []*slot, missing []str
 func (c *cluster) suits(w *want, n *host) bool {
 	g := c.wanted(w)
 	fits, _ := scheduler.Belongs(n.Node, g.Group)
-	fits = fits && (len(g.Platforms) == 0 || slices.Contains(g.Platforms, scheduler.Platform(n.OS, n.Arch)))
+	fits = fits && (len(g.Platforms) == 0 || n.Runs(g.Platforms))
 	return fits && n.Active && !n.Moving && !n.down && g.broken == "" && g.refused.Text == "" && n.Can&g.Needs == g.Needs
 }
 

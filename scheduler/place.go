@@ -318,7 +318,7 @@ func (p *placer) made(platforms []string) set {
 	if s == nil {
 		s = newSet(len(p.nodes))
 		for i := range p.nodes {
-			if n := p.nodes[i].Node; slices.Contains(platforms, Platform(n.OS, n.Arch)) {
+			if p.nodes[i].Node.Runs(platforms) {
 				s.add(i)
 			}
 		}

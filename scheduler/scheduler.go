@@ -81,7 +81,7 @@ type Port struct {
 type Node struct {
 	ID, Hostname, Role, Zone string
 	IP                       string // as seen by a manager
-	OS, Arch                 string
+	OS, Arch, Variant        string
 	Labels                   map[string]string // set by operators
 	EngineLabels             map[string]string // reported by the node
 	Active                   bool              // the node is neither paused nor drained

@@ -36,7 +36,7 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 	auto := o.executor == "auto"
 	node := o.node(dir)
 	open := map[string]func() (executor.Executor, error){
-		"process": func() (executor.Executor, error) { return newProcess(dir, node, logger) },
+		"process": func() (executor.Executor, error) { return newProcess(dir, node, logger, o.mirrors...) },
 		"docker": func() (executor.Executor, error) {
 			options := []docker.Option{docker.WithNode(node)}
 			if o.executor != "docker" {

@@ -20,13 +20,24 @@ import (
 const imagesDir = "images"
 
 // images adapts an image.Store for the process executor.
-type images struct{ store *image.Store }
+type images struct {
+	store  *image.Store
+	logger *slog.Logger
+}
 
 // Get returns the image of a task.
 func (i images) Get(ctx context.Context, spec executor.Spec) (process.Unpacked, error) {
-	img, err := i.store.Get(ctx, spec.Image, spec.Login)
+	get := i.store.Get
+	// An inherited mode can close a folder that the program of an older service has always entered.
+	if spec.Container.Edition < warden.EditionsVersion {
+		get = i.store.GetPlain
+	}
+	img, err := get(ctx, spec.Image, spec.Login)
 	if err != nil {
 		return process.Unpacked{}, err
+	}
+	if why := img.Unconfirmed; why != nil {
+		i.logger.Warn("using the node's copy of an image, because its registry did not confirm the tag", "task_id", spec.TaskID, "image", spec.Image, "digest", img.Digest, "error", why)
 	}
 	c := img.Config
 	return process.Unpacked{Layers: img.Layers, Entrypoint: c.Entrypoint, Command: c.Cmd, Env: c.Env, User: c.User, Workdir: c.WorkingDir, StopSignal: c.StopSignal,
@@ -34,7 +45,7 @@ func (i images) Get(ctx context.Context, spec executor.Spec) (process.Unpacked, 
 }
 
 // newProcess opens the process executor with the images of the node.
-func newProcess(dir string, node mounts.Node, logger *slog.Logger) (executor.Executor, error) {
+func newProcess(dir string, node mounts.Node, logger *slog.Logger, mirrors ...string) (executor.Executor, error) {
 	helper, err := process.Self(logger)
 	if err != nil {
 		return nil, err
@@ -47,7 +58,8 @@ func newProcess(dir string, node mounts.Node, logger *slog.Logger) (executor.Exe
 		}
 		return process.New(dir, helper, logger, process.WithNode(node), process.WithoutImages(why))
 	}
-	e, err := process.New(dir, helper, logger, process.WithNode(node), process.WithImages(images{store}))
+	store.UseMirrors(mirrors)
+	e, err := process.New(dir, helper, logger, process.WithNode(node), process.WithImages(images{store, logger}))
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
 	}

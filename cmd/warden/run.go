@@ -14,6 +14,7 @@ import (
 
 	"warden"
 	"warden/daemon"
+	"warden/image"
 	"warden/internal/collector"
 	"warden/network/plane"
 	"warden/taskspec"
@@ -23,7 +24,7 @@ import (
 // WARDEN_STATE_DIR for --state-dir.
 type options struct {
 	stateDir, listen, advertise, socket, executor, hostname, metrics, crl, logLevel, logFormat string
-	engineLabels, generic                                                                      []string
+	engineLabels, generic, mirrors                                                             []string
 }
 
 func runCommand() *cobra.Command {
@@ -37,7 +38,7 @@ A new daemon belongs to no cluster. Create one with "wardenctl swarm init", or j
 Tasks keep running when the daemon stops. The next daemon takes them over.
 
 Each flag is also an environment variable: --state-dir is WARDEN_STATE_DIR. A flag wins over its variable. DOCKER_HOST names
-the socket of a Docker Engine on this machine (unix:///path).`,
+the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO_PROXY say how the daemon reaches registries.`,
 		Example: `  warden run
   warden run --state-dir /srv/warden --listen 10.0.0.5:2377 --engine-label rack=r7`,
 		Args: cobra.NoArgs,
@@ -62,6 +63,7 @@ the socket of a Docker Engine on this machine (unix:///path).`,
 	f.StringVar(&o.hostname, "hostname", "", "name that this node reports (default: the host name, also after it changes)")
 	f.StringArrayVar(&o.generic, "generic-resource", nil, "number of things that tasks of this node can reserve, such as gpu=2")
 	f.StringArrayVar(&o.engineLabels, "engine-label", nil, "label k=v that this node reports about itself; do not rely on it for security")
+	f.StringSliceVar(&o.mirrors, "registry-mirror", nil, "URL of a mirror to ask before Docker Hub, or REGISTRY=URL for another registry; may be repeated. A Docker Engine uses its own mirrors")
 	f.StringVar(&o.metrics, "metrics", "", "address[:port] that serves metrics for Prometheus; a port alone means loopback (default: off)")
 	f.StringVar(&o.crl, "crl", "", "address[:port] where a manager serves revocation lists for programs outside the cluster, as /issuing.crl and /root.crl; a port alone means loopback (default: off)")
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest level to log: debug, info, warn or error")
@@ -85,7 +87,7 @@ func fromEnvironment(flags *pflag.FlagSet) (err error) {
 func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	cfg := daemon.Config{
 		StateDir: o.stateDir, Listen: o.listen, Advertise: o.advertise, Socket: o.socket, Hostname: o.hostname, Version: version, Metrics: o.metrics, CRL: o.crl,
-		EngineLabels: map[string]string{}, GenericResources: map[string]int64{},
+		EngineLabels: map[string]string{}, GenericResources: map[string]int64{}, RegistryMirrors: o.mirrors,
 	}
 	usage := func(op, format string, args ...any) error {
 		return warden.Errorf(warden.CodeUsage, op, format, args...)
@@ -122,6 +124,9 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 		if err := taskspec.AddGeneric(cfg.GenericResources, g); err != nil {
 			return cfg, usage("reading --generic-resource", "%v", err)
 		}
+	}
+	if err := image.Mirrors(o.mirrors).Check(); err != nil {
+		return cfg, warden.Hint(usage("reading --registry-mirror", "%v", err), warden.HintOf(err))
 	}
 	dir, err := filepath.Abs(o.stateDir)
 	if err != nil {
