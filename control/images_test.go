@@ -24,7 +24,7 @@ func TestResolveImage(t *testing.T) {
 	var refuses error
 	w.config.Resolve = func(_ context.Context, ref string, _ sensitive.Login) (string, []string, error) {
 		asked = append(asked, ref)
-		return ref + digest, []string{"linux/amd64/v3", "linux/arm64"}, refuses
+		return ref + digest, []string{"linux/arm64"}, refuses
 	}
 	w.Server = control.New(w.config)
 	do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", ImagesAdd: []string{"registry.example/shop/*", "registry.example/one" + digest, "host"}})
@@ -120,5 +120,20 @@ func TestPruneKeepsWhatServicesNeed(t *testing.T) {
 	}
 	if reply := do[*api.ImagesReply](t, w.Server, "Images", &api.NodeImagesRequest{Reference: w.self}); len(reply.Images[0].Names) != 0 {
 		t.Errorf("Images without prune asks for %v", reply)
+	}
+}
+
+// A level of amd64 enters a spec only when every manager can place by it.
+func TestResolveImageLevels(t *testing.T) {
+	t.Parallel()
+	for version, want := range map[uint32]string{warden.ProgramsVersion - 1: "linux/amd64 linux/arm64", warden.ProgramsVersion: "linux/amd64/v3 linux/arm64"} {
+		w := newWorldOf(t, version)
+		w.config.Resolve = func(_ context.Context, ref string, _ sensitive.Login) (string, []string, error) {
+			return ref, []string{"linux/amd64/v3", "linux/arm64"}, nil
+		}
+		reply := do[*api.ResolveImageReply](t, control.New(w.config), "ResolveImage", &api.ResolveImageRequest{Image: "registry.example/web"})
+		if got := strings.Join(reply.Platforms, " "); got != want {
+			t.Errorf("ResolveImage at apply version %d = %s, want %s", version, got, want)
+		}
 	}
 }
