@@ -115,7 +115,7 @@ func (e *execution) check(v *store.View) error {
 	case node == nil:
 		return warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task has no node"), hint)
 	case node.GetDescription() != nil && node.GetDescription().GetApplyVersion() < warden.ExecVersion:
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the node's version of Warden has no exec"), "upgrade the node, and replace the task with `wardenctl service update --force "+t.GetServiceName()+"`")
+		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the node's version of Warden has no exec"), "upgrade the node, and then replace the task: `wardenctl service update --force "+t.GetServiceName()+"`")
 	}
 	return nil
 }
@@ -123,5 +123,5 @@ func (e *execution) check(v *store.View) error {
 // needsExec returns the error for exec, and for a zone's rule about exec, while older managers
 // exist.
 func needsExec(op string) error {
-	return upgradeFirst(op, "exec and a zone's rule for it become available when all managers are upgraded")
+	return upgradeFirst(op, "exec becomes available when all managers are upgraded")
 }

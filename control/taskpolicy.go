@@ -35,6 +35,9 @@ func changePolicy(now *api.TaskPolicy, r *api.UpdateZoneRequest) (*api.TaskPolic
 	next.BindMounts = append(next.BindMounts, r.GetBindMountsAdd()...)
 	slices.Sort(next.BindMounts)
 	next.BindMounts = slices.Compact(next.BindMounts)
+	if r.ExecForbidden != nil {
+		next.ExecForbidden = *r.ExecForbidden
+	}
 	if err := next.Values().Valid(); err != nil {
 		return nil, err
 	}

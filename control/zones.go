@@ -21,7 +21,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_ZONE)
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		asked := r.GetTaskPolicy()
-		policy, err := changePolicy(nil, &api.UpdateZoneRequest{Confinement: asked.GetConfinement(), CapabilityAdd: asked.GetCapabilityAdd(), CapabilityDrop: asked.GetCapabilityDrop(), ImagesAdd: asked.GetImages(), BindMountsAdd: asked.GetBindMounts()})
+		policy, err := changePolicy(nil, &api.UpdateZoneRequest{Confinement: asked.GetConfinement(), CapabilityAdd: asked.GetCapabilityAdd(), CapabilityDrop: asked.GetCapabilityDrop(), ImagesAdd: asked.GetImages(), BindMountsAdd: asked.GetBindMounts(),
+			ExecForbidden: new(asked.GetExecForbidden())})
 		if err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
 		}
@@ -39,6 +40,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 			return c, warden.Errorf(warden.CodeTooLarge, op, "a cluster has at most %d zones", warden.ZonesMax)
 		case z.OfflineLimitNs != 0 && v.ApplyVersion() < warden.OfflineVersion:
 			return c, needsOffline(op)
+		case z.TaskPolicy.GetExecForbidden() && v.ApplyVersion() < warden.ExecVersion:
+			return c, needsExec(op)
 		case z.TaskPolicy != nil:
 			return c, needsContainers(op, v.ApplyVersion())
 		case z.HostNetworkForbidden || len(z.HostPorts) > 0:
@@ -76,6 +79,9 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 			if err := needsContainers(op, v.ApplyVersion()); err != nil {
 				return c, err
 			}
+		}
+		if r.GetExecForbidden() && v.ApplyVersion() < warden.ExecVersion {
+			return c, needsExec(op)
 		}
 		if r.OfflineLimitNs != nil {
 			z.OfflineLimitNs = *r.OfflineLimitNs

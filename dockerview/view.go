@@ -33,7 +33,7 @@ func Zone(z *api.Zone) Object {
 	policy := z.GetTaskPolicy().Values()
 	return record(z.GetId(), z.GetMeta(), Member{"Name", z.GetName()}, Member{"HostNetwork", HostNetwork(z)}, Member{"HostPorts", portTexts(z.GetHostPorts())},
 		Member{"Confinement", policy.Confinement()}, Member{"Capabilities", List(policy.Capabilities())}, Member{"Images", policy.AllowedImages()}, Member{"BindMounts", List(policy.BindMounts)},
-		Member{"OfflineLimit", OfflineLimit(z)})
+		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)})
 }
 
 // HostNetwork says whether tasks of the zone may share their node's network.

@@ -227,7 +227,7 @@ func (c *controlled) hostPorts() (ports []*api.HostPort) {
 func updateZone(c *controlled) proto.Message {
 	r := &api.UpdateZoneRequest{Reference: c.ref(api.Kind_KIND_ZONE), HostPortsAdd: c.hostPorts(), HostPortsRemove: c.hostPorts()}
 	if n := c.in.pick(8); n < 4 { // forbidden now and then: services need it
-		r.HostNetworkForbidden = proto.Bool(n == 0)
+		r.HostNetworkForbidden, r.ExecForbidden = proto.Bool(n == 0), proto.Bool(n == 1)
 	}
 	r.Confinement = api.Confinement([]int32{0, 0, 2, 2, 2, 1, 3, 0}[c.in.pick(8)])
 	if c.in.pick(4) == 0 {

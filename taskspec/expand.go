@@ -211,8 +211,8 @@ func (f Facts) env(env []string) ([]string, error) {
 	return env, nil
 }
 
-// withSampleVolumes returns the mounts with two letters in place of each placeholder in the names of
-// volumes, so that Check judges the rest of each name. Expand checks the real names.
+// withSampleVolumes returns the mounts with two letters in place of each placeholder in the names
+// of volumes, so that Check judges the rest of each name. Expand checks the real names.
 func withSampleVolumes(mounts []Mount) []Mount {
 	mounts = slices.Clone(mounts)
 	for i, m := range mounts {

@@ -58,6 +58,9 @@ func report(stderr io.Writer, cmd *cobra.Command, err error) int {
 	if err == nil {
 		return exitDone
 	}
+	if status, ok := errors.AsType[commandStatus](err); ok {
+		return int(status)
+	}
 	if many, ok := errors.AsType[several](err); ok {
 		exit := exitFailed
 		for _, e := range many {

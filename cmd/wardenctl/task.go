@@ -16,7 +16,7 @@ import (
 )
 
 func taskCommand(c *cli) *cobra.Command {
-	return group("task", "Show tasks", "  wardenctl task inspect 5f0r2k", taskInspectCommand(c))
+	return group("task", "Show tasks, and run commands in them", "  wardenctl task inspect 5f0r2k\n  wardenctl task exec -it web.1 sh", taskInspectCommand(c), taskExecCommand(c))
 }
 
 func taskInspectCommand(c *cli) *cobra.Command {

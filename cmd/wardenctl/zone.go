@@ -30,6 +30,7 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 		ports   []*api.HostPort
 		policy  api.TaskPolicy
 		offline time.Duration
+		noExec  *bool
 	)
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
@@ -42,6 +43,11 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
 			if forbid || len(ports) > 0 {
 				if err := d.needs(ctx, warden.NetworksVersion, "--host-network or --host-port"); err != nil {
+					return err
+				}
+			}
+			if policy.ExecForbidden = noExec != nil && *noExec; policy.ExecForbidden {
+				if err := d.needs(ctx, warden.ExecVersion, "--exec"); err != nil {
 					return err
 				}
 			}
@@ -73,6 +79,7 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 	cmd.Flags().StringArrayVar(&policy.BindMounts, "bind-mount", nil, "allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
 	cmd.Flags().StringArrayVar(&policy.Images, "image", nil, "allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")
 	offlineFlag(cmd.Flags(), &offline)
+	execFlag(cmd.Flags(), &noExec)
 	return cmd
 }
 
@@ -145,6 +152,11 @@ Running tasks continue when the zone forbids what they have, but their services 
 				return err
 			}
 		}
+		if request.ExecForbidden != nil {
+			if err := d.needs(ctx, warden.ExecVersion, "--exec"); err != nil {
+				return err
+			}
+		}
 		if err := d.needs(ctx, warden.NetworksVersion, "zone update"); err != nil {
 			return err
 		}
@@ -166,6 +178,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 	cmd.Flags().StringArrayVar(&request.ImagesAdd, "image-add", nil, "allow `IMAGE` and others that are named so; '*' allows any (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesRemove, "image-rm", nil, "remove `IMAGE` from the images that the zone allows (repeatable)")
 	offlineFlag(cmd.Flags(), &offline)
+	execFlag(cmd.Flags(), &request.ExecForbidden)
 	return cmd
 }
 
@@ -221,7 +234,7 @@ func zoneListCommand(c *cli) *cobra.Command {
 
 // zoneListing returns the table of zones, sorted by name. Pure.
 func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
-	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt"}}
+	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec"}}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	var rows []row
 	for _, z := range zones {
@@ -231,7 +244,7 @@ func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
 				ports = append(ports, p.Text())
 			}
 			policy := z.GetTaskPolicy().Values()
-			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","),
+			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z),
 				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","), "Images": strings.Join(policy.AllowedImages(), ","), "BindMounts": strings.Join(policy.BindMounts, ","), "OfflineLimit": dockerview.OfflineLimit(z), "CreatedAt": ago(z.GetMeta().GetCreatedNs(), now)})
 		}
 	}
