@@ -50,7 +50,7 @@ func TestAssignmentRules(t *testing.T) {
 		{"grace", edit(func(t *api.Task) { t.Spec.StopGraceNs = int64(warden.StopGraceMax) + 1 }), warden.CodeInvalid},
 		{"target .", edit(func(t *api.Task) { t.Spec.Secrets[0].Target = "." }), warden.CodeInvalid},
 		{"target ..", edit(func(t *api.Task) { t.Spec.Secrets[0].Target = ".." }), warden.CodeInvalid},
-		{"target path", edit(func(t *api.Task) { t.Spec.Secrets[0].Target = "a/b" }), warden.CodeInvalid},
+		{"target path", edit(func(t *api.Task) { t.Spec.Secrets[0].Target = "../b" }), warden.CodeInvalid},
 		{"target empty", edit(func(t *api.Task) { t.Spec.Secrets[0].Target = "" }), warden.CodeInvalid},
 		{"target zero byte", edit(func(t *api.Task) { t.Spec.Secrets[0].Target = "a\x00" }), warden.CodeInvalid},
 		{"same target", edit(func(t *api.Task) { t.Spec.Secrets = append(t.Spec.Secrets, ref("a")) }), warden.CodeInvalid},

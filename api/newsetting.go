@@ -10,6 +10,11 @@ import (
 // tasks only on nodes that know it.
 func (s *TaskSpec) NewSetting() string {
 	inFolder := func(r *SecretReference) bool { return strings.Contains(r.GetTarget(), "/") }
+	inVolume := func(r *SecretReference) bool {
+		return slices.ContainsFunc(s.GetMounts(), func(m *Mount) bool {
+			return m.GetType() != MountType_MOUNT_TYPE_TMPFS && strings.HasPrefix(r.GetTarget(), m.GetTarget()+"/")
+		})
+	}
 	switch {
 	case s.GetContainer().GetInit() == Init_INIT_NEVER:
 		return "--init=false"
@@ -21,6 +26,8 @@ func (s *TaskSpec) NewSetting() string {
 		return "--log-opt"
 	case slices.ContainsFunc(s.GetSecrets(), inFolder):
 		return "a path as the target of a secret"
+	case slices.ContainsFunc(s.GetConfigs(), inVolume):
+		return "a config inside a volume or a bind mount"
 	}
 	return ""
 }

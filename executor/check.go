@@ -1,27 +1,64 @@
 package executor
 
 import (
+	"path"
+
 	"warden"
 	"warden/taskspec"
 )
 
-// Check returns an error if no executor could start the task. It does not check the secrets,
-// because tmpfsmount.NewPlan does. Errors: CodeInvalid, CodeTooLarge.
+// Check returns an error if no executor could start the task. It does not check the sizes of the
+// secrets below warden.SecretsDir, because tmpfsmount.NewPlan does. Errors: CodeInvalid,
+// CodeTooLarge.
 func (s Spec) Check() error {
 	const op = "checking the task"
 	if !warden.ValidID(s.TaskID) {
 		return warden.Errorf(warden.CodeInvalid, op, "the task's ID is malformed")
 	}
-	asked, total := taskspec.Spec{Program: s.Program}, 0
+	total := 0
 	for _, f := range s.Configs {
 		if f.Data.Len() > warden.ConfigBytesMax {
 			return warden.Errorf(warden.CodeTooLarge, op, "the config for %.200q has more than %d bytes", f.Target, warden.ConfigBytesMax)
 		}
 		total += f.Data.Len()
-		asked.Configs = append(asked.Configs, taskspec.File{Secret: f.Target, Target: f.Target, UID: f.UID, GID: f.GID, Mode: f.Mode})
 	}
 	if total > warden.TaskConfigsMax {
 		return warden.Errorf(warden.CodeTooLarge, op, "the task's configs exceed %d bytes in total", warden.TaskConfigsMax)
 	}
-	return warden.Wrap(op, taskspec.Check(asked))
+	// A config that is kept like a secret is among the secrets, and has the limits of a config.
+	if n := len(s.Secrets) + len(s.Configs); n > 2*warden.SecretRefsMax {
+		return warden.Errorf(warden.CodeTooLarge, op, "%d secrets and configs; the limit is %d", n, 2*warden.SecretRefsMax)
+	}
+	for _, f := range s.Secrets {
+		if f.Data.Len() > warden.ConfigBytesMax {
+			return warden.Errorf(warden.CodeTooLarge, op, "the secret for %.200q has more than %d bytes", f.Target, warden.ConfigBytesMax)
+		}
+	}
+	configs := described(s.Configs)
+	if err := taskspec.Check(taskspec.Spec{Program: s.Program, Configs: configs}); err != nil {
+		return warden.Wrap(op, err)
+	}
+	return warden.Wrap(op, taskspec.CheckSecrets(described(s.Secrets), configs, s.Mounts))
+}
+
+// described returns the files without their values. Messages name each file by its target.
+func described(files []SecretFile) (all []taskspec.File) {
+	for _, f := range files {
+		all = append(all, taskspec.File{Secret: f.Target, Target: f.Target, UID: f.UID, GID: f.GID, Mode: f.Mode})
+	}
+	return all
+}
+
+// SplitSecrets separates the secrets below warden.SecretsDir, which share one mount, from those at
+// other paths, each of which is a mount of its own. The targets in together are relative to that
+// directory, and those in apart are absolute. The results share their Data with secrets. Pure.
+func SplitSecrets(secrets []SecretFile) (together, apart []SecretFile) {
+	for _, f := range secrets {
+		if f.Target = taskspec.SecretTarget(f.Target); path.IsAbs(f.Target) {
+			apart = append(apart, f)
+		} else {
+			together = append(together, f)
+		}
+	}
+	return together, apart
 }

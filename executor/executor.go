@@ -25,7 +25,7 @@ import (
 // SecretFile is a secret or a config of a task. UID and GID are ids as the task sees them. Mode
 // holds the permission bits.
 type SecretFile struct {
-	// Target is a file name in warden.SecretsDir for a secret, and an absolute path for a config.
+	// Target is an absolute path. The target of a secret may also be relative to warden.SecretsDir.
 	Target         string
 	UID, GID, Mode uint32
 	Data           sensitive.Bytes
@@ -147,8 +147,9 @@ type Task interface {
 	Stop(ctx context.Context, grace time.Duration) error
 	// Refresh replaces the values of a running task's secrets and configs. The caller passes all
 	// files that the task was started with, in any order. A reader sees either the old file or the
-	// new one, with the same owner and mode, and all secrets change at once. The program then
-	// receives the Signal of each changed file, and each distinct signal only once.
+	// new one, with the same owner and mode, and all secrets below warden.SecretsDir change at
+	// once. The program then receives the Signal of each changed file, and each distinct signal
+	// only once.
 	//
 	// Files that already have the given value are left alone, so the call is idempotent, even
 	// across a restart of the daemon. Refresh does nothing if the task has ended. Errors:

@@ -13,7 +13,8 @@ import (
 
 // Normalize changes spec in place as a manager changes every spec before it stores it. It fills in
 // the restart condition, the grace period, the zone and the file modes, and it gives constraints,
-// affinities and signals their canonical spelling. Clients call [Complete] instead.
+// affinities, signals and the targets of secrets their canonical spelling. Clients call [Complete]
+// instead.
 //
 // The spec must have a task. Normalize is idempotent. It must never get a default that changes what
 // the spec of an older client means.
@@ -35,6 +36,9 @@ func Normalize(spec *api.ServiceSpec, applyVersion uint32) {
 	respell(t.Constraints, scheduler.ParseConstraint)
 	respell(spec.Placement.GetAffinities(), warden.ParseAffinity)
 	respell(spec.Placement.GetAntiAffinities(), warden.ParseAffinity)
+	for _, r := range t.Secrets {
+		r.Target = taskspec.SecretTarget(r.Target)
+	}
 	normalizeFiles(t.Secrets, DefaultFileMode(api.Kind_KIND_SECRET, t))
 	normalizeFiles(t.Configs, DefaultFileMode(api.Kind_KIND_CONFIG, t))
 }

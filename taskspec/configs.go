@@ -26,10 +26,8 @@ func CheckConfigs(files []File) error {
 		if len(t) > configTargetMax || !path.IsAbs(t) || t == "/" || path.Clean(t) != t || strings.ContainsRune(t, 0) {
 			return warden.Hint(invalid("the target %q of config %q is not the absolute path of a file", warden.Clip(t), warden.Clip(f.Secret)), "write it as target=/etc/app.conf")
 		}
-		for _, dir := range reserved {
-			if Within(t, dir) || Within(dir, t) {
-				return warden.Hint(invalid("config %q cannot have the target %s: %s is not for configs", warden.Clip(f.Secret), warden.Clip(t), dir), "choose another target=")
-			}
+		if dir := ReservedFor(t); dir != "" {
+			return warden.Hint(invalid("config %q cannot have the target %s: %s is not for configs", warden.Clip(f.Secret), warden.Clip(t), dir), "choose another target=")
 		}
 		if f.Mode > 0o777 {
 			return invalid("mode %#o of config %q has more than the permission bits 0777", f.Mode, warden.Clip(f.Secret))

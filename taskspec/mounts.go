@@ -66,8 +66,9 @@ func checkAskedMounts(mounts []Mount) error {
 	return nil
 }
 
-// checkMounts refuses mounts that no task can have. Errors: CodeInvalid, CodeTooLarge.
-func checkMounts(mounts []Mount, configs []File) error {
+// checkMounts refuses mounts that no task can have. holdConfigs says whether a config may lie
+// inside a volume or a bind mount. Errors: CodeInvalid, CodeTooLarge.
+func checkMounts(mounts []Mount, configs []File, holdConfigs bool) error {
 	if len(mounts) > mountsMax {
 		return tooLarge("%d mounts; the limit is %d", len(mounts), mountsMax)
 	}
@@ -80,19 +81,25 @@ func checkMounts(mounts []Mount, configs []File) error {
 		if err := m.check(); err != nil {
 			return err
 		}
-		taken := map[string]string{warden.SecretsDir: "secrets", "/.warden": "Warden itself"}
-		for _, f := range configs {
-			taken[f.Target] = "the config " + warden.Clip(f.Secret)
+		// A tmpfs, such as one at /run, may contain a reserved directory, because a tmpfs is
+		// private to the task and ends with it.
+		for _, taken := range [][2]string{{warden.SecretsDir, "secrets"}, {"/.warden", "Warden itself"}} {
+			if dir := taken[0]; Within(m.Target, dir) || m.Type != MountTmpfs && Within(dir, m.Target) {
+				return errTaken(m, dir, taken[1])
+			}
 		}
-		for dir, whose := range taken {
-			// A tmpfs, such as one at /run, may contain a reserved directory, because a tmpfs is
-			// private to the task and ends with it.
-			if Within(m.Target, dir) || m.Type != MountTmpfs && Within(dir, m.Target) {
-				return warden.Hint(invalid("a mount cannot have the target %s: %s is for %s", warden.Clip(m.Target), warden.Clip(dir), whose), "choose another target")
+		for _, f := range configs {
+			if Within(m.Target, f.Target) || !holdConfigs && m.Type != MountTmpfs && Within(f.Target, m.Target) {
+				return errTaken(m, f.Target, "the config "+warden.Clip(f.Secret))
 			}
 		}
 	}
 	return nil
+}
+
+// errTaken refuses the mount because it would cover path, which is for whose.
+func errTaken(m Mount, path, whose string) error {
+	return warden.Hint(invalid("a mount cannot have the target %s: %s is for %s", warden.Clip(m.Target), warden.Clip(path), whose), "choose another target")
 }
 
 // cleanPath reports whether text is a clean absolute path.

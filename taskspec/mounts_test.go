@@ -30,7 +30,7 @@ func TestMounts(t *testing.T) {
 		{[]taskspec.Mount{volume("/a/../b")}, "not the absolute path"}, {[]taskspec.Mount{volume("/data/")}, "not the absolute path"}, {[]taskspec.Mount{volume("/" + strings.Repeat("x", 5000))}, "not the absolute path"},
 		{[]taskspec.Mount{volume("/run/secrets")}, "/run/secrets is for secrets"}, {[]taskspec.Mount{volume("/run/secrets/x")}, "is for secrets"}, {[]taskspec.Mount{volume("/run")}, "is for secrets"},
 		{[]taskspec.Mount{tmpfs("/run/secrets")}, "is for secrets"}, {[]taskspec.Mount{bind("/srv", "/.warden")}, "is for Warden itself"},
-		{[]taskspec.Mount{volume("/etc/app")}, "is for the config app"}, {[]taskspec.Mount{bind("/x", "/etc/app/app.conf")}, "is for the config app"},
+		{[]taskspec.Mount{volume("/etc/app")}, ""}, {[]taskspec.Mount{bind("/x", "/etc/app/app.conf")}, "is for the config app"},
 		{[]taskspec.Mount{tmpfs("/proc")}, "the kernel's"}, {[]taskspec.Mount{tmpfs("/sys")}, "the kernel's"}, {[]taskspec.Mount{tmpfs("/dev")}, "the kernel's"}, {[]taskspec.Mount{tmpfs("/proc/1")}, "the kernel's"},
 		{[]taskspec.Mount{with(volume("/a"), func(m *taskspec.Mount) { m.Source = "/srv" })}, `"/srv" is not the name of a volume`},
 		{[]taskspec.Mount{with(volume("/a"), func(m *taskspec.Mount) { m.Source = "../x" })}, "is not the name"}, {[]taskspec.Mount{with(volume("/a"), func(m *taskspec.Mount) { m.Source = "data-{{.Task.Slot}}" })}, ""},

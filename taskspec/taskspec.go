@@ -97,7 +97,7 @@ type Placement struct {
 // File is a secret or config as a task sees it.
 type File struct {
 	Secret string // the name of the secret or config, for messages
-	// Target is a file name in warden.SecretsDir for a secret, and an absolute path for a config.
+	// Target is an absolute path. The target of a secret may also be relative to warden.SecretsDir.
 	Target         string
 	UID, GID, Mode uint32
 	// OnChange says how a running task reacts to a new version: OnChangeRestart (the default),
@@ -144,7 +144,7 @@ func Check(s Spec) error {
 		}
 	}
 	for _, err := range []error{
-		warden.CheckText("the image", s.Image, imageMax), warden.CheckLabels("labels", s.Labels), checkCommand(s.Command), checkEnv(s.Env), CheckFiles(s.Files),
+		warden.CheckText("the image", s.Image, imageMax), warden.CheckLabels("labels", s.Labels), checkCommand(s.Command), checkEnv(s.Env), s.checkNames(),
 	} {
 		if err != nil {
 			return err
@@ -177,13 +177,32 @@ func Check(s Spec) error {
 	if s.Templates && (s.Placement == nil || p.ApplyVersion >= warden.ProgramsVersion) {
 		s.Mounts = withSampleVolumes(s.Mounts)
 	}
-	if err := checkMounts(s.Mounts, s.Configs); err != nil {
+	if err := checkMounts(s.Mounts, s.Configs, s.knowsPaths()); err != nil {
 		return err
+	}
+	if s.knowsPaths() {
+		if err := CheckSecrets(s.Files, s.Configs, s.Mounts); err != nil {
+			return err
+		}
 	}
 	if err := s.Health.Check(); err != nil {
 		return err
 	}
 	return checkContainer(s.Container, s.Network)
+}
+
+// knowsPaths reports whether the rules allow a secret at any path, and a config inside any mount.
+func (s Spec) knowsPaths() bool {
+	return s.Placement == nil || s.Placement.ApplyVersion >= warden.ProgramsVersion
+}
+
+// checkNames refuses too many secrets. Under the older rules, it also refuses a target that is not
+// a file name.
+func (s Spec) checkNames() error {
+	if s.knowsPaths() && len(s.Files) <= warden.SecretRefsMax {
+		return nil
+	}
+	return CheckFiles(s.Files)
 }
 
 func checkCommand(words []string) error {
@@ -218,7 +237,8 @@ func checkEnv(env []string) error {
 	return nil
 }
 
-// CheckFiles is the part of Check about secrets.
+// CheckFiles checks secrets whose targets must be file names, as before warden.ProgramsVersion.
+// CheckSecrets also accepts paths.
 func CheckFiles(files []File) error {
 	if len(files) > warden.SecretRefsMax {
 		return tooLarge("%d secrets; the limit is %d", len(files), warden.SecretRefsMax)
@@ -231,7 +251,7 @@ func CheckFiles(files []File) error {
 		case targets[t]:
 			return warden.Hint(invalid("two secrets have the target %q", warden.Clip(t)), "give each secret its own target=")
 		case f.Mode > 0o777:
-			return invalid("mode %#o of secret %q has more than the permission bits 0777", f.Mode, warden.Clip(f.Secret))
+			return f.errMode()
 		}
 		targets[f.Target] = true
 	}
@@ -283,6 +303,9 @@ func CheckAsked(s Spec, now *Spec) error {
 		now = &Spec{}
 	}
 	for _, f := range s.Files {
+		if strings.Contains(f.Target, "/") { // Check is as strict about a path
+			continue
+		}
 		if err := CheckTarget(f.Target); err != nil {
 			return err
 		}

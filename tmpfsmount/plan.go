@@ -1,7 +1,9 @@
 package tmpfsmount
 
 import (
+	"path"
 	"slices"
+	"strings"
 
 	"warden"
 	"warden/internal/sensitive"
@@ -11,7 +13,7 @@ import (
 // File is one file of a mount. UID and GID are IDs of the host, so the caller must translate the
 // IDs that a task sees.
 type File struct {
-	Name     string // one path element
+	Name     string // a relative path; the mount gets the folders on the way
 	UID, GID uint32
 	Mode     uint32 // permission bits
 	Data     sensitive.Bytes
@@ -46,30 +48,37 @@ func (f File) For(uid, gid uint32) File {
 // more than warden.SecretRefsMax files, warden.SecretBytesMax bytes in one file, or
 // warden.TaskSecretsMax bytes in total. Pure.
 func NewPlan(files []File) (Plan, error) {
-	return newPlan("planning a secrets mount", files, warden.SecretBytesMax, warden.TaskSecretsMax)
+	return newPlan("planning a secrets mount", files, warden.SecretRefsMax, warden.SecretBytesMax, warden.TaskSecretsMax)
 }
 
-// NewConfigPlan is like NewPlan, but for configs. Their limits are warden.ConfigBytesMax and
-// warden.TaskConfigsMax, and they may be executed. Pure.
+// NewConfigPlan is like NewPlan, but for files that are mounted one by one: configs, and secrets
+// outside warden.SecretsDir. Each may have warden.ConfigBytesMax bytes, and may be executed if its
+// mode allows that. The limits of their number and total size are the sums of the limits for
+// secrets and for configs. Pure.
 func NewConfigPlan(files []File) (Plan, error) {
-	p, err := newPlan("planning a mount of configs", files, warden.ConfigBytesMax, warden.TaskConfigsMax)
+	p, err := newPlan("planning a mount of configs", files, 2*warden.SecretRefsMax, warden.ConfigBytesMax, warden.TaskSecretsMax+warden.TaskConfigsMax)
 	p.programs = true
 	return p, err
 }
 
-func newPlan(op string, files []File, oneMax, allMax int) (Plan, error) {
+func newPlan(op string, files []File, filesMax, oneMax, allMax int) (Plan, error) {
+	if len(files) > filesMax {
+		return Plan{}, warden.Errorf(warden.CodeTooLarge, op, "%d files; the limit is %d", len(files), filesMax)
+	}
 	names, total := make([]taskspec.File, len(files)), 0
 	for i, f := range files {
 		names[i] = taskspec.File{Secret: f.Name, Target: f.Name, Mode: f.Mode}
 		if f.Data.Len() > oneMax {
 			return Plan{}, warden.Errorf(warden.CodeTooLarge, op, "%q has more than %d bytes", f.Name, oneMax)
 		}
-		if err := taskspec.CheckTarget(f.Name); err != nil {
-			return Plan{}, warden.Wrap(op, err)
+		for element := range strings.SplitSeq(f.Name, "/") {
+			if err := taskspec.CheckTarget(element); err != nil {
+				return Plan{}, warden.Wrap(op, err)
+			}
 		}
 		total += f.Data.Len()
 	}
-	if err := taskspec.CheckFiles(names); err != nil {
+	if err := taskspec.CheckSecrets(names, nil, nil); err != nil {
 		return Plan{}, warden.Wrap(op, err)
 	}
 	if total > allMax {
@@ -83,10 +92,21 @@ func (p Plan) Empty() bool { return len(p.files) == 0 }
 
 // Bounds returns the size and inode limits for the mount. The size is the sum of the files, each
 // rounded up to whole pages, because tmpfs counts only pages of content. It is never 0, which would
-// mean no limit. There is one inode for each file and one for the root. Pure.
+// mean no limit. There is one inode for each file and folder, and one for the root. Pure.
 func (p Plan) Bounds(pageSize int64) (bytes, inodes int64) {
 	for _, f := range p.files {
 		bytes += (int64(f.Data.Len()) + pageSize - 1) / pageSize * pageSize
 	}
-	return max(bytes, pageSize), int64(len(p.files)) + 1
+	return max(bytes, pageSize), int64(len(p.files)+len(p.folders())) + 1
+}
+
+// folders returns the folders that the files are in, each after its parent.
+func (p Plan) folders() (all []string) {
+	for _, f := range p.files {
+		for dir := path.Dir(f.Name); dir != "."; dir = path.Dir(dir) {
+			all = append(all, dir)
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }

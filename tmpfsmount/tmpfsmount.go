@@ -8,7 +8,8 @@
 // belongs to the caller.
 //
 // Invariants:
-//   - A mount is nosuid, nodev and read-only before anyone else sees it. Secrets are also noexec.
+//   - A mount is nosuid, nodev and read-only before anyone else sees it. The mount of
+//     a plan from NewPlan is also noexec.
 //   - The plan limits the mount's size and inodes.
 //   - The mount is noswap if the kernel supports that (Linux 6.4).
 //   - A file gets its owner and mode before its content.
@@ -97,6 +98,40 @@ func Build(p Plan) (*os.File, error) {
 	return mount, nil
 }
 
+// BuildFile is like Build, but the mount is the file f itself, for mounting on a file. The file
+// has a tmpfs of its own, and the limits of NewConfigPlan. Its name is ignored.
+func BuildFile(f File) (file *os.File, err error) {
+	f.Name = "file"
+	p, err := NewConfigPlan([]File{f})
+	if err != nil {
+		return nil, err
+	}
+	mount, err := Build(p)
+	if err != nil {
+		return nil, err
+	}
+	defer mount.Close()
+	// The kernel can clone only from an attached mount, so the tmpfs is briefly attached at the
+	// root of a private mount namespace.
+	err = thread.Run(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+			return err
+		}
+		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
+			return err
+		}
+		if err := Attach(mount, "/"); err != nil {
+			return err
+		}
+		fd, err := unix.OpenTree(int(mount.Fd()), f.Name, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+		if err == nil {
+			file = os.NewFile(uintptr(fd), "detached file")
+		}
+		return err
+	})
+	return file, fail("building the mount of a file", err)
+}
+
 // Attach moves a detached mount to the directory target of the calling thread's mount namespace.
 // Errors: CodeInternal.
 func Attach(mount *os.File, target string) error {
@@ -177,6 +212,12 @@ func write(fd int, p Plan) error {
 	// kernel refuses to make a mount read-only while one of its files is open for writing.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
+	for _, dir := range p.folders() {
+		// The second call undoes the umask.
+		if err := errors.Join(unix.Mkdirat(fd, dir, 0o755), unix.Fchmodat(fd, dir, 0o755, 0)); err != nil {
+			return err
+		}
+	}
 	for _, f := range p.files {
 		file, err := unix.Openat(fd, f.Name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
 		if err != nil {

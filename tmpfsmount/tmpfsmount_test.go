@@ -126,7 +126,9 @@ func TestNewPlan(t *testing.T) {
 		"too heavy":    {heavy, warden.CodeTooLarge},
 		"twice":        {[]tmpfsmount.File{sized("a", 1), sized("a", 1)}, warden.CodeInvalid},
 		"special mode": {[]tmpfsmount.File{mode}, warden.CodeInvalid},
-		"bad name":     {[]tmpfsmount.File{sized("a/b", 1)}, warden.CodeInvalid},
+		"bad name":     {[]tmpfsmount.File{sized("../b", 1)}, warden.CodeInvalid},
+		"in a folder":  {[]tmpfsmount.File{sized("a/b", 1)}, ""},
+		"in a file":    {[]tmpfsmount.File{sized("a/b", 1), sized("a", 1)}, warden.CodeInvalid},
 	} {
 		if _, err := tmpfsmount.NewPlan(c.files); warden.CodeOf(err) != c.want {
 			t.Errorf("NewPlan(%s) = %v, want code %q", name, err, c.want)

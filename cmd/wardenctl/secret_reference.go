@@ -14,7 +14,7 @@ import (
 )
 
 // secretForm is the hint for a malformed reference to a secret.
-const secretForm = "write NAME or NAME@VERSION, or source=NAME,target=FILE,uid=N,gid=N,mode=0400,on-change=restart|signal:HUP|none; only source is required"
+const secretForm = "write NAME or NAME@VERSION, or source=NAME,target=FILE|/PATH,uid=N,gid=N,mode=0400,on-change=restart|signal:HUP|none; only source is required"
 
 // configForm is the hint for a malformed reference to a config.
 const configForm = "write NAME or NAME@VERSION, or source=NAME,target=/PATH,uid=N,gid=N,mode=0444,on-change=restart|signal:HUP|none; only source is required"

@@ -100,7 +100,7 @@ func (u *serviceChange) addLists(flags *pflag.FlagSet) {
 		return ""
 	}
 	flags.StringArrayVar(&u.constraintAdd, u.adds("constraint"), nil, "run only on nodes that match `KEY==VALUE` or KEY!=VALUE, such as node.labels.disk==ssd (repeatable)")
-	flags.StringArrayVar(&u.secretAdd, u.adds("secret"), nil, "secret to provide: `NAME`[@VERSION] or source=NAME[@VERSION][,target=FILE][,uid=N][,gid=N][,mode=0400][,on-change=restart|signal:HUP|none] (repeatable)")
+	flags.StringArrayVar(&u.secretAdd, u.adds("secret"), nil, "secret to provide: `NAME`[@VERSION] or source=NAME[@VERSION][,target=FILE|/PATH][,uid=N][,gid=N][,mode=0400][,on-change=restart|signal:HUP|none] (repeatable)")
 	flags.StringArrayVar(&u.configAdd, u.adds("config"), nil, "config to provide: `NAME`[@VERSION] or source=NAME[@VERSION][,target=/PATH][,uid=N][,gid=N][,mode=0444][,on-change=restart|signal:HUP|none] (repeatable)")
 	flags.Var(&eachOf{kind: "mount", take: u.mounts.take}, u.adds("mount"), "mount a volume, a path of the node or memory: type=volume,source=NAME,target=/PATH (repeatable)")
 	flags.StringArrayVarP(&u.envAdd, u.adds("env"), short("e"), nil, "set an environment variable: `KEY=VALUE`, or KEY to copy the value from the environment of wardenctl (repeatable)")
@@ -281,6 +281,9 @@ func changeFiles(refs *[]*api.SecretReference, k fileKind, remove, add []string,
 	}
 	for _, s := range add {
 		ref, _ := parseSecretReference(s) // checked before
+		if k.kind == api.Kind_KIND_SECRET {
+			ref.Target = taskspec.SecretTarget(ref.Target)
+		}
 		file := found[ref.GetSecretName()]
 		if file == nil {
 			*refs = append(*refs, ref)

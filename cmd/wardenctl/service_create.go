@@ -21,7 +21,7 @@ func serviceCreateCommand(c *cli) *cobra.Command {
 
 IMAGE is an image of a registry, or "host". "host" runs a program of the node itself, with the node's files read-only.
 
-Each task finds its secrets as files in ` + warden.SecretsDir + `. A service follows its secrets: "secret rotate" replaces its tasks, one at a time
+Each task finds its secrets as files in ` + warden.SecretsDir + `, or at the path that target= names. A service follows its secrets: "secret rotate" replaces its tasks, one at a time
 unless --update-parallelism says otherwise. NAME@3 pins version 3 instead. --config does the same for files that are no secret; they can be at any path. "service inspect" shows the values of --env and --label: put no secret there.
 
 At a terminal the command waits until the tasks have run for ` + warden.UpdateMonitor.String() + ` and shows their progress. If no node can run them, or they keep failing,

@@ -56,7 +56,7 @@ func testRefusals(t *testing.T, s suite) {
 		"NUL in env":      with(func(p *executor.Spec) { p.Env = []string{"A=a\x00b"} }),
 		"env without =":   with(func(p *executor.Spec) { p.Env = []string{"A"} }),
 		"target outside":  with(target("../x")),
-		"target path":     with(target("a/b")),
+		"target folder":   with(target("a/")),
 		"no target":       with(target("")),
 		"target twice":    with(target("a", "a")),
 		"mode":            with(func(p *executor.Spec) { target("a")(p); p.Secrets[0].Mode = 0o4755 }),

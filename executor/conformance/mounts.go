@@ -143,12 +143,7 @@ func testVolumeFill(t *testing.T, s suite) {
 // no symlink leads out of those paths.
 func testBindMounts(t *testing.T, s suite) {
 	s.needsMounts(t)
-	dir := t.TempDir()
-	for d := dir; len(d) > len(os.TempDir()); d = filepath.Dir(d) { // so that the task can enter it
-		if err := os.Chmod(d, 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
+	dir := publicDir(t)
 	shared := filepath.Join(dir, "shared")
 	below := filepath.Join(shared, "below")
 	for _, err := range []error{os.Mkdir(shared, 0o755), os.Mkdir(below, 0o755), os.WriteFile(filepath.Join(shared, "file"), []byte("hello\n"), 0o644), os.WriteFile(filepath.Join(dir, "secret"), []byte("secret\n"), 0o644),
@@ -228,7 +223,7 @@ func testVolumeOwners(t *testing.T, s suite) {
 
 // Mounts runs only the mount cases of Run. It is meant for engines with other settings.
 func Mounts(t *testing.T, e executor.Executor, h Host) {
-	for _, test := range []func(*testing.T, suite){testVolumes, testMountOverSecrets, testVolumeFill, testVolumeOwners, testBindMounts, testTmpfs} {
+	for _, test := range []func(*testing.T, suite){testVolumes, testMountOverSecrets, testVolumeFill, testVolumeOwners, testBindMounts, testTmpfs, testSecretPaths} {
 		test(t, suite{Host: h, e: e})
 	}
 }

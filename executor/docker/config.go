@@ -40,8 +40,9 @@ const (
 	filesMax    = 64 << 10 // inodes in each tmpfs above
 	imageRefMax = 512      // length of an image name, in bytes
 	// placeholder holds the options of the tmpfs that occupies /run/secrets until the secrets are
-	// mounted.
-	placeholder = "size=4k,mode=0755,nr_inodes=2"
+	// mounted. It has inodes for the mount points of files that a symlink leads there, so that
+	// Warden, and not the engine, refuses these files.
+	placeholder = "size=4k,mode=0755,nr_inodes=1024"
 )
 
 // Paths of the gate binary and of its socket inside a container.
@@ -73,7 +74,8 @@ func check(spec executor.Spec) (plan, error) {
 			return refuse("use a uid and gid below 65536", "the owner of %q is out of range: uid %d, gid %d", s.Target, s.UID, s.GID)
 		}
 	}
-	p := plan{files: spec.Secrets}
+	together, _ := executor.SplitSecrets(spec.Secrets)
+	p := plan{files: together}
 	_, err := p.mount(owner{uids: allIDs, gids: allIDs})
 	return p, err
 }
@@ -284,7 +286,7 @@ func tmpfs(spec executor.Spec, img image) map[string]string {
 	if spec.Container.IsStrict() {
 		all["/tmp"], all["/var/tmp"], all["/run"] = options("exec", tmpBytes), options("exec", tmpBytes), options("noexec", runBytes)
 	}
-	if len(spec.Secrets) > 0 {
+	if hasSecretsDir(spec) {
 		all[warden.SecretsDir] = placeholder
 	}
 	for _, v := range img.volumes {

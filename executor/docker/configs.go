@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/mount"
@@ -62,12 +63,13 @@ func (e *Executor) giveConfigs(g *gateConn, spec executor.Spec) error {
 	return nil
 }
 
-// misplaced returns a clearer error if err means that the engine could not mount a config at its
-// target. Otherwise it returns err.
+// misplaced returns a clearer error if err means that the engine could not mount a config, or the
+// placeholder of a secret, at its target. Otherwise it returns err.
 func misplaced(spec executor.Spec, err error) error {
-	for _, f := range spec.Configs {
+	_, apart := executor.SplitSecrets(spec.Secrets)
+	for _, f := range slices.Concat(spec.Configs, apart) {
 		if strings.Contains(err.Error(), "not a directory") && strings.Contains(err.Error(), f.Target) {
-			return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting a config", "the image has a directory at %s, or one of the parent directories is a file", f.Target), "choose another target=")
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting a secret or config", "the image has a directory at %s, or one of the parent directories is a file", f.Target), "choose another target=")
 		}
 	}
 	return err

@@ -334,10 +334,14 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	if err := e.giveConfigs(g, spec); err != nil {
 		return err
 	}
-	if err := g.attach(spec, sources); err != nil {
+	places := newTargets(spec)
+	if err := g.attach(spec, sources, places); err != nil {
 		return err
 	}
 	if err := plan.inject(g); err != nil {
+		return err
+	}
+	if err := e.placeFiles(g, spec, places); err != nil {
 		return err
 	}
 	if spec.Network == taskspec.NetworkOwn && spec.Connect != nil {

@@ -50,14 +50,28 @@ func (e *Executor) targets(spec executor.Spec, sources mounts.Sources) (all []mo
 		}
 		all = append(all, mount.Mount{Type: mount.TypeTmpfs, Target: m.Target, TmpfsOptions: &options})
 	}
+	_, apart := executor.SplitSecrets(spec.Secrets)
+	for _, f := range apart {
+		all = append(all, mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), emptyFile), Target: f.Target, ReadOnly: true})
+	}
 	return all
 }
 
 // holdsFiles reports whether m is a tmpfs with secrets or configs below it. The daemon keeps the
-// tmpfs that the engine mounted for such an m instead of replacing it.
+// tmpfs that the engine mounted for such an m instead of replacing it. That is not possible inside
+// a volume or a bind mount, whose placeholder takes the tmpfs with it.
 func holdsFiles(spec executor.Spec, m taskspec.Mount) bool {
-	below := func(path string) bool { return m.Type == taskspec.MountTmpfs && strings.HasPrefix(path, m.Target+"/") }
-	return len(spec.Secrets) > 0 && below(warden.SecretsDir) || slices.ContainsFunc(spec.Configs, func(f executor.SecretFile) bool { return below(f.Target) })
+	if m.Type != taskspec.MountTmpfs || isInVolume(spec, m.Target) {
+		return false
+	}
+	below := func(path string) bool { return strings.HasPrefix(path, m.Target+"/") }
+	_, apart := executor.SplitSecrets(spec.Secrets)
+	return hasSecretsDir(spec) && below(warden.SecretsDir) || slices.ContainsFunc(slices.Concat(spec.Configs, apart), func(f executor.SecretFile) bool { return below(f.Target) })
+}
+
+// isInVolume reports whether path is inside a volume or a bind mount of the spec.
+func isInVolume(spec executor.Spec, path string) bool {
+	return slices.ContainsFunc(spec.Mounts, func(m taskspec.Mount) bool { return m.Type != taskspec.MountTmpfs && taskspec.Within(path, m.Target) })
 }
 
 // furnish sets the owner, mode and read-only flag of a tmpfs that the engine has mounted. The tmpfs
@@ -100,7 +114,7 @@ func (m idMap) ranges() (all mounts.IDMap) {
 
 // attach mounts the task's volumes, bind mounts and tmpfs mounts in the container. It then unlocks
 // the new volumes that it has filled.
-func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources) error {
+func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, places *mounts.Targets) error {
 	if len(spec.Mounts) == 0 {
 		return nil
 	}
@@ -144,43 +158,49 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources) error {
 	}
 	// Sort by target so that a nested mount comes after its parent.
 	all := slices.SortedFunc(slices.Values(spec.Mounts), func(a, b taskspec.Mount) int { return cmp.Compare(a.Target, b.Target) })
-	places := mounts.Targets{Above: true}
-	if len(spec.Secrets) > 0 {
-		places.Files = append(places.Files, warden.SecretsDir)
-	}
-	for _, f := range spec.Configs {
-		places.Files = append(places.Files, f.Target)
-	}
-	entered := errors.New("the gate's pidfd is closed")
-	if conn, err := g.pidfd.SyscallConn(); err == nil {
-		_ = conn.Control(func(fd uintptr) {
-			entered = thread.Inside(int(fd), func() error {
-				for _, m := range slices.Backward(all) {
-					if stays[m.Target] {
-						continue
-					}
-					if err := unix.Unmount(m.Target, unix.MNT_DETACH); err != nil {
-						return warden.Recode(warden.CodeInternal, "unmounting the engine's placeholder at "+m.Target, err)
-					}
-				}
-				for _, m := range all {
-					var err error
-					if !isFile[m.Target] {
-						err = os.MkdirAll(m.Target, 0o755)
-					}
-					if err = places.Check(m, !isFile[m.Target], err); err == nil {
-						err = steps[m.Target]()
-					}
-					if err != nil {
-						return err
-					}
-				}
-				return nil
-			})
-		})
-	}
-	if entered != nil {
-		return warden.Wrap(op, entered)
+	err = g.inside(func() error {
+		for _, m := range slices.Backward(all) {
+			if stays[m.Target] {
+				continue
+			}
+			if err := unix.Unmount(m.Target, unix.MNT_DETACH); err != nil {
+				return warden.Recode(warden.CodeInternal, "unmounting the engine's placeholder at "+m.Target, err)
+			}
+		}
+		for _, m := range all {
+			var err error
+			if !isFile[m.Target] {
+				err = os.MkdirAll(m.Target, 0o755)
+			}
+			if err = places.Check(m, !isFile[m.Target], err); err == nil {
+				err = steps[m.Target]()
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return warden.Wrap(op, err)
 	}
 	return warden.Recode(warden.CodeInternal, "filling a volume", sources.Filled())
+}
+
+// newTargets returns the checker of the task's mount points.
+func newTargets(spec executor.Spec) *mounts.Targets {
+	places := &mounts.Targets{Above: true}
+	if hasSecretsDir(spec) {
+		places.Files = []string{warden.SecretsDir}
+	}
+	return places
+}
+
+// inside calls f on a thread that has the container's mount namespace and root.
+func (g *gateConn) inside(f func() error) error {
+	entered := errors.New("the gate's pidfd is closed")
+	if conn, err := g.pidfd.SyscallConn(); err == nil {
+		_ = conn.Control(func(fd uintptr) { entered = thread.Inside(int(fd), f) })
+	}
+	return entered
 }

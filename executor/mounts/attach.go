@@ -79,16 +79,21 @@ func Memory(m taskspec.Mount, uid, gid int) error {
 // Targets checks the mount points of one task for conflicts. It resolves symlinks in the task's
 // image and volumes before it compares paths.
 type Targets struct {
-	Files []string // paths of the task's secrets and configs
+	// Files lists the paths that only a tmpfs may contain, and that nothing may be mounted in, such
+	// as the task's directory of secrets.
+	Files []string
 	// Above is true if Files are already mounted. A tmpfs that reaches one of their parents through
 	// a symlink would then hide them.
 	Above bool
-	taken map[string]string
+	// taken maps the resolved target of each mount to the target in the spec, and placed does the
+	// same for single files.
+	taken, placed map[string]string
+	shared        []string // the resolved targets of volumes and bind mounts
 }
 
 // Check validates the target of m, which is the next mount to be attached. It rejects a directory
 // on a file, a file on a directory, a target that another mount has taken, and a target that
-// collides with a secret or config. err is the result of creating the target. Errors: CodeInvalid.
+// collides with Files. err is the result of creating the target. Errors: CodeInvalid.
 func (t *Targets) Check(m taskspec.Mount, isDir bool, err error) error {
 	if err := checkTarget(m.Target, isDir, err); err != nil {
 		return err
@@ -111,6 +116,9 @@ func (t *Targets) Check(m taskspec.Mount, isDir bool, err error) error {
 		t.taken = map[string]string{}
 	}
 	t.taken[real] = m.Target
+	if m.Type != taskspec.MountTmpfs {
+		t.shared = append(t.shared, real)
+	}
 	return nil
 }
 

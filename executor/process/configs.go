@@ -6,11 +6,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor"
+	"warden/executor/mounts"
 )
 
 // Temporary mount points that are used while the task's root is built. configsHold holds the
@@ -20,15 +23,25 @@ const (
 	hostHold    = "/.warden-host"
 )
 
+// asJob returns the spec as a supervisor gets it. A secret outside warden.SecretsDir is mounted
+// like a config, which this executor also keeps only on a tmpfs. Such secrets follow the configs.
+func asJob(spec executor.Spec) (_ executor.Spec, secretsApart int) {
+	together, apart := executor.SplitSecrets(spec.Secrets)
+	spec.Secrets, spec.Configs = together, slices.Concat(spec.Configs, apart)
+	return spec, len(apart)
+}
+
 // configs mounts each file from configsHold at its target. The calling process must already have
-// the task's root, so that symlinks resolve inside the task.
-func (b *builder) configs(targets []string) {
-	if len(targets) == 0 {
+// the task's root and mounts, so that symlinks resolve inside the task.
+func (b *builder) configs(j initJob) {
+	if len(j.Configs) == 0 {
 		return
 	}
-	for n, target := range targets {
+	b.targets.Files = append(b.targets.Files, configsHold)
+	for n, target := range j.Configs {
 		if b.err == nil {
-			b.err = b.place(filepath.Join(configsHold, strconv.Itoa(n)), target)
+			isSecret := n >= len(j.Configs)-j.SecretsApart
+			b.err = b.place(filepath.Join(configsHold, strconv.Itoa(n)), mounts.File{Target: target, IsSecret: isSecret, Edition: j.Container.Edition})
 		}
 	}
 	if b.err == nil {
@@ -36,20 +49,20 @@ func (b *builder) configs(targets []string) {
 	}
 }
 
-// place bind-mounts file at target, and creates the target if it is missing.
-func (b *builder) place(file, target string) error {
-	op := "placing the config " + target
-	err := b.target(target, touch)
-	if info, statErr := os.Stat(target); err == nil && statErr == nil && info.IsDir() {
-		err = unix.EISDIR
+// place bind-mounts source at the target of f, and creates the target if it is missing.
+func (b *builder) place(source string, f mounts.File) error {
+	point, err := b.targets.Point(f, b.unlock)
+	if err != nil {
+		return err
 	}
-	if errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.EISDIR) || errors.Is(err, unix.ELOOP) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the target is a directory, or one of its parent directories is a file"), "choose another target=")
-	}
-	if err == nil {
-		err = unix.Mount(file, target, "", unix.MS_BIND, "")
-	}
-	return warden.Recode(warden.CodeInternal, op, err)
+	defer point.Close()
+	return warden.Recode(warden.CodeInternal, "mounting "+f.Target, unix.Mount(source, fmt.Sprintf("/proc/self/fd/%d", point.Fd()), "", unix.MS_BIND, ""))
+}
+
+// unlock makes a read-only directory writable until close is called; see open.
+func (b *builder) unlock(dir string) error {
+	b.opened = append(b.opened, dir)
+	return open(dir)
 }
 
 // target calls create to create the mount point path if it is missing. If the parent directory is
@@ -61,9 +74,7 @@ func (b *builder) target(path string, create func(string) error) error {
 	}
 	err := create(path)
 	if errors.Is(err, unix.EROFS) {
-		dir := existing(path)
-		b.opened = append(b.opened, dir)
-		if err = open(dir); err == nil {
+		if err = b.unlock(existing(path)); err == nil {
 			err = create(path)
 		}
 	}

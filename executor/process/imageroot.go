@@ -61,6 +61,8 @@ func (j initJob) enterImage() error {
 	b.proc(private)
 	b.hostRoot = fmt.Sprintf("/proc/self/fd/%d", host.Fd())
 	b.dev(0, true)
+	// While the descriptor is open, a symlink to /proc/self/fd/N leads to the host's files.
+	host.Close()
 	b.mkdir("/dev/mqueue", 0o755)
 	b.mount("mqueue", "/dev/mqueue", "mqueue", hardened|unix.MS_NOEXEC, "")
 	b.attach(m.sys, "/sys")
@@ -88,7 +90,7 @@ func (j initJob) enterImage() error {
 		}
 	}
 	b.leaveHost()
-	b.mounts(j.Mounted, j.User, j.Container.IsStrict(), j.files(m.secrets != nil))
+	b.mounts(j.Mounted, j.User, j.Container.IsStrict(), m.secrets != nil)
 	if m.secrets != nil {
 		b.mkdir(warden.SecretsDir, 0o755)
 		b.attach(m.secrets, warden.SecretsDir)
@@ -96,7 +98,7 @@ func (j initJob) enterImage() error {
 	if m.configs != nil {
 		b.mkdir(configsHold, 0o700)
 		b.attach(m.configs, configsHold)
-		b.configs(j.Configs)
+		b.configs(j)
 	}
 	b.close()
 	if dir := j.Container.Workdir; dir != "" && b.err == nil {

@@ -66,9 +66,11 @@ func closeAll(files []*os.File) {
 
 // mounts attaches the task's mounts. The calling process must already have the task's root. With
 // strict confinement, owner becomes the owner of new volumes and tmpfs mounts, because such a task
-// cannot change owners itself. files lists the paths of the secrets and configs.
-func (b *builder) mounts(all []mounted, owner user, isStrict bool, files []string) {
-	targets := mounts.Targets{Files: files}
+// cannot change owners itself. hasSecrets says whether warden.SecretsDir will be mounted.
+func (b *builder) mounts(all []mounted, owner user, isStrict, hasSecrets bool) {
+	if hasSecrets {
+		b.targets.Files = []string{warden.SecretsDir}
+	}
 	for _, m := range all {
 		if b.err != nil {
 			return
@@ -77,7 +79,7 @@ func (b *builder) mounts(all []mounted, owner user, isStrict bool, files []strin
 		if m.IsDir {
 			create = func(path string) error { return os.MkdirAll(path, 0o755) }
 		}
-		if b.err = targets.Check(m.Mount, m.IsDir, b.target(m.Target, create)); b.err != nil {
+		if b.err = b.targets.Check(m.Mount, m.IsDir, b.target(m.Target, create)); b.err != nil {
 			return
 		}
 		switch {

@@ -301,6 +301,7 @@ func (e *Executor) job(spec executor.Spec) (job, error) {
 		return job{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has no command, and the image host has no default"),
 			"give a command after the image")
 	}
+	spec, j.SecretsApart = asJob(spec)
 	files := make([]tmpfsmount.File, 0, len(spec.Secrets))
 	for _, s := range spec.Secrets {
 		files = append(files, tmpfsmount.File{Name: s.Target, Mode: s.Mode, Data: s.Data})
@@ -447,6 +448,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 // program runs.
 func (t *task) instruct(ctx context.Context, j job, spec executor.Spec, jobs io.Writer, reports io.Reader) error {
 	const op = "sending the job to the task's supervisor"
+	spec, _ = asJob(spec)
 	sendErr := j.send(jobs, slices.Concat(spec.Secrets, spec.Configs))
 	var r report
 	err := readFrame(reports, &r)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor/mounts"
 	"warden/tmpfsmount"
 )
 
@@ -103,28 +104,20 @@ func (j initJob) enterHost() error {
 	}
 	b.base = ""
 	b.leaveHost()
-	b.mounts(j.Mounted, user{UID: j.ID, GID: j.ID}, true, j.files(secrets != nil || secretsDir != ""))
+	b.mounts(j.Mounted, user{UID: j.ID, GID: j.ID}, true, secrets != nil || secretsDir != "")
 	// Secrets are attached after the task's mounts, because their directory may be inside one of
 	// the task's tmpfs mounts.
 	if secrets != nil {
 		b.mkdir(warden.SecretsDir, 0o755)
 		b.attach(secrets, warden.SecretsDir)
 	}
-	b.configs(j.Configs)
+	b.configs(j)
 	b.close()
 	if b.err == nil {
 		b.do("making the root read-only", unix.Mount("", "/", "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|hardened, ""))
 		b.do("entering /tmp", os.Chdir("/tmp"))
 	}
 	return b.err
-}
-
-// files returns the paths of the task's configs and, if secrets is true, of its secrets directory.
-func (j initJob) files(secrets bool) []string {
-	if secrets {
-		return append([]string{warden.SecretsDir}, j.Configs...)
-	}
-	return j.Configs
 }
 
 // leaveHost unmounts the host's root, which pivot_root left stacked on the task's root. Until then,
@@ -143,8 +136,9 @@ type builder struct {
 	opened   []string // read-only directories that stay writable until close
 	// masked is the path of an empty file with mode 0 in the new root. The same path with the
 	// suffix ".d" is an empty directory.
-	masked string
-	err    error
+	masked  string
+	targets mounts.Targets
+	err     error
 }
 
 func (b *builder) do(op string, err error) {

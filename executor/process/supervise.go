@@ -115,6 +115,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	for _, c := range s.job.Configs {
 		ij.Configs = append(ij.Configs, c.Target)
 	}
+	ij.SecretsApart = s.job.SecretsApart
 	var secrets, configs *os.File
 	if !s.job.FromImage {
 		secretsPlan, configsPlan, err := s.job.plan(files, user{})

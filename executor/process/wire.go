@@ -43,6 +43,7 @@ type job struct {
 	Node         mounts.Node
 	Secrets      []secretHeader
 	Configs      []secretHeader // their values follow those of the secrets
+	SecretsApart int            // how many of the last Configs are secrets; see asJob
 	ProbeOnly    bool           // if true, build the root but run no program
 	Check        []string       // the health check command; empty if there is none
 
@@ -83,14 +84,15 @@ type initJob struct {
 	ConfigsFD  bool
 	// Configs lists the targets of the configs. In the mount with the configs, each file is named
 	// after its index in this list.
-	Configs    []string
-	ConfigsDir string // path of the mount with the configs, if it is not detached
-	ProbeOnly  bool
-	FromImage  bool
-	Writable   []string
-	User       user // the user of an image's program
-	Mounted    []mounted
-	Check      []string
+	Configs      []string
+	ConfigsDir   string // path of the mount with the configs, if it is not detached
+	SecretsApart int    // how many of the last Configs are secrets
+	ProbeOnly    bool
+	FromImage    bool
+	Writable     []string
+	User         user // the user of an image's program
+	Mounted      []mounted
+	Check        []string
 }
 
 // report is a message from init to the supervisor, or from the supervisor to the daemon. It says

@@ -21,6 +21,22 @@ const linksMax = 40
 type place struct {
 	parent, entry int
 	name          string
+	inode         inode // of the entry
+}
+
+// inode identifies a file.
+type inode struct {
+	major, minor uint32
+	number       uint64
+}
+
+// errOther means that the path of a secret or config leads to another mount of the task.
+var errOther = errors.New("another file is mounted there")
+
+// isSealed reports whether the entry is on a read-only tmpfs, as every secret is.
+func (p place) isSealed() bool {
+	var fs unix.Statfs_t
+	return unix.Fstatfs(p.entry, &fs) == nil && fs.Type == unix.TMPFS_MAGIC && fs.Flags&unix.ST_RDONLY != 0
 }
 
 func (p place) close() {
@@ -51,7 +67,8 @@ func find(path string) (place, error) {
 			return p, misplaced(path, err)
 		}
 		var st unix.Statx_t
-		err = unix.Statx(p.entry, "", unix.AT_EMPTY_PATH, unix.STATX_TYPE, &st)
+		err = unix.Statx(p.entry, "", unix.AT_EMPTY_PATH, unix.STATX_TYPE|unix.STATX_INO, &st)
+		p.inode = inode{st.Dev_major, st.Dev_minor, st.Ino}
 		switch {
 		case err == nil && st.Mode&unix.S_IFMT == unix.S_IFLNK:
 			link := make([]byte, unix.PathMax)

@@ -3,9 +3,9 @@
 //
 // The package works from outside the task: it enters the task's mount namespace and replaces the
 // old mount with a new one. Neither the program nor its supervisor takes part, so tasks that an
-// older daemon started can be refreshed too. All secrets of a task share one mount, so that a key
-// and its certificate change together. Each config is a separate mount, so configs change one after
-// another.
+// older daemon started can be refreshed too. The secrets below warden.SecretsDir share one mount,
+// so that a key and its certificate change together. Each other secret and each config is a
+// separate mount, so these files change one after another.
 //
 // Invariants:
 //   - A reader sees either the whole old file or the whole new one, with the same owner and mode.
@@ -29,7 +29,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
@@ -68,7 +67,7 @@ func Files(ctx context.Context, dir string, init Init, secrets, configs []execut
 	if b, err := os.ReadFile(path); err == nil {
 		_ = json.Unmarshal(b, &p)
 	}
-	if len(c.secrets)+len(c.configs) > 0 {
+	if len(c.secrets)+len(c.singles) > 0 {
 		for _, s := range c.signals {
 			if !slices.Contains(p.Signals, s) {
 				p.Signals = append(p.Signals, s)
@@ -98,58 +97,85 @@ func Files(ctx context.Context, dir string, init Init, secrets, configs []execut
 
 // change lists the files to replace in a task.
 type change struct {
-	secrets []tmpfsmount.File // all secrets of the task, or none if no secret has changed
-	configs []tmpfsmount.File // named by index, because tmpfsmount needs plain file names
-	targets []string          // the target path of each config
-	signals []string          // signals to send to the program afterwards
+	secrets []tmpfsmount.File // all secrets below warden.SecretsDir, or none if none has changed
+	singles []single
+	signals []string // signals to send to the program afterwards
+}
+
+// single is a new version of a file that is a mount of its own.
+type single struct {
+	tmpfsmount.File
+	target string
+	old    inode // the file that it replaces
 }
 
 // compare finds the files whose values differ from those in the task. Each new file keeps the owner
 // and mode of the old one.
 func compare(pidfd int, secrets, configs []executor.SecretFile) (c change, err error) {
+	together, apart := executor.SplitSecrets(secrets)
 	err = thread.Inside(pidfd, func() error {
-		var all []tmpfsmount.File
-		changed := false
-		if len(secrets) > 0 {
-			dir, err := find(warden.SecretsDir)
-			if err != nil {
-				return err
-			}
-			defer dir.close()
-			for _, s := range secrets {
-				f, same, err := old(dir.entry, s.Target, s)
-				if err != nil {
-					return err
-				}
-				all = append(all, f)
-				if !same {
-					changed = true
-					c.signals = append(c.signals, s.Signal)
-				}
-			}
+		if err := c.compareFolder(together); err != nil {
+			return err
 		}
-		if changed {
-			c.secrets = all
-		}
-		for _, s := range configs {
-			at, err := find(s.Target)
-			if err != nil {
-				return err
-			}
-			f, same, err := old(at.parent, at.name, s)
-			at.close()
-			if err != nil {
-				return err
-			}
-			if !same {
-				f.Name = strconv.Itoa(len(c.configs))
-				c.configs, c.targets, c.signals = append(c.configs, f), append(c.targets, s.Target), append(c.signals, s.Signal)
-			}
-		}
-		return nil
+		return c.compareSingles(configs, apart)
 	})
 	c.signals = slices.DeleteFunc(c.signals, func(s string) bool { return s == "" })
 	return c, err
+}
+
+// compareFolder is the part of compare about the secrets below warden.SecretsDir.
+func (c *change) compareFolder(secrets []executor.SecretFile) error {
+	if len(secrets) == 0 {
+		return nil
+	}
+	dir, err := find(warden.SecretsDir)
+	if err != nil {
+		return err
+	}
+	defer dir.close()
+	var all []tmpfsmount.File
+	changed := false
+	for _, s := range secrets {
+		f, same, err := old(dir.entry, s.Target, s)
+		if err != nil {
+			return err
+		}
+		all = append(all, f)
+		if !same {
+			changed, c.signals = true, append(c.signals, s.Signal)
+		}
+	}
+	if changed {
+		c.secrets = all
+	}
+	return nil
+}
+
+// compareSingles is the part of compare about the files that are mounts of their own.
+func (c *change) compareSingles(configs, secrets []executor.SecretFile) error {
+	seen := map[inode]bool{}
+	for i, s := range slices.Concat(configs, secrets) {
+		at, err := find(s.Target)
+		if err != nil {
+			return err
+		}
+		// Whoever shares a volume with the task can put a symlink in a secret's way. The secret
+		// must not follow the link to another file, which the program may well publish.
+		if i >= len(configs) && (seen[at.inode] || !at.isSealed()) {
+			at.close()
+			return misplaced(s.Target, errOther)
+		}
+		seen[at.inode] = true
+		f, same, err := old(at.parent, at.name, s)
+		at.close()
+		if err != nil {
+			return err
+		}
+		if !same {
+			c.singles, c.signals = append(c.singles, single{f, s.Target, at.inode}), append(c.signals, s.Signal)
+		}
+	}
+	return nil
 }
 
 // old inspects the existing file name in dir. It returns a File with the value of s and the
@@ -184,10 +210,6 @@ func (c change) replace(pidfd int) error {
 	if err != nil {
 		return err
 	}
-	configs, err := tmpfsmount.NewConfigPlan(c.configs)
-	if err != nil {
-		return err
-	}
 	var mounts []*os.File
 	defer func() {
 		for _, m := range mounts {
@@ -195,29 +217,29 @@ func (c change) replace(pidfd int) error {
 		}
 	}()
 	var targets []string
-	if !configs.Empty() {
-		m, err := tmpfsmount.Build(configs)
+	for _, s := range c.singles {
+		m, err := tmpfsmount.BuildFile(s.File)
 		if err != nil {
 			return err
 		}
-		defer m.Close()
-		if mounts, err = apart(m, len(c.configs)); err != nil {
-			return err
-		}
-		targets = c.targets
+		mounts, targets = append(mounts, m), append(targets, s.target)
 	}
 	if !secrets.Empty() {
 		m, err := tmpfsmount.Build(secrets)
 		if err != nil {
 			return err
 		}
-		mounts, targets = append(mounts, m), append(slices.Clone(targets), warden.SecretsDir)
+		mounts, targets = append(mounts, m), append(targets, warden.SecretsDir)
 	}
 	return thread.Inside(pidfd, func() error {
 		for i, target := range targets {
 			at, err := find(target)
 			if err != nil {
 				return err
+			}
+			if i < len(c.singles) && at.inode != c.singles[i].old {
+				at.close()
+				return misplaced(target, errOther)
 			}
 			err = at.put(int(mounts[i].Fd()))
 			at.close()
@@ -227,30 +249,4 @@ func (c change) replace(pidfd int) error {
 		}
 		return nil
 	})
-}
-
-// apart returns a separate detached mount for each of the n files in mount. The kernel can clone
-// only from an attached mount, so apart briefly attaches mount at the root of a private mount
-// namespace.
-func apart(mount *os.File, n int) (files []*os.File, err error) {
-	err = thread.Run(func() error {
-		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-			return err
-		}
-		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-			return err
-		}
-		if err := tmpfsmount.Attach(mount, "/"); err != nil {
-			return err
-		}
-		for i := range n {
-			fd, err := unix.OpenTree(int(mount.Fd()), strconv.Itoa(i), unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
-			if err != nil {
-				return err
-			}
-			files = append(files, os.NewFile(uintptr(fd), "config"))
-		}
-		return nil
-	})
-	return files, warden.Recode(warden.CodeInternal, "mounting new configs", err)
 }

@@ -1,0 +1,118 @@
+package conformance
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/executor"
+	"warden/internal/sensitive"
+	"warden/taskspec"
+)
+
+// testSecretPaths checks that a secret can be at any path, and that a secret or a config can be
+// inside a volume. The files are read-only, get new versions in place, and reach no disk.
+func testSecretPaths(t *testing.T, s suite) {
+	targets := []string{"/etc/app/key", "/key", "app/tls/key", "/run/secrets/plain", "/tmp/my key"}
+	paths := `/etc/app/key /key /run/secrets/app/tls/key /run/secrets/plain '/tmp/my key'`
+	spec, name := s.spec(""), s.newVolume(t)
+	spec.Container.Edition = warden.EditionsVersion
+	hasMounts := s.e.SecretMounts() != "bind"
+	if hasMounts {
+		targets, paths = append(targets, "/data/tls/key", "/data/memory/key"), paths+" /data/tls/key /data/memory/key /data/app.conf"
+		spec.Mounts = []taskspec.Mount{volume(name, "/data"), {Type: taskspec.MountTmpfs, Target: "/data/memory"}}
+		spec.Configs = []executor.SecretFile{{Target: "/data/app.conf", Mode: 0o400}}
+	}
+	for _, target := range targets {
+		spec.Secrets = append(spec.Secrets, executor.SecretFile{Target: target, Mode: 0o400, Signal: "SIGHUP"})
+	}
+	// rotate gives every file a new value, and returns the line that the program then prints.
+	canary := "canary-" + warden.NewID()
+	rotate := func(version string) (want string) {
+		for i, f := range spec.Secrets {
+			value := canary + f.Target + version
+			spec.Secrets[i].Data, want = sensitive.New([]byte(value)), want+strings.ToUpper(value)
+		}
+		for i := range spec.Configs {
+			spec.Configs[i].Data, want = sensitive.New([]byte("config"+version)), want+"CONFIG"+version
+		}
+		return want
+	}
+	// The program prints capitals, so that the search does not find the values in the log.
+	spec.Command[2] = `set -- ` + paths + `; show() { cat "$@" | tr a-z A-Z; echo; }; trap 'show "$@"' HUP; show "$@"
+		for f; do test -O "$f" && ! { echo x >"$f" || rm -f "$f"; } 2>/dev/null || echo "can change $f"; done
+		stat -c %a "$@" | grep -vx 400; stat -f -c %T "$@" | grep -vx tmpfs; test ! -d /data || touch /data/tls/mine || echo "cannot write beside a secret"; echo ready; ` + Idle
+	want := rotate("1")
+	task := s.start(t, spec)
+	line, _ := follow(t, task, -1)
+	expect := func(lines ...string) {
+		t.Helper()
+		for _, want := range lines {
+			if got := line(); got != want {
+				_, errs := output(t, task)
+				t.Fatalf("the program says %q, want %q; errors: %q", got, want, errs)
+			}
+		}
+	}
+	expect(want, "ready")
+	want = rotate("2")
+	if err := task.Refresh(t.Context(), spec.Secrets, spec.Configs); err != nil {
+		t.Fatalf("Refresh() = %v", err)
+	}
+	expect(want)
+	for _, path := range s.Paths(s.e) {
+		Search(t, path, canary, "while it runs")
+	}
+	if hasMounts { // another task with the same volume finds only the empty mount points
+		s.want(t, mounting(s.spec("stat -c %s /data/tls/key /data/app.conf"), volume(name, "/data")), "0\n0\n")
+	}
+}
+
+// testSecretPathsRefused checks that a file that cannot be at its target is refused with the
+// reason, and that a symlink in a mount leads neither a secret nor a write out of that mount.
+func testSecretPathsRefused(t *testing.T, s suite) {
+	refused := func(want string, mounts []taskspec.Mount, targets ...string) {
+		t.Helper()
+		spec := mounting(s.spec("true"), mounts...)
+		for _, target := range targets {
+			file, _ := secret(target)
+			spec.Secrets = append(spec.Secrets, file)
+		}
+		if _, err := s.e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), want) {
+			t.Errorf("Start(secrets at %q) = %v, want code %s and %q", targets, err, warden.CodeInvalid, want)
+		}
+		if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {
+			t.Errorf("Start(secrets at %q) left %q", targets, left)
+		}
+	}
+	refused("/proc is not for secrets", nil, "/proc/key")
+	refused("cannot both be there", nil, "app", "app/key")
+	refused("directory", nil, "/usr/bin")
+	if s.e.SecretMounts() == "bind" {
+		return
+	}
+	dir := publicDir(t)
+	for link, text := range map[string]string{"out": "/tmp", "same": "key"} {
+		if err := os.Symlink(text, filepath.Join(dir, link)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mounts := []taskspec.Mount{bind(dir, dir, "/data")}
+	refused("/data/out leads out of the mount at /data", mounts, "/data/out/key")
+	refused("collides with the secret /data/key", mounts, "/data/key", "/data/same")
+	mounts[0].ReadOnly = true
+	refused("/data is read-only", mounts, "/data/new")
+}
+
+// publicDir returns a temporary folder that every user can enter.
+func publicDir(t *testing.T) string {
+	dir := t.TempDir()
+	for d := dir; len(d) > len(os.TempDir()); d = filepath.Dir(d) {
+		if err := os.Chmod(d, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
