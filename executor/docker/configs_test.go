@@ -16,6 +16,7 @@ func TestConfigs(t *testing.T) {
 		own.run(t)
 		host := conformance.Host{Image: own.base, Bridgeless: true, OwnFiles: true,
 			Residue: func(t *testing.T, e executor.Executor, id string) []string { return own.residue(t, e.(opened).dir, id) },
+			Paths:   func(e executor.Executor) []string { return []string{e.(opened).dir} },
 			Reopen:  func(t *testing.T, e executor.Executor) executor.Executor { return own.executor(t, e.(opened).dir) }}
 		conformance.Configs(t, own.executor(t, tasksDir(t)), host)
 		if options != nil { // mounts without remapping are tested on the machine's own engine

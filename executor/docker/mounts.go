@@ -170,7 +170,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, places *mo
 		for _, m := range all {
 			var err error
 			if !isFile[m.Target] {
-				err = os.MkdirAll(m.Target, 0o755)
+				err = places.Folder(m.Target)
 			}
 			if err = places.Check(m, !isFile[m.Target], err); err == nil {
 				err = steps[m.Target]()

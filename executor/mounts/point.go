@@ -50,12 +50,12 @@ func (t *Targets) Point(f File, unlock func(dir string) error) (*os.File, error)
 	if whose := t.collides(f, real); whose != "" {
 		return refuse("choose a target that does not lead through a symbolic link", "the target resolves to %s in the task, which collides with %s", warden.Clip(real), whose)
 	}
-	point, dir, err := t.create(real)
+	point, dir, err := t.create(real, false)
 	if errors.Is(err, unix.EROFS) && unlock != nil && t.sharedAt(real) == "" {
 		if err = unlock(dir); err != nil {
 			return nil, warden.Recode(warden.CodeInternal, op, err)
 		}
-		point, _, err = t.create(real)
+		point, _, err = t.create(real, false)
 	}
 	switch {
 	case errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.EISDIR):
@@ -72,6 +72,22 @@ func (t *Targets) Point(f File, unlock func(dir string) error) (*os.File, error)
 	}
 	t.placed[real] = "the " + noun + " " + warden.Clip(f.Target)
 	return point, nil
+}
+
+// Folder creates the folder target and the folders on the way, for a caller whose own ids may have
+// no meaning in the task's volumes. The calling thread must be as for Point.
+func (t *Targets) Folder(target string) error {
+	err := os.MkdirAll(target, 0o755)
+	if !errors.Is(err, unix.EOVERFLOW) {
+		return err
+	}
+	real, _, err := resolveText(target)
+	if err != nil {
+		return err
+	}
+	folder, _, err := t.create(real, true)
+	folder.Close() // closing a nil file is harmless
+	return err
 }
 
 // collides names what keeps f from being at the resolved path real, or returns "".
@@ -132,10 +148,10 @@ func resolveText(target string) (real string, links []string, err error) {
 	return real, links, nil
 }
 
-// create opens the file at the resolved path real, and creates what is missing. It follows no
+// create opens the file or folder at the resolved path real, and creates what is missing. It follows no
 // symlink, so a link that has appeared in the meantime is an error. dir is the last folder that
 // create has reached.
-func (t *Targets) create(real string) (point *os.File, dir string, err error) {
+func (t *Targets) create(real string, isDir bool) (point *os.File, dir string, err error) {
 	const flags = unix.O_PATH | unix.O_NOFOLLOW | unix.O_CLOEXEC
 	fd, err := unix.Open("/", flags, 0)
 	if err != nil {
@@ -147,7 +163,7 @@ func (t *Targets) create(real string) (point *os.File, dir string, err error) {
 		dir, at = at, path.Join(at, name)
 		if fd, err = unix.Openat(parent, name, flags, 0); errors.Is(err, unix.ENOENT) {
 			add := func() error { return unix.Mkdirat(parent, name, 0o755) }
-			if i == len(names)-1 {
+			if i == len(names)-1 && !isDir {
 				add = func() error { return unix.Mknodat(parent, name, unix.S_IFREG|0o644, 0) }
 			}
 			if t.sharedAt(dir) != "" {
@@ -169,7 +185,7 @@ func (t *Targets) create(real string) (point *os.File, dir string, err error) {
 	info, err := point.Stat()
 	switch {
 	case err != nil:
-	case info.IsDir():
+	case info.IsDir() && !isDir:
 		err = unix.EISDIR
 	case info.Mode()&os.ModeSymlink != 0:
 		err = fmt.Errorf("%s has just become a symbolic link", warden.Clip(real))
