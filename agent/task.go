@@ -172,6 +172,7 @@ func (t *task) start(ctx context.Context) (executor.Task, error) {
 	if err != nil {
 		return nil, err
 	}
+	spec.Container = policy.Values().Grant(spec.Container)
 	for i := range spec.Mounts {
 		m := &spec.Mounts[i]
 		m.Allowed, m.Cluster, m.Zone, m.Node = policy.GetBindMounts(), t.a.cfg.ClusterID, record.GetSpec().GetZone(), t.a.cfg.NodeID

@@ -2339,6 +2339,8 @@ type UpdateZoneRequest struct {
 	BindMountsAdd    []string `protobuf:"bytes,11,rep,name=bind_mounts_add,json=bindMountsAdd,proto3" json:"bind_mounts_add,omitempty"`
 	// If absent, the limit is unchanged. 0 removes the limit.
 	OfflineLimitNs *int64 `protobuf:"varint,12,opt,name=offline_limit_ns,json=offlineLimitNs,proto3,oneof" json:"offline_limit_ns,omitempty"`
+	// If absent, the setting is unchanged. Requires apply version 6.
+	SetuidAllowed *bool `protobuf:"varint,13,opt,name=setuid_allowed,json=setuidAllowed,proto3,oneof" json:"setuid_allowed,omitempty"`
 	// If absent, the setting is unchanged.
 	ExecForbidden *bool `protobuf:"varint,20,opt,name=exec_forbidden,json=execForbidden,proto3,oneof" json:"exec_forbidden,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2457,6 +2459,13 @@ func (x *UpdateZoneRequest) GetOfflineLimitNs() int64 {
 		return *x.OfflineLimitNs
 	}
 	return 0
+}
+
+func (x *UpdateZoneRequest) GetSetuidAllowed() bool {
+	if x != nil && x.SetuidAllowed != nil {
+		return *x.SetuidAllowed
+	}
+	return false
 }
 
 func (x *UpdateZoneRequest) GetExecForbidden() bool {
@@ -5812,7 +5821,7 @@ const file_control_proto_rawDesc = "" +
 	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\xaa\x05\n" +
+	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\xe9\x05\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bH\x00R\x14hostNetworkForbidden\x88\x01\x01\x12?\n" +
@@ -5828,9 +5837,11 @@ const file_control_proto_rawDesc = "" +
 	" \x03(\tR\x10bindMountsRemove\x12&\n" +
 	"\x0fbind_mounts_add\x18\v \x03(\tR\rbindMountsAdd\x12-\n" +
 	"\x10offline_limit_ns\x18\f \x01(\x03H\x01R\x0eofflineLimitNs\x88\x01\x01\x12*\n" +
-	"\x0eexec_forbidden\x18\x14 \x01(\bH\x02R\rexecForbidden\x88\x01\x01B\x19\n" +
+	"\x0esetuid_allowed\x18\r \x01(\bH\x02R\rsetuidAllowed\x88\x01\x01\x12*\n" +
+	"\x0eexec_forbidden\x18\x14 \x01(\bH\x03R\rexecForbidden\x88\x01\x01B\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
+	"\x0f_setuid_allowedB\x11\n" +
 	"\x0f_exec_forbidden\"\x94\x02\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +

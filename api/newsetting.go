@@ -22,6 +22,8 @@ func (s *TaskSpec) NewSetting() string {
 		return "placeholders"
 	case s.HasTemplatedFiles():
 		return "a secret or config with a template driver"
+	case s.newCapability() != "":
+		return "--cap-add " + s.newCapability()
 	case s.GetLogs() != nil:
 		return "--log-opt"
 	case slices.ContainsFunc(s.GetSecrets(), inFolder):

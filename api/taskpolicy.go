@@ -1,10 +1,31 @@
 package api
 
-import "warden/taskspec"
+import (
+	"slices"
+
+	"warden"
+	"warden/taskspec"
+)
 
 // Values converts the policy to the type that package taskspec uses.
 func (p *TaskPolicy) Values() taskspec.Policy {
-	return taskspec.Policy{Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts()}
+	return taskspec.Policy{Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts(),
+		Setuid: p.GetSetuidAllowed()}
+}
+
+// At returns the policy as managers and nodes of an apply version understand it. Before
+// warden.PrivilegesVersion, a zone allows SYS_CHROOT only if it adds this capability.
+func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
+	added := p.GetCapabilityAdd()
+	if applyVersion >= warden.PrivilegesVersion || slices.Contains(added, "SYS_CHROOT") || slices.Contains(added, "ALL") {
+		return p
+	}
+	older := &TaskPolicy{}
+	if p != nil {
+		older = Clone(p)
+	}
+	older.CapabilityDrop = append(older.CapabilityDrop, "SYS_CHROOT")
+	return older
 }
 
 // Check returns a CodeWrongZone error if the zone's policy does not allow spec. had is the
@@ -20,4 +41,19 @@ func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
 // program returns the parts of the spec that a TaskPolicy checks.
 func (s *TaskSpec) program() taskspec.Program {
 	return taskspec.Program{Image: s.GetImage(), Container: s.container(), Mounts: s.mounts()}
+}
+
+// newCapability returns a capability that the spec adds and that a node before
+// warden.PrivilegesVersion would refuse or ignore, or "" if there is none. A service of the first
+// edition that adds SYS_CHROOT keeps running on such nodes.
+func (s *TaskSpec) newCapability() string {
+	added := s.GetContainer().GetCapabilityAdd()
+	onHost := s.GetImage() == warden.HostImage
+	switch {
+	case slices.Contains(added, "SYS_CHROOT") && (onHost || s.GetEdition() >= warden.PrivilegesVersion):
+		return "SYS_CHROOT"
+	case slices.Contains(added, "NET_RAW") && onHost:
+		return "NET_RAW"
+	}
+	return ""
 }

@@ -27,6 +27,9 @@ func changePolicy(now *api.TaskPolicy, r *api.UpdateZoneRequest) (*api.TaskPolic
 		return nil, warden.Errorf(warden.CodeInvalid, "", "the confinement is neither strict nor ordinary")
 	}
 	next.CapabilityAdd, next.CapabilityDrop = taskspec.ChangeCapabilities(next.CapabilityAdd, next.CapabilityDrop, r.GetCapabilityAdd(), r.GetCapabilityDrop())
+	if r.SetuidAllowed != nil {
+		next.SetuidAllowed = r.GetSetuidAllowed()
+	}
 	var err error
 	if next.Images, err = changeImages(next.Images, r.GetImagesRemove(), r.GetImagesAdd()); err != nil {
 		return nil, err

@@ -22,7 +22,7 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		asked := r.GetTaskPolicy()
 		policy, err := changePolicy(nil, &api.UpdateZoneRequest{Confinement: asked.GetConfinement(), CapabilityAdd: asked.GetCapabilityAdd(), CapabilityDrop: asked.GetCapabilityDrop(), ImagesAdd: asked.GetImages(), BindMountsAdd: asked.GetBindMounts(),
-			ExecForbidden: new(asked.GetExecForbidden())})
+			ExecForbidden: new(asked.GetExecForbidden()), SetuidAllowed: new(asked.GetSetuidAllowed())})
 		if err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
 		}
@@ -42,6 +42,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 			return c, needsOffline(op)
 		case z.TaskPolicy.GetExecForbidden() && v.ApplyVersion() < warden.ExecVersion:
 			return c, needsExec(op)
+		case z.TaskPolicy.GetSetuidAllowed() && v.ApplyVersion() < warden.PrivilegesVersion:
+			return c, needsSetuid(op)
 		case z.TaskPolicy != nil:
 			return c, needsContainers(op, v.ApplyVersion())
 		case z.HostNetworkForbidden || len(z.HostPorts) > 0:
@@ -83,6 +85,9 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 		if r.GetExecForbidden() && v.ApplyVersion() < warden.ExecVersion {
 			return c, needsExec(op)
 		}
+		if z.TaskPolicy.GetSetuidAllowed() && v.ApplyVersion() < warden.PrivilegesVersion {
+			return c, needsSetuid(op)
+		}
 		if r.OfflineLimitNs != nil {
 			z.OfflineLimitNs = *r.OfflineLimitNs
 		}
@@ -95,7 +100,7 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 		if proto.Equal(now, z) {
 			c.already = now.Meta
 		}
-		warnings = shutOut(v, now, z)
+		warnings = append(shutOut(v, now, z), setuidWarnings(v, now, z)...)
 		if z.OfflineLimitNs != now.OfflineLimitNs {
 			warnings = append(warnings, unlimited(v, z)...)
 		}
@@ -111,7 +116,7 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 // shutOut warns of the services whose tasks a change of their zone from now to next forbids.
 func shutOut(v *store.View, now, next *api.Zone) []string {
 	forbids := func(z *api.Zone, t *api.TaskSpec) bool {
-		return z.HostNetworkForbidden && t.SharesHostNetwork() || z.TaskPolicy.Check(t, nil) != nil
+		return z.HostNetworkForbidden && t.SharesHostNetwork() || z.TaskPolicy.At(v.ApplyVersion()).Check(t, nil) != nil
 	}
 	var names []string
 	for _, sv := range v.Services() {

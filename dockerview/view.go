@@ -33,7 +33,15 @@ func Zone(z *api.Zone) Object {
 	policy := z.GetTaskPolicy().Values()
 	return record(z.GetId(), z.GetMeta(), Member{"Name", z.GetName()}, Member{"HostNetwork", HostNetwork(z)}, Member{"HostPorts", portTexts(z.GetHostPorts())},
 		Member{"Confinement", policy.Confinement()}, Member{"Capabilities", List(policy.Capabilities())}, Member{"Images", policy.AllowedImages()}, Member{"BindMounts", List(policy.BindMounts)},
-		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)})
+		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)}, Member{"Setuid", Setuid(z)})
+}
+
+// Setuid says whether set-uid programs work in the zone's tasks.
+func Setuid(z *api.Zone) string {
+	if z.GetTaskPolicy().GetSetuidAllowed() {
+		return "allow"
+	}
+	return "forbid"
 }
 
 // HostNetwork says whether tasks of the zone may share their node's network.

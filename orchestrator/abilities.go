@@ -31,8 +31,14 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 		all |= scheduler.Contain
 	}
 	container := spec.Values(0).Container
-	if container.NodeCapability() != "" {
+	switch {
+	case container.EngineCapability(spec.Values(0).Network) != "":
 		all |= scheduler.Grant
+	case container.NodeCapability() == "":
+	case all&scheduler.RunImage != 0:
+		all |= scheduler.GrantConfined
+	default: // the task runs without an engine, even if its node has one
+		all |= scheduler.NewSettings
 	}
 	if container.NamesNode() {
 		all |= scheduler.NameNode
@@ -75,6 +81,9 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 	}
 	if d.GetApplyVersion() >= warden.ProgramsVersion {
 		can |= scheduler.NewSettings
+	}
+	if d.GetApplyVersion() >= warden.PrivilegesVersion || abilities(d)&scheduler.Grant != 0 {
+		can |= scheduler.GrantConfined
 	}
 	return can
 }

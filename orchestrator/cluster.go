@@ -207,8 +207,10 @@ func (c *cluster) group(t *api.Task) *group {
 	if why := neverRuns(g.Needs); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassAbility, why)
 	}
-	if why := offPolicy(c.zone(spec.GetZone()), spec); why != "" {
+	if why := c.offPolicy(c.zone(spec.GetZone()), spec); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassZone, why)
+	} else if c.zone(spec.GetZone()).GetTaskPolicy().At(warden.PrivilegesVersion-1).Check(spec, nil) != nil {
+		g.Needs |= scheduler.NewSettings // an older node would reject the task
 	}
 	c.choose(g, t)
 	if n := c.closed(spec); n != nil {

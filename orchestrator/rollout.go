@@ -402,13 +402,13 @@ func (c *cluster) forbidden(spec *api.TaskSpec) string {
 	if zone.GetHostNetworkForbidden() && spec.SharesHostNetwork() {
 		return "zone " + zone.GetName() + " forbids the host network"
 	}
-	return offPolicy(zone, spec)
+	return c.offPolicy(zone, spec)
 }
 
 // offPolicy returns which part of the spec the zone's task policy forbids, followed by a hint. It
 // returns "" if the policy allows the spec.
-func offPolicy(zone *api.Zone, spec *api.TaskSpec) string {
-	if err := zone.GetTaskPolicy().Check(spec, nil); err != nil {
+func (c *cluster) offPolicy(zone *api.Zone, spec *api.TaskSpec) string {
+	if err := zone.GetTaskPolicy().At(c.version).Check(spec, nil); err != nil {
 		return err.Error() + ": " + warden.HintOf(err)
 	}
 	return ""

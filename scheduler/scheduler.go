@@ -50,6 +50,8 @@ const (
 	RunFile Needs = 1 << (iota - 1) // run an image from a file or folder of the node
 	HighIDs Needs = 1 << (iota - 1) // run a task with a uid or gid above 65535
 	Bridge  Needs = 1 << (iota - 1) // connect a task to the default bridge of a Docker Engine
+	// GrantConfined is the ability to grant SYS_CHROOT, and NET_RAW in the task's own network.
+	GrantConfined Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -63,6 +65,7 @@ var needs = []struct {
 	{LimitHostCPU, "limit CPU", ClassAbility}, {LimitImageCPU, "limit the CPU of images", ClassAbility},
 	{LimitHostMemory, "limit memory", ClassAbility}, {LimitImageMemory, "limit the memory of images", ClassAbility},
 	{Grant, "give tasks capabilities over the node, such as NET_ADMIN: only a Docker Engine does", ClassAbility},
+	{GrantConfined, "give tasks SYS_CHROOT or NET_RAW: its warden is older, and has no Docker Engine", ClassAbility},
 	{HighIDs, "run tasks with a uid or gid above 65535: only a Docker Engine that does not remap users does", ClassAbility},
 	{Bridge, "run an image without a network: only a Docker Engine has a default bridge, so give the service a network", ClassNetwork},
 	{Connect, "connect tasks to networks", ClassNetwork}, {ShareHost, "run tasks on the host network: the zone forbids it", ClassNetwork},

@@ -129,11 +129,14 @@ const allCapabilities = "ALL"
 
 // Capabilities returns the sorted upper bound of the capabilities of the program and its children.
 // The set consists of those that the confinement allows, minus the dropped ones, plus the added
-// ones.
+// ones. From the edition warden.PrivilegesVersion on, ordinary confinement includes SYS_CHROOT.
 func (c Container) Capabilities() []string {
 	var set []string
 	if !c.IsStrict() && !slices.Contains(c.CapabilityDrop, allCapabilities) {
 		set = slices.Clone(ordinaryCapabilities)
+		if c.Edition >= warden.PrivilegesVersion {
+			set = append(set, sysChroot)
+		}
 	}
 	if slices.Contains(c.CapabilityAdd, allCapabilities) {
 		set = slices.Clone(capabilities)
@@ -152,10 +155,11 @@ func (c Container) Capabilities() []string {
 // the host manages the network and that system calls are filtered.
 var namespaced = []string{"CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID", "SETPCAP", "NET_BIND_SERVICE", "IPC_OWNER", "SETFCAP"}
 
-// NodeCapability returns one of the program's capabilities that affects the whole node, or "" if
-// there is none. Only a Docker Engine can grant such a capability.
+// NodeCapability returns a capability that the program asks for and that a node before
+// warden.PrivilegesVersion grants only with a Docker Engine, or "" if there is none. For newer
+// nodes, see EngineCapability.
 func (c Container) NodeCapability() string {
-	for _, name := range c.Capabilities() {
+	for _, name := range c.required() {
 		if !slices.Contains(namespaced, name) {
 			return name
 		}
@@ -283,8 +287,10 @@ func checkAskedContainer(c Container, image, network string) error {
 		return warden.Hint(invalid("programs of the node always run as a user of their own, who is nobody there"), "leave out the user and the groups, or run an image")
 	case image == warden.HostImage && !c.IsStrict():
 		return warden.Hint(invalid("programs of the node always run with strict confinement"), "run an image, or give the service single capabilities")
-	case image == warden.HostImage && c.NodeCapability() != "":
-		return warden.Hint(invalid("programs of the node never have the capability %s: it belongs to the node", c.NodeCapability()), "run an image on a node with a Docker Engine")
+	case image == warden.HostImage && c.EngineCapability(network) == netRaw:
+		return warden.Hint(invalid("programs of the node have the capability NET_RAW only in a network of their own"), "connect the service to a network with --network")
+	case image == warden.HostImage && c.EngineCapability(network) != "":
+		return warden.Hint(invalid("programs of the node never have the capability %s: it belongs to the node", c.EngineCapability(network)), "run an image on a node with a Docker Engine")
 	}
 	for _, g := range c.Groups {
 		if !groupPattern.MatchString(g) {

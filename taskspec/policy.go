@@ -21,6 +21,7 @@ type Policy struct {
 	// BindMounts lists the paths on nodes that tasks may mount, including everything below them. An
 	// empty list allows none.
 	BindMounts []string
+	Setuid     bool // set-uid programs gain their privileges in tasks with ordinary confinement
 }
 
 // Confinement returns the weakest confinement that tasks may have.
@@ -41,7 +42,7 @@ func (p Policy) AllowedImages() []string {
 
 // Capabilities returns the capabilities that tasks may have, sorted.
 func (p Policy) Capabilities() []string {
-	return Container{Confinement: p.Confinement(), CapabilityAdd: p.CapabilityAdd, CapabilityDrop: p.CapabilityDrop}.Capabilities()
+	return Container{Confinement: p.Confinement(), CapabilityAdd: p.CapabilityAdd, CapabilityDrop: p.CapabilityDrop, Edition: warden.PrivilegesVersion}.Capabilities()
 }
 
 // Valid refuses a malformed policy. Errors: CodeInvalid, CodeTooLarge.
@@ -124,13 +125,13 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 // lacks returns the capabilities of c that the zone does not allow and that the service did not
 // already have.
 func (p Policy) lacks(c Container, had *Program) []string {
-	wants := c.Capabilities()
+	wants := c.required()
 	if len(wants) == 0 {
 		return nil
 	}
 	allowed := p.Capabilities()
 	if had != nil {
-		allowed = append(allowed, had.Container.Capabilities()...)
+		allowed = append(allowed, had.Container.required()...)
 	}
 	return slices.DeleteFunc(wants, func(name string) bool { return slices.Contains(allowed, name) })
 }

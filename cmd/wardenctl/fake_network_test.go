@@ -55,6 +55,9 @@ func (f *fake) UpdateZone(_ context.Context, r *api.UpdateZoneRequest) (*api.Cha
 	}
 	p.CapabilityAdd, p.CapabilityDrop = append(p.CapabilityAdd, r.GetCapabilityAdd()...), append(p.CapabilityDrop, r.GetCapabilityDrop()...)
 	p.Images = slices.DeleteFunc(append(p.Images, r.GetImagesAdd()...), func(image string) bool { return slices.Contains(r.GetImagesRemove(), image) })
+	if r.SetuidAllowed != nil {
+		p.SetuidAllowed = r.GetSetuidAllowed()
+	}
 	z.TaskPolicy = p
 	if r.OfflineLimitNs != nil {
 		z.OfflineLimitNs = r.GetOfflineLimitNs()

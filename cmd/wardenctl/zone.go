@@ -58,6 +58,11 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 				}
 				request.TaskPolicy = &policy
 			}
+			if policy.GetSetuidAllowed() {
+				if err := d.needs(ctx, warden.PrivilegesVersion, "--setuid"); err != nil {
+					return err
+				}
+			}
 			if offline != 0 {
 				if err := d.needs(ctx, warden.OfflineVersion, "--offline-limit"); err != nil {
 					return err
@@ -76,6 +81,7 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 	flagOf(cmd.Flags(), &forbid, "host-network", "allow|forbid", "whether tasks can use the host network (default allow)", parseHostNetwork)
 	cmd.Flags().Var((*hostPorts)(&ports), "host-port", "let each task call this port of its own node, such as 53/udp (repeatable)")
 	taskPolicyFlags(cmd.Flags(), &policy.Confinement, &policy.CapabilityAdd, &policy.CapabilityDrop)
+	flagOf(cmd.Flags(), &policy.SetuidAllowed, "setuid", "allow|forbid", "whether set-uid programs such as sudo work (default forbid)", parseAllowed)
 	cmd.Flags().StringArrayVar(&policy.BindMounts, "bind-mount", nil, "allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
 	cmd.Flags().StringArrayVar(&policy.Images, "image", nil, "allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")
 	offlineFlag(cmd.Flags(), &offline)
@@ -108,6 +114,9 @@ standard capabilities, and any image. With --confinement strict, tasks have only
 An image is allowed by its repository (nginx is docker.io/library/nginx), by all repositories below a folder (registry.example/shop/*) or by its digest
 (sha256:…). The word host allows programs of the nodes. A tag allows nothing, because it can be moved to another image.
 
+--setuid allow lets set-uid programs such as sudo gain their privileges inside tasks with ordinary confinement. It never applies to strict tasks or
+to programs of the nodes. A change applies to tasks that start afterwards.
+
 Tasks can mount paths of their nodes only if the zone allows them. Links on a node never lead a task out of these paths. What would give a task the
 rights of its node, Warden's own state folder and socket and the Docker Engine's socket, is not a part of other paths: it must be allowed by itself.`
 
@@ -118,6 +127,7 @@ except at the host ports that the zone opens. A task reaches such a port only on
 func zoneUpdateCommand(c *cli) *cobra.Command {
 	var (
 		forbid  bool
+		setuid  bool
 		offline time.Duration
 		request api.UpdateZoneRequest
 	)
@@ -138,6 +148,12 @@ Running tasks continue when the zone forbids what they have, but their services 
 		}
 		if cmd.Flags().Changed("offline-limit") {
 			request.OfflineLimitNs = new(int64(offline))
+		}
+		if cmd.Flags().Changed("setuid") {
+			request.SetuidAllowed = &setuid
+			if err := d.needs(ctx, warden.PrivilegesVersion, "--setuid"); err != nil {
+				return err
+			}
 		}
 		if proto.Size(&request) == 0 {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "`wardenctl zone update --help` lists the flags")
@@ -173,6 +189,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 	cmd.Flags().Var((*hostPorts)(&request.HostPortsAdd), "host-port-add", "let each task call this port of its own node, such as 53/udp (repeatable)")
 	cmd.Flags().Var((*hostPorts)(&request.HostPortsRemove), "host-port-rm", "close this port of their own nodes to tasks (repeatable)")
 	taskPolicyFlags(cmd.Flags(), &request.Confinement, &request.CapabilityAdd, &request.CapabilityDrop)
+	flagOf(cmd.Flags(), &setuid, "setuid", "allow|forbid", "whether set-uid programs such as sudo work in new tasks", parseAllowed)
 	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil, "allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")
 	cmd.Flags().StringArrayVar(&request.BindMountsRemove, "bind-mount-rm", nil, "remove `PATH` from those that tasks may mount (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesAdd, "image-add", nil, "allow `IMAGE` and others that are named so; '*' allows any (repeatable)")
@@ -187,6 +204,11 @@ func parseHostNetwork(s string) (forbidden bool, err error) {
 		return false, errors.New("want allow or forbid")
 	}
 	return s == "forbid", nil
+}
+
+func parseAllowed(s string) (allowed bool, err error) {
+	forbidden, err := parseHostNetwork(s)
+	return err == nil && !forbidden, err
 }
 
 // hostPorts is a repeatable flag PORT[/PROTOCOL].
@@ -234,7 +256,7 @@ func zoneListCommand(c *cli) *cobra.Command {
 
 // zoneListing returns the table of zones, sorted by name. Pure.
 func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
-	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec"}}
+	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec"}}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	var rows []row
 	for _, z := range zones {
@@ -244,7 +266,7 @@ func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
 				ports = append(ports, p.Text())
 			}
 			policy := z.GetTaskPolicy().Values()
-			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z),
+			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z),
 				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","), "Images": strings.Join(policy.AllowedImages(), ","), "BindMounts": strings.Join(policy.BindMounts, ","), "OfflineLimit": dockerview.OfflineLimit(z), "CreatedAt": ago(z.GetMeta().GetCreatedNs(), now)})
 		}
 	}

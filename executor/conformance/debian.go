@@ -78,6 +78,7 @@ var recipes = map[string]struct {
 	image    Image
 }{
 	"debian": {basics, Image{Workdir: "/tmp"}},
+	"tools":  {[]string{"iputils-ping", "busybox", "sudo"}, Image{}},
 	"nginx": {[]string{"nginx-light"}, Image{Entrypoint: []string{"/usr/local/bin/entrypoint"}, Command: []string{"nginx", "-g", "daemon off;"}, StopSignal: "SIGQUIT",
 		Health: taskspec.Health{Test: []string{"CMD-SHELL", `perl -MIO::Socket::INET -e 'exit !IO::Socket::INET->new("127.0.0.1:80")'`}, Interval: time.Second, StartPeriod: patience}}},
 	"redis": {[]string{"redis-server"}, Image{Entrypoint: []string{"entrypoint"}, Command: []string{"redis-server", "--protected-mode", "no"}, Workdir: "/data",
@@ -290,5 +291,10 @@ func (l layer) add(path string) error {
 		return err
 	}
 	_, err = io.Copy(file, from)
-	return errors.Join(err, file.Chown(int(owner.Uid), int(owner.Gid)), file.Chmod(info.Mode()), file.Close())
+	err = errors.Join(err, file.Chown(int(owner.Uid), int(owner.Gid)), file.Chmod(info.Mode()), file.Close())
+	capabilities := make([]byte, 64)
+	if n, absent := syscall.Getxattr(path, "security.capability", capabilities); absent == nil {
+		err = errors.Join(err, syscall.Setxattr(to, "security.capability", capabilities[:n], 0))
+	}
+	return err
 }

@@ -26,6 +26,7 @@ func RunPrograms(t *testing.T, open func(t *testing.T) executor.Executor, h Host
 		test  func(*testing.T, suite)
 	}{
 		{"nginx", testNginx}, {"redis", testRedis}, {"postgres", testPostgres}, {"mariadb", testMariaDB}, {"rabbitmq", testRabbitMQ},
+		{"tools", testPrivileges},
 	} {
 		t.Run(c.image, func(t *testing.T) {
 			t.Parallel()

@@ -192,7 +192,7 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 	host := &container.HostConfig{
 		OomScoreAdj: oomAdjust, NetworkMode: networkMode(spec.Network), IpcMode: container.IPCModeNone, CgroupnsMode: container.CgroupnsModePrivate,
 		RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyDisabled},
-		CapDrop:       []string{"ALL"}, CapAdd: k.Capabilities(), SecurityOpt: []string{"no-new-privileges"}, ReadonlyRootfs: k.IsStrict() || k.ReadOnly, Init: &none,
+		CapDrop:       []string{"ALL"}, CapAdd: k.Capabilities(), SecurityOpt: securityOptions(spec.Program), ReadonlyRootfs: k.IsStrict() || k.ReadOnly, Init: &none,
 		Tmpfs: tmpfs(spec, img), GroupAdd: k.Groups, Sysctls: maps.Clone(k.Sysctls), DNSSearch: k.DNSSearches, DNSOptions: k.DNSOptions,
 		Mounts: append(e.configMounts(spec),
 			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.dir, gateFile), Target: gatePath, ReadOnly: true},
@@ -212,6 +212,10 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		// Allow low ports, because the task may lack the capability or may have changed its user
 		// before it listens.
 		host.Sysctls[lowPorts] = "0"
+	}
+	if _, asked := host.Sysctls[pingGroups]; !asked && can.remapped && !host.NetworkMode.IsHost() {
+		// The engine allows ping without NET_RAW by itself, unless it remaps users.
+		host.Sysctls[pingGroups] = "0 65535"
 	}
 	node := executor.Loopback
 	if host.NetworkMode.IsDefault() {
@@ -246,6 +250,9 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 
 // lowPorts is the sysctl that sets the lowest port on which an unprivileged program can listen.
 const lowPorts = "net.ipv4.ip_unprivileged_port_start"
+
+// pingGroups is the sysctl that lists the groups that can send pings without a raw socket.
+const pingGroups = "net.ipv4.ping_group_range"
 
 // ulimits converts the task's ulimits for the engine. Unless the task sets the core limit itself,
 // core dumps are disabled because they would write memory to disk.

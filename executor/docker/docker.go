@@ -331,6 +331,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	if err := g.makeWritable(ctx, volumes, tmpfs(spec, img)); err != nil {
 		return err
 	}
+	if err := g.ignoreFileCapabilities(spec.Program); err != nil {
+		return err
+	}
 	if err := e.giveConfigs(g, spec); err != nil {
 		return err
 	}

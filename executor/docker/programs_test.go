@@ -39,7 +39,7 @@ func (l *lab) loadLayers(t *testing.T, img conformance.Image) string {
 			t.Fatalf("cp: %v\n%s", err, out)
 		}
 	}
-	cmd := exec.CommandContext(t.Context(), "tar", "-C", merged, "-c", ".")
+	cmd := exec.CommandContext(t.Context(), "tar", "--xattrs", "--xattrs-include=security.capability", "-C", merged, "-c", ".")
 	var said strings.Builder
 	cmd.Stderr = &said
 	archive, err := cmd.StdoutPipe()

@@ -10,9 +10,9 @@ import (
 )
 
 // securebits holds flags from linux/securebits.h. With them, uid 0 gains no capabilities through
-// exec, capabilities are not kept across setuid, and no ambient capability can be raised. All three
-// settings are locked.
-const securebits = 1<<0 | 1<<1 | 1<<5 | 1<<6 | 1<<7
+// exec, and no ambient capability can be raised. Both settings are locked. SECBIT_KEEP_CAPS is not
+// locked: ping exits if it cannot set this flag, and the program has no capabilities to keep.
+const securebits = 1<<0 | 1<<1 | 1<<6 | 1<<7
 
 func lockSecurebits() error { return unix.Prctl(unix.PR_SET_SECUREBITS, securebits, 0, 0, 0) }
 

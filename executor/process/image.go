@@ -139,7 +139,7 @@ func merge(base, over []string) []string {
 func (e *Executor) checkContainer(p taskspec.Program) error {
 	const op = "checking the task"
 	c := p.Container
-	if name := c.NodeCapability(); name != "" {
+	if name := c.EngineCapability(p.Network); name != "" {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the process executor cannot give a task the capability %s: it would give the task power over the node", name),
 			"remove it with --cap-drop, or run the service on a node with a Docker Engine")
 	}

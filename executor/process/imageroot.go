@@ -66,7 +66,10 @@ func (j initJob) enterImage() error {
 	b.mkdir("/dev/mqueue", 0o755)
 	b.mount("mqueue", "/dev/mqueue", "mqueue", hardened|unix.MS_NOEXEC, "")
 	b.attach(m.sys, "/sys")
-	b.attach(m.cgroups, "/sys/fs/cgroup")
+	b.attach(m.cgroups, cgroupDir)
+	if m.cgroups == nil {
+		b.cgroups(j)
+	}
 	b.masks()
 	b.mask(hiddenKernel)
 	if b.err == nil {
@@ -106,9 +109,7 @@ func (j initJob) enterImage() error {
 			b.err = warden.Errorf(warden.CodeInvalid, "making the working directory", "%w", err)
 		}
 	}
-	if j.Container.ReadOnly {
-		b.readOnly("/", 0)
-	}
+	b.finishImage(j.Program)
 	return b.err
 }
 

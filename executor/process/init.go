@@ -165,7 +165,7 @@ func (j initJob) enter() error {
 func (j initJob) giveUp() error {
 	steps := []func() error{func() error { return dropBounding(0) }, lockSecurebits, j.changeID, func() error { return setCapabilities(0) }}
 	if keep := j.capabilities(); j.privileged() {
-		steps = []func() error{func() error { return dropBounding(keep) }, func() error { return setCapabilities(keep | inits) }}
+		steps = []func() error{func() error { return dropBounding(keep) }, j.keepSetuid, func() error { return setCapabilities(keep | inits) }}
 	}
 	for _, step := range append(steps, undumpable, j.noCore, dieWithParent, confine.Apply, closeOnExec) {
 		if err := step(); err != nil {
@@ -286,8 +286,7 @@ func (j initJob) refused(err error) error {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: the task's user may not run this program", j.Command[0]),
 			"the file and its directories need the x permission for the image's user, or for others if the image has no user")
 	case errors.Is(err, fs.ErrNotExist):
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: not found in the image", j.Command[0]),
-			"the image host has the node's /usr, /bin, /sbin, /lib* and /etc. Install the program there, or constrain the service to nodes that have it")
+		return j.notOnHost(op)
 	case errors.Is(err, fs.ErrPermission):
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%.200q: not executable for all users", j.Command[0]),
 			"a task runs as its own user: the file and its directories need the x permission for others")

@@ -17,21 +17,54 @@ import (
 // The supervisor creates the task's network namespace and enters it, and init inherits it. The
 // namespace therefore belongs to the host's user namespace, and no process of the task can change
 // its devices, addresses or rules.
+//
+// The capability NET_RAW has no effect in such a namespace. For a task with this capability, init
+// creates the namespace and the supervisor enters it. The task still cannot change the namespace,
+// because it never has NET_ADMIN.
 
 // ownNetns reports whether the task gets a network namespace of its own.
 func (j job) ownNetns() bool {
 	return j.Network == taskspec.NetworkNone || j.Network == taskspec.NetworkOwn
 }
 
+// netnsFlag returns CLONE_NEWNET if init creates the task's network namespace, and otherwise 0.
+func (j job) netnsFlag() uintptr {
+	if j.ownNetns() && j.Container.CapabilityMask()&(1<<unix.CAP_NET_RAW) != 0 {
+		return unix.CLONE_NEWNET
+	}
+	return 0
+}
+
 // makeNetns moves the calling thread, which is the supervisor's main thread, to a new network
-// namespace and brings its loopback device up. For taskspec.NetworkOwn, it then asks the daemon to
-// connect the namespace. It does nothing if the task uses the host's network.
+// namespace. It does nothing if the task uses the host's network, or if init creates the namespace.
 func (s *supervisor) makeNetns() error {
-	const op = "making the task's network namespace"
-	if !s.job.ownNetns() {
+	if !s.job.ownNetns() || s.job.netnsFlag() != 0 {
 		return nil
 	}
-	err := unix.Unshare(unix.CLONE_NEWNET)
+	return s.enterNetns(func() error { return unix.Unshare(unix.CLONE_NEWNET) })
+}
+
+// joinNetns moves the calling thread, which is the supervisor's main thread, to the network
+// namespace that init has created. It does nothing if init has created none.
+func (s *supervisor) joinNetns() error {
+	if s.job.netnsFlag() == 0 {
+		return nil
+	}
+	return s.enterNetns(func() error {
+		ns, err := os.Open(netns.Of(s.init.Process.Pid))
+		if err != nil {
+			return err
+		}
+		defer ns.Close()
+		return unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET)
+	})
+}
+
+// enterNetns calls enter to move the calling thread to the task's network namespace, and brings the
+// loopback device up. For taskspec.NetworkOwn, it then asks the daemon to connect the namespace.
+func (s *supervisor) enterNetns(enter func() error) error {
+	const op = "making the task's network namespace"
+	err := enter()
 	if err == nil {
 		err = netns.LoopbackUp()
 	}

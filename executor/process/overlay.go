@@ -101,7 +101,7 @@ func (j job) mountRoot(userns *os.File) (*os.File, error) {
 		return nil, err
 	}
 	options := "lowerdir=" + strings.Join(names, ":") + ",upperdir=w/upper,workdir=w/work,volatile"
-	if err := unix.Mount("warden", "root", "overlay", unix.MS_NODEV|unix.MS_NOSUID, options); err != nil {
+	if err := unix.Mount("warden", "root", "overlay", rootFlags(j.Program), options); err != nil {
 		return nil, os.NewSyscallError("mounting the overlay", err)
 	}
 	return openTree("root")

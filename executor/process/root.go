@@ -72,7 +72,11 @@ func (j initJob) enterHost() error {
 	for _, dir := range hostDirs {
 		b.host(dir)
 	}
+	if j.seesOpt() {
+		b.opt()
+	}
 	b.proc("hidepid=2")
+	b.cgroups(j)
 	b.dev(j.ID, j.Container.TTY)
 	b.readOnly("/dev", unix.MS_NOEXEC)
 	b.tmpfs("/tmp", "1777", hardened, TmpBytesMax, j.ID)

@@ -3,6 +3,7 @@ package process
 import (
 	"context"
 	"maps"
+	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,9 +31,12 @@ const (
 // scoped reports whether the parent of the task's cgroup is a systemd scope.
 func (c cgroup) scoped() bool { return strings.HasSuffix(c.Parent, scopeSuffix) }
 
-// enterScope asks systemd to create the task's scope and to move the process pid into it.
+// enterScope asks systemd to create the task's scope and to move the process pid into it. The
+// scope has no limit on processes, because the task's cgroup has one. systemd's default for scopes
+// may be lower than the task's limit.
 func (c cgroup) enterScope(ctx context.Context, pid int, description string) error {
-	return systemd.Enter(ctx, c.Parent, description, pid, map[string]any{"Slice": systemd.Slice, "Delegate": true, "KillSignal": int32(scopeSignal)})
+	return systemd.Enter(ctx, c.Parent, description, pid, map[string]any{"Slice": systemd.Slice, "Delegate": true, "KillSignal": int32(scopeSignal),
+		"TasksMax": uint64(math.MaxUint64)})
 }
 
 // awaitScope waits until systemd has removed the scope of a task that has ended. Warden must not

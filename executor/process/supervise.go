@@ -105,7 +105,7 @@ type supervisor struct {
 // where Executor.Start returns it.
 func (s *supervisor) start(files []tmpfsmount.File) error {
 	ij := initJob{Hostname: cmp.Or(s.job.Container.Hostname, hostname(s.job.TaskID)), Program: s.job.Program, ID: int(s.job.IDBase), ProbeOnly: s.job.ProbeOnly,
-		FromImage: s.job.FromImage, Writable: s.job.Writable, Check: s.job.Check}
+		FromImage: s.job.FromImage, Writable: s.job.Writable, Check: s.job.Check, Limited: s.job.Cgroup.controllers()}
 	if s.job.UserNS {
 		ij.ID = 0
 	}
@@ -139,6 +139,9 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	if err := s.job.Cgroup.create(cgroups.Limits{NanoCPUs: s.job.LimitNanoCPUs, MemoryBytes: s.job.LimitMemoryBytes, Pids: s.job.PidsLimit()}); err != nil {
 		return err
 	}
+	if err := s.job.Cgroup.show(s.job.Container); err != nil {
+		return err
+	}
 	var channel *os.File // sends the imageMounts to init
 	passed := secrets
 	if s.job.FromImage {
@@ -163,6 +166,9 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	checks.Close() // closing a nil file is harmless
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "starting the task's init", err)
+	}
+	if err := s.joinNetns(); err != nil {
+		return err
 	}
 	// Raise init's oom_score_adj until the program has inherited it. The OOM killer then prefers
 	// the program's processes to init, whose death would end the whole task.
@@ -245,7 +251,7 @@ func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File,
 	extra := append([]*os.File{jobR, reportW}, passed...)
 	cmd, err := s.job.Cgroup.start(func() *exec.Cmd {
 		attr := &syscall.SysProcAttr{
-			Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS,
+			Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS | s.job.netnsFlag(),
 			Setsid:     true, Pdeathsig: unix.SIGKILL, Credential: &syscall.Credential{},
 		}
 		if s.job.UserNS {

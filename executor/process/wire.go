@@ -93,6 +93,7 @@ type initJob struct {
 	User         user // the user of an image's program
 	Mounted      []mounted
 	Check        []string
+	Limited      []string // the controllers in which the task has a cgroup of its own
 }
 
 // report is a message from init to the supervisor, or from the supervisor to the daemon. It says

@@ -254,7 +254,7 @@ func placeTask(x *tx, next *api.Task) error {
 
 // taskPolicy returns the zone's restrictions on tasks.
 func taskPolicy(x *tx, zone string) *api.TaskPolicy {
-	return first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, zone).GetTaskPolicy()
+	return first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, zone).GetTaskPolicy().At(x.version())
 }
 
 // joinNetworks checks that the node can provide the task's network. A task with its own network

@@ -107,7 +107,7 @@ func TestSystemd(t *testing.T) {
 	run(t, dir, someTime, guest.Guest{Systemd: true, Jobs: []guest.Job{
 		tests("install", "guest.test", "^TestInstall$", sourceVar+"="+source),
 		tests("unit", "guest.test", "^TestUnit$"),
-		tests("limits", "process.test", "^TestConformanceHelper$/^(LogsByPath|MemoryLimit)$"),
+		tests("limits", "process.test", "^TestConformanceHelper$/^(LogsByPath|LimitsVisible|MemoryLimit)$"),
 		tests("remove", "guest.test", "^TestRemove$"),
 	}})
 }

@@ -1,0 +1,98 @@
+package confine
+
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+
+	"golang.org/x/sys/unix"
+	"pgregory.net/rapid"
+)
+
+func (a arguments) matches(values [3]uint32) bool {
+	return values[0]&a[0].mask == a[0].value && values[1]&a[1].mask == a[1].value && values[2]&a[2].mask == a[2].value
+}
+
+// verdict returns the errno with which the ordered rules answer a call.
+func verdict(ordered []rule, call uint32, values [3]uint32) unix.Errno {
+	for _, r := range ordered {
+		if r.call == call && r.args.matches(values) {
+			return r.errno
+		}
+	}
+	return 0
+}
+
+// TestClockStaysProtected checks that a task that could set the node's clock gets no call for it.
+func TestClockStaysProtected(t *testing.T) {
+	for _, call := range []uint32{unix.SYS_ADJTIMEX, unix.SYS_CLOCK_ADJTIME, unix.SYS_CLOCK_SETTIME, unix.SYS_SETTIMEOFDAY} {
+		if got := verdict(rules(^uint64(0), false), call, [3]uint32{}); got != unix.EPERM {
+			t.Errorf("call %d with all capabilities = %d, want EPERM", call, got)
+		}
+	}
+}
+
+func TestCallNames(t *testing.T) {
+	names := callNames()
+	if len(names) != newestCall+1 {
+		t.Errorf("callNames() ends with call %d, want %d", len(names)-1, newestCall)
+	}
+	for name, call := range map[string]int{"read": unix.SYS_READ, "ptrace": unix.SYS_PTRACE, "newfstatat": unix.SYS_NEWFSTATAT, "rseq": unix.SYS_RSEQ,
+		"clone3": unix.SYS_CLONE3, "open_tree_attr": openTreeAttr} {
+		if names[call] != name {
+			t.Errorf("callNames()[%d] = %q, want %q", call, names[call], name)
+		}
+	}
+}
+
+// TestProfileEqualsFilter checks that an engine's profile gives each call the filter's answer, and
+// that no two of its entries match the same call.
+func TestProfileEqualsFilter(t *testing.T) {
+	const capabilities = 1 << unix.CAP_SYS_CHROOT
+	var profile struct{ Syscalls []profileRule }
+	if err := json.Unmarshal([]byte(SetuidProfile(capabilities)), &profile); err != nil {
+		t.Fatal(err)
+	}
+	ordered, notable := rules(capabilities, true), []uint32{unix.CLONE_NEWUSER}
+	for _, r := range ordered {
+		notable = append(notable, r.args[0].value, r.args[1].value, r.args[2].value)
+	}
+	slices.Sort(notable)
+	notable = slices.Compact(notable)
+	check := func(t rapid.TB, call int, name string, values [3]uint32) {
+		var got []unix.Errno
+		for _, entry := range profile.Syscalls {
+			differs := func(a profileArgument) bool { return values[a.Index]&a.Mask != a.Value }
+			if slices.Contains(entry.Names, name) && !slices.ContainsFunc(entry.Args, differs) {
+				got = append(got, entry.ErrnoRet)
+			}
+		}
+		if got == nil {
+			got = []unix.Errno{unix.EPERM}
+		}
+		want := verdict(ordered, uint32(call), values)
+		if slices.Contains(engineDenied, name) {
+			want = unix.EPERM
+		}
+		if len(got) != 1 || got[0] != want {
+			t.Fatalf("%s(%#x) = %d, want %d", name, values, got, want)
+		}
+	}
+	names := callNames()
+	for call, name := range names {
+		if name != "" && name != "-" {
+			check(t, call, name, [3]uint32{})
+		}
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		flipped := uint32(uint64(1) << rapid.IntRange(0, 32).Draw(t, "bit")) // bit 32 flips nothing
+		other := rapid.Uint32().Draw(t, "other")
+		for _, call := range []int{unix.SYS_CLONE, unix.SYS_IOCTL, unix.SYS_SOCKET, unix.SYS_PERSONALITY, unix.SYS_CLOCK_ADJTIME, unix.SYS_GETPGID} {
+			for _, v := range notable {
+				for _, values := range [][3]uint32{{v, v, other}, {v ^ flipped, v ^ flipped, other}, {unix.AF_NETLINK, other, v}, {unix.AF_NETLINK, other, v ^ flipped}} {
+					check(t, call, names[call], values)
+				}
+			}
+		}
+	})
+}
