@@ -54,7 +54,7 @@ var may = map[string]string{
 	"join":                 ". advertise api ca tokens",
 	"dispatcher":           ". api taskspec store policy network/feed internal/sensitive internal/tally",
 	"network":              ". api",
-	"network/feed":         ". api network store",
+	"network/feed":         ". api network store taskspec",
 	"network/rules":        ". api network internal/netdump internal/thread",
 	"network/tunnel":       ". api network internal/cgroups internal/systemd",
 	"network/names":        ". api network internal/netns",

@@ -137,7 +137,7 @@ func (c *cluster) randomChange() {
 	t, s := c.t, c.now()
 	zones := []string{"a", "b", "c"}
 	zone := rapid.SampledFrom(zones)
-	switch rapid.IntRange(0, 13).Draw(t, "change") {
+	switch rapid.IntRange(0, 14).Draw(t, "change") {
 	case 0:
 		id := c.id("node")
 		n := &api.Node{Id: id, Zone: zone.Draw(t, "zone"), Ip: "192.0.2.1"}
@@ -176,7 +176,7 @@ func (c *cluster) randomChange() {
 		if !known || rapid.Bool().Draw(t, "new") {
 			id = c.id("service")
 		}
-		spec := &api.TaskSpec{Zone: zone.Draw(t, "zone"), Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}}
+		spec := &api.TaskSpec{Zone: zone.Draw(t, "zone"), Container: &api.Container{Hostname: id}, Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}}
 		if net, ok := pick(t, s.networks); ok {
 			spec.Network.Networks = []*api.NetworkAttachment{{NetworkId: net}}
 		}
@@ -205,6 +205,10 @@ func (c *cluster) randomChange() {
 			n.Zones = slices.Compact([]string{zone.Draw(t, "zone"), zone.Draw(t, "zone")})
 			c.change(api.Kind_KIND_NETWORK, id, func(s *state) { s.networks[id] = n })
 		}
+	case 11:
+		upgraded := api.Clone(s.cluster)
+		upgraded.ApplyVersion = warden.PeerNamesVersion
+		c.change(api.Kind_KIND_CLUSTER, upgraded.Id, func(s *state) { s.cluster = upgraded })
 	default:
 		if id, ok := pick(t, s.tasks); ok {
 			c.change(api.Kind_KIND_TASK, id, func(s *state) {

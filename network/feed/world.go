@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"warden"
 	"warden/api"
 	"warden/network"
 	"warden/store"
@@ -20,6 +21,7 @@ type world struct {
 	index  uint64 // all changes up to this raft index are applied; 0 at first
 	after  uint64 // change.after for the changes of the latest take
 	scopes map[string]*scope
+	names  bool // whether tasks have names, which they have once every manager would send them
 
 	nodes    map[string]node            // by ID
 	peers    int                        // the number of nodes that have a peer entry
@@ -52,7 +54,7 @@ type node struct {
 type member struct {
 	node   string
 	scopes []string
-	entry  *api.TaskEndpoint
+	entry  *api.TaskEndpoint // as the scopes of networks have it
 }
 
 // uses counts the tasks of one node in one network.
@@ -91,6 +93,12 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 	}
 	if changes.Resync {
 		ids = w.all(v)
+	}
+	if names := v.Cluster().GetApplyVersion() >= warden.PeerNamesVersion; names != w.names {
+		w.names = names
+		tasks := known(w.tasks)
+		maps.Copy(tasks, ids[api.Kind_KIND_TASK])
+		ids[api.Kind_KIND_TASK] = tasks
 	}
 	for id := range ids[api.Kind_KIND_NETWORK] {
 		w.network(v, id)
@@ -205,8 +213,7 @@ func (w *world) network(v view, id string) {
 	old, next := w.networks[id], v.Network(id)
 	if next == nil {
 		delete(w.networks, id)
-		w.join(id, nil)
-		w.put(id, name{aNetwork, ""}, nil)
+		w.join(id, nil) // the scope keeps the record; see removed.go
 	} else {
 		w.networks[id] = next
 		w.join(id, pairs(next.GetZones()))
@@ -374,12 +381,21 @@ func (w *world) task(v view, id string) {
 	// for that index.
 	w.touched[next.node] = true
 	next.scopes = w.scopesOf(t)
+	nameless := next.entry
+	if w.names {
+		next.entry = named(nameless, t)
+	}
 	if had && old.node == next.node && slices.Equal(old.scopes, next.scopes) && proto.Equal(old.entry, next.entry) {
 		return
 	}
 	w.leave(id, old, next.scopes)
+	w.standIn(v, t)
 	for _, scope := range next.scopes {
-		w.put(scope, name{aTask, id}, next.entry)
+		if strings.Contains(scope, "/") {
+			w.put(scope, name{aTask, id}, nameless)
+		} else {
+			w.put(scope, name{aTask, id}, next.entry)
+		}
 	}
 	w.use(old, next)
 	w.tasks[id] = next
@@ -423,7 +439,7 @@ func (w *world) use(old, next member) {
 func (w *world) tidy(now time.Time) {
 	w.changed, w.touched, w.zones, w.every = nil, map[string]bool{}, nil, false
 	for id, s := range w.scopes {
-		if s.made = nil; w.networks[id] == nil && !strings.Contains(id, "/") && len(s.followers) == 0 {
+		if s.made = nil; w.networks[id] == nil && !strings.Contains(id, "/") && len(s.followers) == 0 && !s.hasTasks() {
 			delete(w.scopes, id)
 		}
 	}

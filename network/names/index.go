@@ -24,8 +24,10 @@ type members struct {
 	names    [2]map[string][]*service // names[own] is keyed by service name, names[alias] by alias
 	services map[string]*service      // by ID
 	tasks    map[string]*task         // by ID
-	hosts    map[string]*task         // by host name
-	owners   map[netip.Addr]string    // host name or service of each address
+	hosts    map[string]*task         // by default host name
+	chosen   map[hostKey][]*task      // by the host name that their service chose
+	owners   map[netip.Addr]string    // the service of each virtual IP
+	holders  map[netip.Addr]*task     // the task of each address
 }
 
 // A service has two kinds of names. These constants index members.names.
@@ -40,13 +42,16 @@ type service struct {
 	virtual netip.Addr
 	known   bool // false if only tasks of the service have arrived, but not its record
 	ready   []*task
+	staying []*task // the tasks that were not told to stop, ready or not
 }
 
 type task struct {
-	host    string
-	address netip.Addr
-	service string
-	place   int // index in service.ready, or -1 if the task is not ready
+	id, service, slot string
+	host              hostKey // the name is "" if the service chose none
+	edition           uint32
+	address           netip.Addr
+	ready             bool
+	places            [lists]int // the task's index in each list that it is in
 }
 
 func (x *index) update(state *network.State, d network.Delta) {
@@ -88,7 +93,9 @@ func (x *index) setNetwork(id string, scope *network.Scope) {
 			services: map[string]*service{},
 			tasks:    map[string]*task{},
 			hosts:    map[string]*task{},
+			chosen:   map[hostKey][]*task{},
 			owners:   map[netip.Addr]string{},
+			holders:  map[netip.Addr]*task{},
 		}
 		if x.networks == nil {
 			x.networks = map[string]*members{}
@@ -135,44 +142,62 @@ func (m *members) setService(id string, e *api.ServiceEndpoint) {
 // setTask adds or updates a task, or removes it if e is nil.
 func (m *members) setTask(id string, e *api.TaskEndpoint) {
 	if t := m.tasks[id]; t != nil {
-		s := m.services[t.service]
-		if t.place >= 0 {
-			last := s.ready[len(s.ready)-1]
-			s.ready[t.place], last.place = last, t.place
-			s.ready[len(s.ready)-1] = nil
-			s.ready = s.ready[:len(s.ready)-1]
-		}
-		m.disown(t.address, t.host)
-		delete(m.tasks, id)
-		delete(m.hosts, t.host)
-		m.tidy(t.service, s)
+		m.removeTask(t)
 	}
 	address, err := netip.ParseAddr(e.GetAddress())
 	if e == nil || err != nil {
 		return
 	}
-	t := &task{host: hostname(id), address: address, service: e.GetServiceId(), place: -1}
-	m.tasks[id], m.hosts[t.host], m.owners[address] = t, t, t.host
-	if e.GetReady() {
-		s := m.services[t.service]
-		if s == nil {
-			s = &service{}
-			m.services[t.service] = s
-		}
-		t.place = len(s.ready)
-		s.ready = append(s.ready, t)
+	t := &task{id: id, service: e.GetServiceId(), slot: e.GetSlot(), host: hostKey{e.GetHostname(), e.GetStopping()},
+		edition: e.GetEdition(), address: address, ready: e.GetReady()}
+	m.tasks[id], m.hosts[hostname(id)], m.holders[address] = t, t, t
+	if t.host.name != "" {
+		m.chosen[t.host] = t.enlist(m.chosen[t.host], hostList)
 	}
+	s := m.services[t.service]
+	if s == nil {
+		s = &service{}
+		m.services[t.service] = s
+	}
+	if t.ready {
+		s.ready = t.enlist(s.ready, readyList)
+	}
+	if !t.host.stopping {
+		s.staying = t.enlist(s.staying, stayingList)
+	}
+	m.tidy(t.service, s)
 }
 
-// tidy removes a service that has neither a record nor a ready task.
+func (m *members) removeTask(t *task) {
+	s := m.services[t.service]
+	if t.ready {
+		s.ready = t.delist(s.ready, readyList)
+	}
+	if !t.host.stopping {
+		s.staying = t.delist(s.staying, stayingList)
+	}
+	if t.host.name != "" {
+		if m.chosen[t.host] = t.delist(m.chosen[t.host], hostList); len(m.chosen[t.host]) == 0 {
+			delete(m.chosen, t.host)
+		}
+	}
+	if m.holders[t.address] == t { // the address may have gone to another task
+		delete(m.holders, t.address)
+	}
+	delete(m.tasks, t.id)
+	delete(m.hosts, hostname(t.id))
+	m.tidy(t.service, s)
+}
+
+// tidy removes a service that has neither a record nor a task in one of its lists.
 func (m *members) tidy(id string, s *service) {
-	if s != nil && !s.known && len(s.ready) == 0 {
+	if s != nil && !s.known && len(s.ready)+len(s.staying) == 0 {
 		delete(m.services, id)
 	}
 }
 
-// disown removes the reverse entry of an address, unless the address has since been given to
-// another task or service.
+// disown removes the reverse entry of a virtual IP, unless the address has since been given to
+// another service.
 func (m *members) disown(a netip.Addr, name string) {
 	if m.owners[a] == name {
 		delete(m.owners, a)
@@ -189,15 +214,20 @@ func remove(from map[string][]*service, name string, s *service) {
 
 // lookup resolves a lower-case name in the given networks. It returns up to most addresses in
 // random order. known reports whether the name exists; an existing name may have no address.
+//
+// It tries each kind of name with and without a network suffix before it tries the next kind. A
+// host name that a service chose therefore shadows no other name.
 func (x *index) lookup(networks []string, name string, most int) (found []netip.Addr, known bool) {
-	if found, known = x.within(networks, name, most); known {
-		return found, true
-	}
-	for i, id := range networks {
-		if m := x.networks[id]; m != nil {
-			if short, ok := strings.CutSuffix(name, "."+m.name); ok {
-				if found, known = x.within(networks[i:i+1], short, most); known {
-					return found, true
+	for _, find := range [...]func(*index, []string, string, int) ([]netip.Addr, bool){(*index).within, (*index).peers, (*index).chosenHosts} {
+		if found, known = find(x, networks, name, most); known {
+			return found, true
+		}
+		for i, id := range networks {
+			if m := x.networks[id]; m != nil {
+				if short, ok := strings.CutSuffix(name, "."+m.name); ok {
+					if found, known = find(x, networks[i:i+1], short, most); known {
+						return found, true
+					}
 				}
 			}
 		}
@@ -205,16 +235,23 @@ func (x *index) lookup(networks []string, name string, most int) (found []netip.
 	return nil, false
 }
 
-// within is like lookup for a name that has no network suffix. It tries the form tasks.NAME first,
-// so that a service called "tasks.NAME" cannot shadow the tasks of the service NAME.
+// within resolves the names of services and the default host names of tasks. It tries the form
+// tasks.NAME first, so that a service called "tasks.NAME" cannot shadow the tasks of the service
+// NAME.
 func (x *index) within(networks []string, name string, most int) ([]netip.Addr, bool) {
+	ready := func(list []netip.Addr, s *service) []netip.Addr { return sample(list, s.ready, most) }
 	if short, ok := strings.CutPrefix(name, "tasks."); ok {
 		if s := x.services(networks, short); len(s) > 0 {
-			return addresses(s, true, most), true
+			return addresses(s, most, ready), true
 		}
 	}
 	if s := x.services(networks, name); len(s) > 0 {
-		return addresses(s, false, most), true
+		return addresses(s, most, func(list []netip.Addr, s *service) []netip.Addr {
+			if s.virtual.IsValid() {
+				return append(list, s.virtual)
+			}
+			return ready(list, s)
+		}), true
 	}
 	for _, id := range networks {
 		if m := x.networks[id]; m != nil && m.hosts[name] != nil {
@@ -237,21 +274,13 @@ func (x *index) services(networks []string, name string) []*service {
 	return nil
 }
 
-// addresses returns up to most addresses of the services, in random order. It uses the virtual IP
-// of a service, or the addresses of its ready tasks if tasks is true or there is no virtual IP.
-func addresses(of []*service, tasks bool, most int) []netip.Addr {
+// addresses returns the addresses of up to most of the services, in random order. add appends the
+// addresses of one service.
+func addresses(of []*service, most int, add func([]netip.Addr, *service) []netip.Addr) []netip.Addr {
 	var list []netip.Addr
 	first := rand.IntN(len(of))
 	for i := range min(len(of), most) {
-		s := of[(first+i)%len(of)]
-		if s.virtual.IsValid() && !tasks {
-			list = append(list, s.virtual)
-		} else if n := len(s.ready); n > 0 {
-			start := rand.IntN(n)
-			for k := range min(n, most-len(list)) {
-				list = append(list, s.ready[(start+k)%n].address)
-			}
-		}
+		list = add(list, of[(first+i)%len(of)])
 	}
 	rand.Shuffle(len(list), func(i, k int) { list[i], list[k] = list[k], list[i] })
 	return list
@@ -260,7 +289,11 @@ func addresses(of []*service, tasks bool, most int) []netip.Addr {
 // owner returns the name of an address in these networks, or "" if it has none.
 func (x *index) owner(networks []string, a netip.Addr) string {
 	for _, id := range networks {
-		if m := x.networks[id]; m != nil && m.owners[a] != "" {
+		switch m := x.networks[id]; {
+		case m == nil:
+		case m.holders[a] != nil:
+			return m.reverseName(m.holders[a]) + "." + m.name
+		case m.owners[a] != "":
 			return m.owners[a] + "." + m.name
 		}
 	}

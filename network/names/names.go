@@ -9,12 +9,16 @@
 //     are equal, the name wins. If several services share an alias, the answer includes all of
 //     them.
 //   - tasks.NAME resolves to the addresses of the ready tasks.
-//   - The host name of a task, which is the first 12 characters of its ID, resolves to the task's
-//     address. A task can also look up its own host name if its service sets a custom one.
+//   - tasks.all.NAME, which Docker lacks, resolves to the addresses of all tasks that were not told
+//     to stop, ready or not.
+//   - The first 12 characters of a task's ID, which are its default host name, resolve to the
+//     task's address, and so does SERVICE.SLOT.TASK. The task need not be ready.
+//   - A host name that a service chose resolves to the tasks that have it, unless it is one of the
+//     names above. For a task itself, its own host name always stands for its own address.
 //   - Any of these names with a network suffix, such as NAME.NETWORK, is looked up only in that
 //     network.
-//   - A reverse lookup returns the host name of the task or the name of the service, with the
-//     network suffix.
+//   - A reverse lookup returns the name of the service or SERVICE.SLOT.TASK, with the network
+//     suffix. A task from before the first edition has its default host name there.
 //
 // Names are not case-sensitive. Addresses are returned in random order. For an existing name,
 // queries for IPv6 and other record types get an empty answer. The TTL is 0 (Docker uses 600 s),
@@ -161,7 +165,7 @@ type client struct {
 func newClient(s *Server, task *api.Task) *client {
 	t := &client{server: s, id: task.GetId(), host: hostname(task.GetId()), outside: s.outside}
 	t.servers = task.GetSpec().GetContainer().GetDnsServers()
-	if h := task.GetSpec().GetContainer().GetHostname(); h != "" {
+	if h := task.Hostname(); h != "" {
 		t.host = strings.ToLower(strings.TrimSuffix(h, "."))
 	}
 	t.address, _ = netip.ParseAddr(task.GetAddress())

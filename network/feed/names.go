@@ -1,0 +1,37 @@
+package feed
+
+import (
+	"strconv"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// named returns a copy of a task's endpoint with the fields that give the task its names. Only the
+// task's networks get these fields, because the scopes of published ports also go to other zones.
+func named(e *api.TaskEndpoint, t *api.Task) *api.TaskEndpoint {
+	e = api.Shallow(e)
+	e.Hostname, e.Edition, e.Stopping = sharedHostname(t), t.GetSpec().GetEdition(), t.GetDesiredState() != api.TaskState_TASK_RUNNING
+	// As in Docker, the node's ID takes the place of the slot in a global service.
+	if e.Slot = t.GetOnlyNode(); e.Slot == "" {
+		e.Slot = strconv.FormatUint(t.GetSlot(), 10)
+	}
+	return e
+}
+
+// sharedHostname returns the host name that the task's service chose, as other tasks look it up. It
+// returns "" if there is none, or if the name must stay private to the task.
+func sharedHostname(t *api.Task) string {
+	name := strings.ToLower(strings.TrimSuffix(t.Hostname(), "."))
+	switch {
+	// An older service may have the name of an outside host, which its peers must still reach.
+	case strings.Contains(name, ".") && t.GetSpec().GetEdition() < warden.PeerNamesVersion:
+		return ""
+	// These names have a meaning of their own.
+	case strings.HasPrefix(name, taskspec.TasksPrefix), strings.HasSuffix(name, ".in-addr.arpa"), strings.HasSuffix("."+name, ".localhost"):
+		return ""
+	}
+	return name
+}

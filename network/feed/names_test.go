@@ -1,0 +1,115 @@
+package feed
+
+import (
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/network"
+)
+
+func TestSharedHostname(t *testing.T) {
+	const edition = warden.EditionsVersion
+	for _, c := range []struct {
+		edition        uint32
+		hostname, want string
+	}{
+		{edition, "", ""},
+		{0, "DB.", "db"},
+		{0, "mail.example.com", ""},
+		{edition, "Mail.example.com", "mail.example.com"},
+		{edition, "db-{{.Task.Slot}}", "db-2"},
+		{edition, "{{.Node.Hostname}}", "w1.example.com"},
+		{0, "{{.Node.Hostname}}", ""},
+		{edition, "Tasks.db", ""},
+		{edition, "1.2.0.192.in-addr.arpa", ""},
+		{0, "localhost", ""},
+		{edition, "app.localhost", ""},
+	} {
+		task := &api.Task{Slot: 2, Node: &api.TaskNode{Hostname: "w1.example.com"},
+			Spec: &api.TaskSpec{Edition: c.edition, Templates: true, Container: &api.Container{Hostname: c.hostname}}}
+		if got := sharedHostname(task); got != c.want {
+			t.Errorf("sharedHostname(%q, edition %d) = %q, want %q", c.hostname, c.edition, got, c.want)
+		}
+	}
+}
+
+const backID = "0000000000000000000000001"
+
+// withTask returns a cluster whose node "mover" has a task of web in the network "back".
+func withTask() *cluster {
+	c := newCluster(nil)
+	c.putNode("mover", "a", true)
+	c.change(api.Kind_KIND_NETWORK, backID, func(s *state) { s.networks[backID] = &api.Network{Id: backID, Name: "back", Zones: []string{"a"}} })
+	c.putService(80)
+	spec := c.now().services["web"].Spec.Task
+	spec.Network.Networks, spec.Container = []*api.NetworkAttachment{{NetworkId: backID, NetworkName: "back"}}, &api.Container{Hostname: "www"}
+	c.putTask(api.TaskState_TASK_ASSIGNED)
+	c.now().tasks["task"].Slot = 3
+	return c
+}
+
+// Tasks get their names when all managers would send them, and only in their networks.
+func TestNamesBeginWithTheApplyVersion(t *testing.T) {
+	c := withTask()
+	m := c.newManager()
+	n := c.connect("mover", m)
+	check := func(scope string, want *api.TaskEndpoint) {
+		t.Helper()
+		c.feed(n, 10)
+		want.TaskId, want.ServiceId, want.Address = "task", "web", "10.192.2.1"
+		if got := n.state.Scopes[scope].Tasks["task"]; !proto.Equal(got, want) {
+			t.Errorf("scope %s has %v, want %v", scope, got, want)
+		}
+	}
+	check(backID, &api.TaskEndpoint{})
+	c.change(api.Kind_KIND_CLUSTER, "c", func(s *state) { s.cluster = &api.Cluster{Id: "c", ApplyVersion: warden.PeerNamesVersion} })
+	c.catchUp(m)
+	check(backID, &api.TaskEndpoint{Hostname: "www", Slot: "3"})
+	check(network.PortsScope("a"), &api.TaskEndpoint{})
+
+	c.change(api.Kind_KIND_TASK, "task", func(s *state) {
+		global := api.Clone(s.tasks["task"])
+		global.OnlyNode, global.DesiredState = "mover", api.TaskState_TASK_SHUTDOWN
+		s.tasks["task"] = global
+	})
+	c.catchUp(m)
+	check(backID, &api.TaskEndpoint{Hostname: "www", Slot: "mover", Stopping: true})
+
+	// An older node keeps the names as unknown fields, and must arrive at the same checksum.
+	entry := n.state.Scopes[backID].Tasks["task"]
+	unknown := protowire.AppendString(protowire.AppendTag(nil, 7, protowire.BytesType), "www")
+	unknown = protowire.AppendString(protowire.AppendTag(unknown, 8, protowire.BytesType), "mover")
+	unknown = protowire.AppendVarint(protowire.AppendTag(unknown, 9, protowire.VarintType), 1)
+	entry.Hostname, entry.Slot, entry.Stopping = "", "", false
+	entry.ProtoReflect().SetUnknown(unknown)
+	if got, want := network.Sum(n.state.Greeting().Sums[backID]), m.feed.world.scopes[backID].sum; got != want {
+		t.Errorf("an older node has the checksum %x, want %x", got, want)
+	}
+}
+
+// The stopping tasks of a removed network keep their scope. The network must not open its way out.
+func TestRemovedNetworkOutlivesItsTasks(t *testing.T) {
+	c := withTask()
+	early := c.newManager()
+	c.change(api.Kind_KIND_SERVICE, "web", func(s *state) { delete(s.services, "web") })
+	c.change(api.Kind_KIND_NETWORK, backID, func(s *state) { delete(s.networks, backID) })
+	c.catchUp(early)
+	for m, internal := range map[*manager]bool{early: false, c.newManager(): true} {
+		n := &fed{follower: m.feed.Follow("mover", "a", &api.NetworkAck{}, func() {})}
+		c.feed(n, 10)
+		n.follower.Close()
+		scope, want := n.state.Scopes[backID], &api.Network{Id: backID, Name: "back", Internal: internal}
+		if scope == nil || !proto.Equal(scope.Network, want) || scope.Tasks["task"] == nil {
+			t.Errorf("a node knows\n%s\nwant the task, and the network %v", text(&n.state), want)
+		}
+	}
+	c.change(api.Kind_KIND_TASK, "task", func(s *state) { delete(s.tasks, "task") })
+	c.catchUp(early)
+	if early.feed.world.scopes[backID] != nil {
+		t.Error("the scope outlives its last task")
+	}
+}
