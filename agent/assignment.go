@@ -165,7 +165,7 @@ func (a *Assignment) checkTask(task *api.Task) error {
 	if s := task.GetDesiredState(); s != api.TaskState_TASK_RUNNING && s != api.TaskState_TASK_SHUTDOWN {
 		return invalid("the desired state of task %s is unknown", id)
 	}
-	if err := warden.CheckName("service", task.GetServiceName()); err != nil {
+	if err := warden.CheckNameAnyCase("service", task.GetServiceName()); err != nil {
 		return err
 	}
 	if err := taskspec.Check(spec.Values(0)); err != nil {

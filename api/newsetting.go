@@ -30,6 +30,8 @@ func (s *TaskSpec) NewSetting() string {
 		return "a path as the target of a secret"
 	case slices.ContainsFunc(s.GetConfigs(), inVolume):
 		return "a config inside a volume or a bind mount"
+	case s.aliasHasCapitals():
+		return "capitals in an alias"
 	}
 	return ""
 }

@@ -32,7 +32,7 @@ func (s *call) explainPlacement(ctx context.Context, r *api.ExplainPlacementRequ
 		service = v.Service(id)
 	} else {
 		service.Spec = api.Clone(r.Spec)
-		if err := warden.CheckName("service", service.Spec.Name); err != nil {
+		if err := warden.CheckNameAnyCase("service", service.Spec.Name); err != nil {
 			return nil, err
 		}
 		if v.ServiceByName(service.Spec.Name) != nil {

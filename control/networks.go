@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"warden"
 	"warden/api"
@@ -21,11 +22,11 @@ func needsNetworks(op string, version uint32) error {
 
 // createNetwork creates a network. The store allocates its virtual IPs.
 func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (*api.ChangeReply, error) {
-	if err := warden.CheckName("network", r.Name); err != nil {
+	if err := warden.CheckNameAnyCase("network", r.Name); err != nil {
 		return nil, err
 	}
 	op := "creating network " + r.Name
-	if slices.Contains(store.ReservedNetworks, r.Name) {
+	if slices.Contains(store.ReservedNetworks, strings.ToLower(r.Name)) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q is reserved: it has a special meaning in `service create --network`", r.Name), "choose another name")
 	}
 	if err := checkLabels(op, r.Labels); err != nil {
@@ -55,7 +56,7 @@ func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (
 		if v.NetworkByName(r.Name) != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a network with this name exists"), "use it, or choose another name")
 		}
-		return c, nil
+		return c, checkCase(v, op, api.Kind_KIND_NETWORK, r.Name)
 	})
 }
 

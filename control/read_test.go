@@ -517,7 +517,7 @@ func TestI10NothingSecretLeaves(t *testing.T) {
 			show(r.(proto.Message))
 		}
 	}
-	for _, bad := range []*api.CreateSecretRequest{{Name: "BAD", Data: []byte(value)}, {Name: "c", Data: []byte(value), Zones: []string{"nowhere"}}} {
+	for _, bad := range []*api.CreateSecretRequest{{Name: "bad!", Data: []byte(value)}, {Name: "c", Data: []byte(value), Zones: []string{"nowhere"}}} {
 		_, err := call(t.Context(), w.Server, "CreateSecret", bad)
 		out.WriteString(err.Error() + warden.HintOf(err))
 	}

@@ -121,6 +121,9 @@ func planLogin(v *store.View, op, id string, zones []string, login *api.Registry
 	if now != nil && now.Login == nil {
 		return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a secret of services has the name %s", name), "create that secret again under another name, and remove this one")
 	}
+	if err := v.CheckCase(api.Kind_KIND_SECRET, name); err != nil {
+		return c, warden.Hint(warden.Wrap(op, err), "the login needs the name "+name+": create that secret again under another name, and remove the old one")
+	}
 	next := &api.Secret{Id: id, Name: name}
 	if now != nil {
 		next = api.Clone(now)

@@ -30,7 +30,7 @@ func (s *call) createConfig(ctx context.Context, r *api.CreateSecretRequest) (*a
 // own, and is in no reply, log or error.
 func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
 	noun := store.Noun(kind)
-	if err := warden.CheckName(noun, r.Name); err != nil {
+	if err := warden.CheckNameAnyCase(noun, r.Name); err != nil {
 		return nil, err
 	}
 	op := "creating " + noun + " " + r.Name
@@ -52,6 +52,9 @@ func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecre
 		}
 		c, err := create(v, op, r.Name, record)
 		if err != nil || c.already != nil {
+			return c, err
+		}
+		if err := checkCase(v, op, kind, r.Name); err != nil {
 			return c, err
 		}
 		// Logins get their own message, because lists of secrets do not show them.
@@ -271,7 +274,8 @@ func (s *call) removeConfig(ctx context.Context, r *api.ReferenceRequest) (*api.
 }
 
 // removeFile removes a secret or config and all its versions, or with "NAME@VERSION" that version.
-// Refused while a service or task uses it; the error names the users.
+// Refused while a service or task uses it; the error names the users. Stopping tasks hold only
+// single versions.
 func (s *call) removeFile(ctx context.Context, kind, versions api.Kind, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "removing " + store.Noun(kind) + " " + r.Reference
 	name, n, err := cutVersion(op, r.Reference)

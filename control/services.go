@@ -44,7 +44,7 @@ func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (
 	if r.Spec == nil || r.Spec.Task == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, "creating a service", "the spec is missing")
 	}
-	if err := warden.CheckName("service", r.Spec.Name); err != nil {
+	if err := warden.CheckNameAnyCase("service", r.Spec.Name); err != nil {
 		return nil, err
 	}
 	op := "creating service " + r.Spec.Name
@@ -216,6 +216,9 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 		}
 	}
 	if err := checkPlacement(v, op, spec); err != nil {
+		return err
+	}
+	if err := checkServiceNames(v, op, spec); err != nil {
 		return err
 	}
 	if v.Zone(t.Zone) == nil {

@@ -125,6 +125,9 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 	if d := policy.TaskMayRun(task.GetSpec().GetZone(), node.GetZone(), known); !d.Allow {
 		return nil, d.Reason
 	}
+	if node.GetDescription().GetApplyVersion() < warden.CapitalsVersion && task.NeedsCapitals() {
+		return nil, "the node's daemon is too old for capitals in the name or the aliases of a service"
+	}
 	if task.GetDesiredState() != api.TaskState_TASK_RUNNING {
 		return nil, "" // A task that must stop needs no secrets.
 	}

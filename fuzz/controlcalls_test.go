@@ -340,7 +340,7 @@ func checkCreateSecret(c *controlled, k *call, before, after *store.View) {
 
 func mayCreateSecret(v *store.View, req proto.Message) bool {
 	r := req.(*api.CreateSecretRequest)
-	return warden.CheckName("secret", r.Name) == nil && v.SecretByName(r.Name) == nil && len(r.Data) > 0 &&
+	return warden.CheckNameAnyCase("secret", r.Name) == nil && v.CheckCase(api.Kind_KIND_SECRET, r.Name) == nil && v.SecretByName(r.Name) == nil && len(r.Data) > 0 &&
 		!slices.ContainsFunc(r.Zones, func(z string) bool { return v.Zone(z) == nil })
 }
 
@@ -406,7 +406,7 @@ func mayRemoveSecret(v *store.View, req proto.Message) bool {
 }
 
 // inUse reports whether a service or a task that has not ended has the version, or any where it is
-// 0.
+// 0. A task on its way out holds only single versions.
 func inUse(v *store.View, s *api.Secret, version uint64) bool {
 	has := func(refs []*api.SecretReference) bool {
 		return slices.ContainsFunc(refs, func(r *api.SecretReference) bool {
@@ -415,7 +415,10 @@ func inUse(v *store.View, s *api.Secret, version uint64) bool {
 	}
 	return version == s.CurrentVersion ||
 		slices.ContainsFunc(v.Services(), func(sv *api.Service) bool { return has(sv.Spec.Task.Secrets) }) ||
-		slices.ContainsFunc(v.Tasks(), func(t *api.Task) bool { return !t.Status.State.Ended() && has(t.Spec.Secrets) })
+		slices.ContainsFunc(v.Tasks(), func(t *api.Task) bool {
+			leaves := t.DesiredState != api.TaskState_TASK_RUNNING || v.Service(t.ServiceId) == nil
+			return !t.Status.State.Ended() && has(t.Spec.Secrets) && (version != 0 || !leaves)
+		})
 }
 
 // spec returns what a service may be, or nearly.

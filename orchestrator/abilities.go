@@ -79,6 +79,9 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 	if d.GetApplyVersion() >= warden.GatewayVersion {
 		can |= scheduler.NameNode
 	}
+	if d.GetApplyVersion() >= warden.CapitalsVersion {
+		can |= scheduler.Capitals
+	}
 	if d.GetApplyVersion() >= warden.ProgramsVersion {
 		can |= scheduler.NewSettings
 	}

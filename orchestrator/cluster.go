@@ -204,6 +204,9 @@ func (c *cluster) group(t *api.Task) *group {
 		Needs:    needsOf(spec),
 		NanoCPUs: spec.GetResources().GetReserveNanoCpus(), MemoryBytes: spec.GetResources().GetReserveMemoryBytes()}}
 	g.Ports, g.Remedy = c.portsOf(t.GetServiceId()), c.remedy(t)
+	if t.NeedsCapitals() {
+		g.Needs |= scheduler.Capitals
+	}
 	if why := neverRuns(g.Needs); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassAbility, why)
 	}

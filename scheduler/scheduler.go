@@ -46,6 +46,7 @@ const (
 	NameNode  Needs = 1 << (iota - 1) // add the node's address to a task's /etc/hosts
 	// NewSettings is the ability to apply the settings that api.TaskSpec.NewSetting names.
 	NewSettings Needs = 1 << (iota - 1)
+	Capitals    Needs = 1 << (iota - 1) // accept capitals in the name and the aliases of a service
 
 	RunFile Needs = 1 << (iota - 1) // run an image from a file or folder of the node
 	HighIDs Needs = 1 << (iota - 1) // run a task with a uid or gid above 65535
@@ -71,6 +72,7 @@ var needs = []struct {
 	{Connect, "connect tasks to networks", ClassNetwork}, {ShareHost, "run tasks on the host network: the zone forbids it", ClassNetwork},
 	{Contain, "confine tasks as the service asks: its warden is older", ClassAbility},
 	{NameNode, "resolve host-gateway: its warden is older", ClassAbility},
+	{Capitals, "accept capitals in the name or the aliases of a service: its warden is older", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }
 

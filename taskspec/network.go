@@ -79,13 +79,18 @@ func CheckEndpoint(e Endpoint) error {
 	return nil
 }
 
-// aliasPattern matches a DNS name. Because DNS ignores case, only lower case is allowed.
-var aliasPattern = regexp.MustCompile(`^[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?)*$`)
+// aliasPattern matches a DNS name.
+var aliasPattern = regexp.MustCompile(`^\w([\w-]*\w)?(\.\w([\w-]*\w)?)*$`)
 
 // TasksPrefix begins the name that gives the addresses of a service's tasks.
 const TasksPrefix = "tasks."
 
-func checkNetworks(mode string, in []Attachment) error {
+func checkNetworks(s Spec) error {
+	mode, in := s.Network, s.Networks
+	capitals, letters := true, "a-z, A-Z"
+	if s.Placement != nil && s.Placement.ApplyVersion < warden.CapitalsVersion {
+		capitals, letters = false, "a-z"
+	}
 	switch {
 	case mode != "" && mode != NetworkHost && mode != NetworkNone && mode != NetworkOwn:
 		return invalid("the way to connect it is none of host, none and own")
@@ -102,13 +107,16 @@ func checkNetworks(mode string, in []Attachment) error {
 			return tooLarge("%d aliases in network %s; the limit is %d", len(a.Aliases), warden.Clip(a.Network), warden.AliasesMax)
 		}
 		for j, alias := range a.Aliases {
+			lower := strings.ToLower(alias)
 			switch {
-			case len(alias) > warden.HostnameMax || !aliasPattern.MatchString(alias):
-				return warden.Hint(invalid("the alias %q is not a valid name", warden.Clip(alias)), "use a-z, 0-9, '_' and '-', in parts that are separated by dots")
-			case strings.HasPrefix(alias, TasksPrefix):
+			case len(alias) > warden.HostnameMax || !aliasPattern.MatchString(alias) || !capitals && alias != lower:
+				return warden.Hint(invalid("the alias %q is not a valid name", warden.Clip(alias)), "use "+letters+", 0-9, '_' and '-', in parts that are separated by dots")
+			case strings.HasPrefix(lower, TasksPrefix):
 				return invalid("the alias %q begins with %q, which is reserved for the addresses of tasks", warden.Clip(alias), TasksPrefix)
 			case slices.Contains(a.Aliases[:j], alias):
 				return invalid("the alias %q is given twice", warden.Clip(alias))
+			case slices.ContainsFunc(a.Aliases[:j], func(other string) bool { return strings.EqualFold(other, alias) }):
+				return warden.Hint(invalid("the alias %q differs from another alias only in case, which DNS ignores", warden.Clip(alias)), "leave out one of the two")
 			}
 		}
 	}

@@ -154,7 +154,7 @@ func Check(s Spec) error {
 	if s.Placement != nil && p.ApplyVersion < warden.NetworksVersion {
 		return nil
 	}
-	if err := checkNetworks(s.Network, s.Networks); err != nil || s.Placement != nil && p.ApplyVersion < warden.ContainersVersion {
+	if err := checkNetworks(s); err != nil || s.Placement != nil && p.ApplyVersion < warden.ContainersVersion {
 		return err
 	}
 	if err := checkPlatforms(p.Platforms); err != nil {

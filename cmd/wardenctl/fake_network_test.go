@@ -13,7 +13,7 @@ import (
 func (f *fake) CreateNetwork(_ context.Context, r *api.CreateNetworkRequest) (*api.ChangeReply, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := warden.CheckName("network", r.GetName()); err != nil {
+	if err := warden.CheckNameAnyCase("network", r.GetName()); err != nil {
 		return nil, api.Error(err)
 	}
 	id := f.newID("n")

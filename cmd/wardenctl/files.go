@@ -130,8 +130,9 @@ func removes(c *cli, k fileKind, example string) *cobra.Command {
 		Use:     "rm " + strings.ToUpper(noun) + "[@VERSION]...",
 		Aliases: []string{"remove"},
 		Short:   fmt.Sprintf("Remove unused %[1]ss, or unused versions of %[1]ss", noun),
-		Long: fmt.Sprintf(`Remove %ss with all their versions, or single versions. A version that is in use cannot be removed: the current
-version, a version that a service pins, and a version that a task uses, until the task has ended.`, noun),
+		Long: fmt.Sprintf(`Remove %[1]ss with all their versions, or single versions. A version that is in use cannot be removed: the current
+version, a version that a service pins, and a version that a task uses, until the task has ended. A whole %[1]s can
+be removed while its last tasks are stopping.`, noun),
 		Example:           example,
 		Args:              takes(1, -1),
 		ValidArgsFunction: names(c, k.kind),

@@ -33,7 +33,7 @@ func parseNetwork(s string) (mode api.NetworkMode, network *api.NetworkAttachmen
 	case "ingress":
 		return 0, nil, errors.New("there is no network ingress: publish ports with --publish")
 	default:
-		if err := warden.CheckName("network", name); err != nil {
+		if err := warden.CheckNameAnyCase("network", name); err != nil {
 			return 0, nil, err
 		}
 		return api.NetworkMode_NETWORK_MODE_OWN, network, nil

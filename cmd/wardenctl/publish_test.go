@@ -70,7 +70,7 @@ func TestParseNetwork(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"": "not a valid name", "Back": "not a valid name", "a b": "not a valid name", "backend\r": "not a valid name", strings.Repeat("a", 10_000): "not a valid name", "ネット": "not a valid name",
+		"": "not a valid name", "Back-": "not a valid name", "a b": "not a valid name", "backend\r": "not a valid name", strings.Repeat("a", 10_000): "not a valid name", "ネット": "not a valid name",
 		"ingress": "--publish", "name=host,alias=a": "no aliases", "alias=a": "name=NETWORK is missing", "name=a,name=b": "twice", "name=a,ip=10.0.0.1": "from its node",
 		"name=a,driver-opt=x=y": "not supported", "name=a,b": "KEY=VALUE", "name=a,colour=red": "not one of name, alias",
 	} {

@@ -91,17 +91,6 @@ func (x *tx) room(kind api.Kind, most int) error {
 	return nil
 }
 
-// unique returns an error if the name is invalid or another record of the kind has it.
-func (x *tx) unique(kind api.Kind, name string) error {
-	if err := warden.CheckName(Noun(kind), name); err != nil {
-		return err
-	}
-	if len(idsOf(x.txn, kind, byName, name)) > 0 {
-		return warden.Errorf(warden.CodeExists, "", "a %s named %s already exists", Noun(kind), name)
-	}
-	return nil
-}
-
 func zoneExists(x *tx, name string) error {
 	if name == "" || first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, name) == nil {
 		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "there is no zone %+q", warden.Clip(name)), "create the zone first: `wardenctl zone create NAME`")

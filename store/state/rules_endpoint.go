@@ -40,30 +40,6 @@ func errHostForbidden(zone *api.Zone) error {
 		"add --network NAME or --publish; or --network bridge, if the service needs only the outside world")
 }
 
-// namesFree refuses a service whose name is the alias of another service in the same network, or
-// whose alias is the name of such a service. Connections for one service would otherwise reach the
-// other. As in Docker, several services may share an alias. The alias then resolves to all of them,
-// so that, for example, two versions of a service can share the traffic.
-func namesFree(x *tx, next *api.Service) error {
-	for _, a := range next.GetSpec().GetTask().GetNetwork().GetNetworks() {
-		for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byNetwork, a.GetNetworkId()) {
-			if s.GetId() == next.GetId() {
-				continue
-			}
-			name, other := next.GetSpec().GetName(), s.GetSpec().GetName()
-			if slices.Contains(a.GetAliases(), other) {
-				return warden.Errorf(warden.CodeExists, "", "the alias %s is the name of another service in network %s", other, a.GetNetworkName())
-			}
-			for _, o := range s.GetSpec().GetTask().GetNetwork().GetNetworks() {
-				if o.GetNetworkId() == a.GetNetworkId() && slices.Contains(o.GetAliases(), name) {
-					return warden.Errorf(warden.CodeExists, "", "service %s has the alias %s in network %s", other, name, a.GetNetworkName())
-				}
-			}
-		}
-	}
-	return nil
-}
-
 // publishable refuses published ports if all networks of the service are internal, or if a port
 // names a zone that does not exist.
 func publishable(x *tx, next *api.Service) error {

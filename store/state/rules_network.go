@@ -35,7 +35,7 @@ func ruleNetwork(x *tx, old, next *api.Network) error {
 		}
 		return warden.Wrap("closing it to a zone", inUse(users))
 	}
-	if slices.Contains(ReservedNetworks, next.GetName()) {
+	if slices.ContainsFunc(ReservedNetworks, func(name string) bool { return x.sameName(name, next.GetName()) }) {
 		return invalid("a network cannot have the name %s, which is reserved", next.GetName())
 	}
 	if err := firstError(x.unique(api.Kind_KIND_NETWORK, next.GetName()), x.room(api.Kind_KIND_NETWORK, warden.NetworksMax)); err != nil {
@@ -112,21 +112,18 @@ func networksOpen(x *tx, in []*api.NetworkAttachment, zone string) error {
 }
 
 func ruleDeleteNetwork(x *tx, old *api.Network) error {
-	var users []string
-	for _, s := range list[*api.Service](x.txn, api.Kind_KIND_SERVICE, byNetwork, old.GetId()) {
-		users = append(users, "service "+s.GetSpec().GetName())
-	}
+	var tasks []*api.Task
 	var last *api.TaskSpec // consecutive tasks usually share one spec
 	in := false
 	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byID+"_prefix", "") {
 		if t.GetSpec() != last {
 			last, in = t.GetSpec(), slices.Contains(t.GetSpec().NetworkIDs(), old.GetId())
 		}
-		if in && !t.GetStatus().GetState().Ended() {
-			users = append(users, "task "+t.Name())
+		if in {
+			tasks = append(tasks, t)
 		}
 	}
-	if err := inUse(users); err != nil {
+	if err := release(x, list[*api.Service](x.txn, api.Kind_KIND_SERVICE, byNetwork, old.GetId()), tasks); err != nil {
 		return err
 	}
 	releaseBlocks(x, api.Kind_KIND_NETWORK, old.GetId())

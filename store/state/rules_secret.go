@@ -141,7 +141,8 @@ func checkFollowers(x *tx, kind api.Kind, secretID string) error {
 }
 
 func ruleDeleteSecret(x *tx, kind api.Kind, old *api.Secret) error {
-	if err := inUse(secretUsers(x, old.GetId(), 0)); err != nil {
+	services := list[*api.Service](x.txn, api.Kind_KIND_SERVICE, bySecret, old.GetId())
+	if err := release(x, services, list[*api.Task](x.txn, api.Kind_KIND_TASK, bySecret, old.GetId())); err != nil {
 		return err
 	}
 	for _, v := range list[*api.SecretVersion](x.txn, versionsOf(kind), bySecret, old.GetId()) {
@@ -152,12 +153,12 @@ func ruleDeleteSecret(x *tx, kind api.Kind, old *api.Secret) error {
 }
 
 // secretUsers names the users of one version of a secret or config: the services that pin the
-// version, and the tasks that use it and have not ended. If version is 0, it names the users of any
-// version.
+// version, and the tasks that use it and have not ended. A stopping task counts, so that operators
+// can take the removal of an old version as proof that no program works with its value.
 func secretUsers(x *tx, secretID string, version uint64) []string {
 	uses := func(spec *api.TaskSpec) bool {
 		return slices.ContainsFunc(spec.Files(), func(r *api.SecretReference) bool {
-			return r.GetSecretId() == secretID && (version == 0 || r.GetVersion() == version)
+			return r.GetSecretId() == secretID && r.GetVersion() == version
 		})
 	}
 	var users []string

@@ -359,7 +359,7 @@ func TestRules(t *testing.T) {
 		}},
 		{"secret: used by a service", warden.CodeInUse, func(w *world) ops { return ops{remove(w.s.View().Secret(w.open.Id))} }},
 		{"secret: used by a task", warden.CodeInUse, func(w *world) ops {
-			return ops{remove(w.s.View().Service(w.web.Id)), remove(w.s.View().Secret(w.open.Id))}
+			return ops{put(w.s.View().Service(w.web.Id), func(s *api.Service) { s.Spec.Task.Secrets = nil }), remove(w.s.View().Secret(w.open.Id))}
 		}},
 		{"secret version: under another name", warden.CodeInvalid, func(w *world) ops {
 			v := storetest.SecretVersion(w.open, 3)

@@ -206,7 +206,7 @@ func placeTask(x *tx, next *api.Task) error {
 		return warden.Errorf(warden.CodeWrongZone, "", "node %s is in zone %s, the task is for zone %s",
 			node.GetHostname(), node.GetZone(), warden.Clip(next.GetSpec().GetZone()))
 	}
-	if err := checkCapacity(x, node, next); err != nil {
+	if err := firstError(checkCapitals(x, node, next), checkCapacity(x, node, next)); err != nil {
 		return err
 	}
 	if err := noteNodeFacts(x, node, next); err != nil {

@@ -36,6 +36,8 @@ const (
 	byPort    = "port"   // services by published port; see portKey
 	byBars    = "bars"   // services with anti-affinities, all under the key yes
 	byVolume  = "volume" // tasks by the IDs of the volumes that they hold
+
+	byLowerName = "lower" // like byName, but in lower case
 )
 
 const yes = "yes"
@@ -161,6 +163,7 @@ func schema() *memdb.DBSchema {
 	add(table(api.Kind_KIND_TOKEN), id())
 	add(table(api.Kind_KIND_SERVICE), id(),
 		index(byName, true, one(func(o any) string { return o.(*api.Service).GetSpec().GetName() })),
+		index(byLowerName, true, lowerName),
 		index(byZone, false, one(func(o any) string { return o.(*api.Service).GetSpec().GetTask().GetZone() })),
 		index(bySecret, false, many(func(o any) []string { return secretIDs(o.(*api.Service).GetSpec().GetTask()) })),
 		index(byNetwork, false, many(func(o any) []string { return o.(*api.Service).GetSpec().GetTask().NetworkIDs() })),
@@ -185,6 +188,7 @@ func schema() *memdb.DBSchema {
 	for _, kind := range []api.Kind{api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
 		add(table(kind), id(),
 			index(byName, true, one(func(o any) string { return o.(*api.Secret).GetName() })),
+			index(byLowerName, true, lowerName),
 			index(byZone, false, many(func(o any) []string { return o.(*api.Secret).GetZones() })))
 		add(table(versionsOf(kind)), id(),
 			index(bySecret, false, one(func(o any) string { return o.(*api.SecretVersion).GetSecretId() })))
@@ -194,6 +198,7 @@ func schema() *memdb.DBSchema {
 		index(bySecret, false, one(func(o any) string { return o.(*api.Exposure).GetSecretId() })))
 	add(table(api.Kind_KIND_NETWORK), id(),
 		index(byName, true, one(func(o any) string { return o.(*api.Network).GetName() })),
+		index(byLowerName, true, lowerName),
 		index(byZone, false, many(func(o any) []string { return o.(*api.Network).GetZones() })))
 	add(table(api.Kind_KIND_ADDRESS_BLOCK), id(),
 		index(byNode, false, one(func(o any) string { return o.(*api.AddressBlock).GetNodeId() })),

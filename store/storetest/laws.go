@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"strings"
 	"warden"
 	"warden/api"
 	"warden/store"
@@ -16,7 +17,11 @@ func CheckLaws(t interface {
 	}
 	names := map[string]bool{}
 	unique := func(kind api.Kind, name string) {
-		if key := kind.String() + name; names[key] || warden.CheckName(store.Noun(kind), name) != nil {
+		check := warden.CheckName
+		if kind != api.Kind_KIND_ZONE && v.ApplyVersion() >= warden.CapitalsVersion {
+			check = warden.CheckNameAnyCase
+		}
+		if key := kind.String() + strings.ToLower(name); names[key] || check(store.Noun(kind), name) != nil {
 			t.Fatalf("a %s has the name %q, which is invalid or not unique", store.Noun(kind), name)
 		} else {
 			names[key] = true
@@ -104,7 +109,7 @@ func CheckLaws(t interface {
 			}
 		}
 		for _, r := range task.Spec.Secrets {
-			if !task.Status.State.Ended() && v.SecretVersion(r.SecretId, r.Version) == nil {
+			if needsRecords(v, task) && v.SecretVersion(r.SecretId, r.Version) == nil {
 				t.Fatalf("task %s uses %s@%d, which was removed", task.Id, r.SecretName, r.Version)
 			}
 			if task.Holds() && v.Node(task.NodeId) != nil && v.Object(api.Kind_KIND_EXPOSURE, store.ExposureID(task.NodeId, r.SecretId, r.Version)) == nil {
@@ -112,4 +117,9 @@ func CheckLaws(t interface {
 			}
 		}
 	}
+}
+
+// needsRecords reports whether the secrets and networks of the task must exist.
+func needsRecords(v *store.View, task *api.Task) bool {
+	return !task.Status.State.Ended() && (task.DesiredState == api.TaskState_TASK_RUNNING || v.ApplyVersion() < warden.HabitsVersion)
 }

@@ -71,7 +71,7 @@ func checkNetworks(t interface {
 			t.Fatalf("task %s has address %s, which is in no block of its node", task.Id, task.Address)
 		}
 		for _, a := range task.Spec.Network.Networks {
-			if v.Network(a.NetworkId) == nil {
+			if needsRecords(v, task) && v.Network(a.NetworkId) == nil {
 				t.Fatalf("task %s is in network %s, which is gone", task.Id, a.NetworkName)
 			}
 		}
