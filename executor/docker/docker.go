@@ -68,6 +68,7 @@ type Executor struct {
 	engine    *engine
 	gate      gateCopy
 	node      mounts.Node
+	shares    *mounts.Shares
 	foreign   []confine.Range
 	logger    *slog.Logger
 
@@ -114,6 +115,7 @@ func New(stateDir, self, host string, logger *slog.Logger, options ...Option) (*
 	if e.node.Volumes == "" {
 		e.node.Volumes = filepath.Join(dir, ".volumes")
 	}
+	e.shares = &mounts.Shares{Node: e.node, Foreign: e.foreign, Logger: logger, Running: e.servicesWith}
 	if !e.gate.late {
 		err = e.placeGate()
 	}
@@ -182,8 +184,12 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 	}
 	uid := uint32(0)
 	if !facts.remapped && img.root() && spec.Container.IsStrict() {
-		uid = e.claimUID()
-		defer e.unclaimUID(uid)
+		var release func()
+		if uid, release, err = e.takeUID(ctx, spec); err != nil {
+			e.undo(spec.TaskID, err)
+			return nil, warden.Wrap(op, err)
+		}
+		defer release()
 	}
 	t, err := e.launch(ctx, spec, plan, img, uid, facts)
 	if err != nil {
@@ -315,7 +321,7 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the image's user %.100q is root on the host", img.user),
 			"give the image a user other than root, or none: then the task gets a user of its own")
 	}
-	t.record = record{Container: id, PID: g.pid, Boot: bootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty, StopGrace: spec.StopGrace}
+	t.record = record{Container: id, Service: spec.ServiceName, PID: g.pid, Boot: bootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty, StopGrace: spec.StopGrace}
 	if t.record.Ticks, err = startTicks(g.pid); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}

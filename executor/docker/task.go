@@ -43,6 +43,7 @@ const recordFile = "task.json"
 // record holds the data that a restarted daemon needs to find the task, even without the engine.
 type record struct {
 	Container   string
+	Service     string `json:",omitempty"` // "" in records of older daemons
 	PID         int    // host PID of the container's process 1
 	Ticks       uint64 // its start time in ticks since boot; detects reuse of the PID
 	Boot        string

@@ -8,9 +8,10 @@
 // volumes, so all executors share the same data and no engine command removes it.
 //
 // On disk, the files of a volume have the uids and gids that its tasks see, although the tasks have
-// other ids on the node. Id-mapped mounts (mount_setattr(2)) translate between the two. The package
-// does not know about tasks themselves. A tmpfs has no source, so it skips the three steps and is
-// mounted by Memory.
+// other ids on the node. Id-mapped mounts (mount_setattr(2)) translate between the two. Where a
+// bind mount cannot, Shares gives all tasks of a service the same ids. The package does not know
+// about tasks themselves. A tmpfs has no source, so it skips the three steps and is mounted by
+// Memory.
 //
 // Invariants:
 //   - Of the node's users, only root can enter a volume.
@@ -170,13 +171,9 @@ func (all Sources) Close() {
 // Tree returns the source as a detached mount that is id-mapped with ids. The caller must close it.
 func (s *Source) Tree(ids IDs) (*os.File, error) {
 	op := "mounting " + warden.Clip(cmp.Or(s.Mount.Source, "a volume"))
-	deep := uint(0)
-	if s.Type == taskspec.MountBind && !s.NonRecursive {
-		deep = unix.AT_RECURSIVE
-	}
-	fd, err := unix.OpenTree(int(s.file.Fd()), "", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_EMPTY_PATH|deep)
+	fd, deep, err := s.clone()
 	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, os.NewSyscallError("open_tree", err))
+		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	tree := os.NewFile(uintptr(fd), s.Mount.Source)
 	if err = s.setAttributes(fd, deep); err == nil {
@@ -187,6 +184,16 @@ func (s *Source) Tree(ids IDs) (*os.File, error) {
 		return nil, warden.Wrap(op, err)
 	}
 	return tree, nil
+}
+
+// clone returns a detached copy of the source. deep is AT_RECURSIVE if the copy includes the mounts
+// below the source, and otherwise 0.
+func (s *Source) clone() (fd int, deep uint, err error) {
+	if s.Type == taskspec.MountBind && !s.NonRecursive {
+		deep = unix.AT_RECURSIVE
+	}
+	fd, err = unix.OpenTree(int(s.file.Fd()), "", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_EMPTY_PATH|deep)
+	return fd, deep, os.NewSyscallError("open_tree", err)
 }
 
 func (s *Source) setAttributes(fd int, deep uint) error {
@@ -202,9 +209,10 @@ func (s *Source) setAttributes(fd int, deep uint) error {
 	return os.NewSyscallError("mount_setattr", err)
 }
 
-// mapIDs makes the mount id-mapped. Some file systems, such as the kernel's pseudo file systems, do
-// not support that. A bind mount of such a file system stays unmapped, so its files appear to
-// belong to the user nobody.
+// mapIDs makes the mount id-mapped. Some file systems, such as NFS and the kernel's pseudo file
+// systems, do not support that. A bind mount of such a file system stays unmapped, so the files of
+// others appear to belong to the user nobody. Shares keeps the task's own files readable for later
+// tasks.
 func (s *Source) mapIDs(fd int, deep uint, ids IDs) error {
 	if ids.UIDs == nil {
 		return nil
@@ -223,7 +231,8 @@ func (s *Source) mapIDs(fd int, deep uint, ids IDs) error {
 	case err == nil || s.Type == taskspec.MountBind:
 		return nil
 	case errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EOPNOTSUPP):
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the file system of the state directory cannot map the users of tasks: %w", err), "put the state directory on ext4, XFS or Btrfs, with a recent kernel")
+		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the file system of the state directory cannot map the users of tasks: %w", err),
+			"put the state directory on ext4, XFS or Btrfs, with a recent kernel; give tasks a network share with type=bind")
 	}
 	return os.NewSyscallError("mount_setattr", err)
 }

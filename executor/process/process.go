@@ -117,6 +117,7 @@ type Executor struct {
 	layerBytes        int64
 	tried             func() (blank, trouble string) // calls tryImages once and caches the result
 	node              mounts.Node
+	shares            *mounts.Shares
 
 	// trials is held during a trial task and during Adopt, which would otherwise mistake the trial
 	// task for a real one.
@@ -181,6 +182,7 @@ func New(stateDir, self string, logger *slog.Logger, options ...Option) (*Execut
 	if e.node.Volumes == "" {
 		e.node.Volumes = filepath.Join(dir, ".volumes")
 	}
+	e.shares = &mounts.Shares{Node: e.node, Foreign: e.foreign, Logger: logger, Running: e.servicesWith}
 	if e.mounts == tmpfsmount.Bind {
 		// Root of a user namespace may not open the directory that is to be bind-mounted.
 		e.userNS = false
@@ -259,8 +261,11 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 	if err != nil {
 		return nil, warden.Wrap("starting task "+spec.TaskID, err)
 	}
-	j.IDBase = e.claimIDs()
-	defer e.unclaimIDs(j.IDBase)
+	var release func()
+	if j.IDBase, release, err = e.takeIDs(ctx, j); err != nil {
+		return nil, warden.Wrap("starting task "+spec.TaskID, err)
+	}
+	defer release()
 	t, err := e.launch(ctx, j, spec)
 	if err != nil {
 		return nil, warden.Wrap("starting task "+spec.TaskID, err)

@@ -59,7 +59,7 @@ func supervise() int {
 	}
 	s := &supervisor{job: j, daemon: daemon, answers: jobs}
 	if err == nil {
-		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, PID: os.Getpid(), IDBase: j.IDBase, Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup, StopGrace: j.StopGrace})
+		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase, Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup, StopGrace: j.StopGrace})
 	}
 	if err == nil {
 		err = s.start(files)

@@ -34,7 +34,7 @@ const frameMax = 64 << 20
 type job struct {
 	Dir     string // the task's directory
 	TaskID  string
-	Service string `json:"-"` // the service's name, for display only
+	Service string // the service's name
 	taskspec.Program
 	Cgroup       cgroup
 	IDBase       uint32 // the task's first uid and gid on the host
@@ -267,6 +267,7 @@ type record struct {
 	Cgroup *cgroup `json:",omitempty"`
 
 	StopGrace time.Duration `json:",omitempty"` // 0 means the default
+	Service   string        `json:",omitempty"` // "" in records of older daemons
 }
 
 // stopOrder tells the supervisor how long the program may take to exit after SIGTERM.

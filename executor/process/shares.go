@@ -1,0 +1,36 @@
+package process
+
+import (
+	"context"
+	"maps"
+	"slices"
+)
+
+// takeIDs returns the first id of the job's task on the host. A task that mounts a network share
+// gets the ids of its service (see mounts.Shares), and any other task gets random ids. The caller
+// calls release once the task is in e.tasks or has failed to start.
+func (e *Executor) takeIDs(ctx context.Context, j job) (base uint32, release func(), err error) {
+	if base, release, err = e.shares.Claim(ctx, j.Service, j.Program); base != 0 || err != nil {
+		return base, release, err
+	}
+	base = e.claimIDs()
+	return base, func() { e.unclaimIDs(base) }, nil
+}
+
+// servicesWith returns the services whose running tasks have the ids from base on.
+func (e *Executor) servicesWith(base uint32) (services []string) {
+	e.mu.Lock()
+	tasks := slices.Collect(maps.Values(e.tasks))
+	e.mu.Unlock()
+	for _, t := range tasks {
+		select {
+		case <-t.done:
+		default:
+			var r record
+			if t.idBase == base && readJSON(t.dir, recordFile, &r) == nil {
+				services = append(services, r.Service)
+			}
+		}
+	}
+	return services
+}
