@@ -66,8 +66,8 @@ var may = map[string]string{
 	"executor/health":      ". executor executor/confine taskspec internal/drain",
 	"executor/mounts":      ". executor/confine taskspec internal/durable internal/thread",
 	"executor/refresh":     ". executor taskspec tmpfsmount internal/durable internal/thread",
-	"executor/process":     ". executor executor/confine executor/health executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain internal/sensitive internal/durable internal/netns internal/systemd internal/thread",
-	"executor/docker":      ". executor executor/confine executor/health executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns internal/sensitive internal/thread",
+	"executor/process":     ". executor executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain internal/sensitive internal/durable internal/netns internal/systemd internal/thread",
+	"executor/docker":      ". executor executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns internal/sensitive internal/thread",
 	"executor/conformance": ". executor taskspec internal/sensitive",
 	"image":                ". internal/cpulevel internal/durable internal/sensitive",
 	"agent":                ". api taskspec executor internal/sensitive internal/tally",
@@ -88,7 +88,8 @@ var may = map[string]string{
 	"cmd/warden":           ". api daemon image taskspec network/plane network/tunnel executor executor/health executor/mounts executor/docker executor/process internal/collector internal/manpage internal/prompt internal/sensitive",
 	"cmd/wardenctl":        ". api taskspec autolock ca ca/pemfile clusterhealth convergence dockerview scheduler servicespec internal/courier internal/durable internal/manpage internal/prompt internal/sensitive",
 
-	"executor/process/helper": "executor/process",
+	"executor/internal/runner": ". executor executor/confine executor/health internal/drain",
+	"executor/process/helper":  "executor/process",
 }
 
 // TestImports holds the layers: what a package may know of.

@@ -2,21 +2,20 @@ package confine
 
 import (
 	"errors"
-	"sync"
+	"os"
+	"os/signal"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// Reaper reaps all children of a task's process 1. The zero value can reap but does not support
-// Start. A Reaper is safe for concurrent use.
+// Reaper reaps all children of a process. The zero value can reap but does not support Start. A
+// Reaper is safe for concurrent use.
 type Reaper struct {
 	// starts carries functions for Until to call. It is nil in the zero value.
 	starts chan func()
-
-	// mu guards awaited. It is held while Start creates a child, so that the child's exit cannot be
-	// missed.
-	mu      sync.Mutex
+	// awaited belongs to the goroutine of Until, which both starts and reaps the children. A
+	// child's exit can therefore not be missed.
 	awaited map[int]chan<- syscall.WaitStatus
 }
 
@@ -32,8 +31,6 @@ func (r *Reaper) Start(start func() (pid int, err error)) (pid int, end <-chan s
 	c, done := make(chan syscall.WaitStatus, 1), make(chan struct{})
 	r.starts <- func() {
 		defer close(done)
-		r.mu.Lock()
-		defer r.mu.Unlock()
 		if pid, err = start(); err == nil {
 			r.awaited[pid] = c
 		}
@@ -43,48 +40,30 @@ func (r *Reaper) Start(start func() (pid int, err error)) (pid int, end <-chan s
 }
 
 // Until reaps children until the process with the ID program exits, and returns the wait status of
-// that process. An error comes from wait4(2).
+// that process. If program is 0, Until reaps for ever. An error comes from wait4(2).
+//
+// Until waits for SIGCHLD instead of blocking in wait4, because a blocked call occupies a thread,
+// and threads count towards the task's limit on processes.
 func (r *Reaper) Until(program int) (status syscall.WaitStatus, err error) {
-	if r.starts == nil {
-		return r.wait(program)
-	}
-	over := make(chan struct{})
-	go func() { // ends when the program exits
-		defer close(over)
-		status, err = r.wait(program)
-	}()
+	exits := make(chan os.Signal, 1)
+	signal.Notify(exits, unix.SIGCHLD)
 	for {
-		select {
-		case start := <-r.starts:
-			start()
-		case <-over:
-			return status, err
-		}
-	}
-}
-
-func (r *Reaper) wait(program int) (syscall.WaitStatus, error) {
-	for {
-		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(-1, &status, 0, nil)
+		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
 		switch {
+		case err == nil && pid == 0, program == 0 && errors.Is(err, unix.ECHILD):
+			select {
+			case start := <-r.starts:
+				start()
+			case <-exits:
+			}
 		case errors.Is(err, unix.EINTR):
 		case err != nil:
 			return 0, err
 		case pid == program:
 			return status, nil
-		default:
-			r.tell(pid, status)
+		case r.awaited[pid] != nil:
+			r.awaited[pid] <- status
+			delete(r.awaited, pid)
 		}
-	}
-}
-
-// tell sends a child's wait status to the caller of Start that waits for it, if there is one.
-func (r *Reaper) tell(pid int, status syscall.WaitStatus) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if c := r.awaited[pid]; c != nil {
-		c <- status
-		delete(r.awaited, pid)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -45,31 +46,38 @@ func (e *Executor) giveChecks(g *gateConn, spec executor.Spec, img image) error 
 		return err
 	}
 	defer socket.Close()
-	_, _, err = g.WriteMsgUnix([]byte(packet), unix.UnixRights(int(socket.Fd())), nil)
-	return warden.Recode(warden.CodeInternal, op, err)
+	return warden.Recode(warden.CodeInternal, op, sendSocket(g.UnixConn, packet, socket))
 }
 
-// receiveChecks reads one packet. If giveChecks sent the packet, the result is c. A task without a
-// health check gets no such packet, so receiveChecks returns the next word of the protocol instead.
-func receiveChecks(conn net.Conn) (c *checks, word string, err error) {
+// receiveDuties reads the packets that bring a socket, and the next word of the protocol.
+func receiveDuties(conn net.Conn) (d duties, word string, err error) {
 	b, rights := make([]byte, checksMax), make([]byte, unix.CmsgSpace(4))
-	n, rn, _, _, err := conn.(*net.UnixConn).ReadMsgUnix(b, rights)
-	if err := received(n, err); err != nil {
-		return nil, "", err
+	for {
+		n, rn, _, _, err := conn.(*net.UnixConn).ReadMsgUnix(b, rights)
+		if err := received(n, err); err != nil {
+			return d, "", err
+		}
+		words := strings.Split(string(b[:n]), "\x00")
+		if rn == 0 {
+			return d, words[0], nil
+		}
+		messages, err := unix.ParseSocketControlMessage(rights[:rn])
+		if err != nil || len(messages) != 1 {
+			return d, "", errors.Join(err, errAnswer)
+		}
+		fds, err := unix.ParseUnixRights(&messages[0])
+		if err != nil || len(fds) != 1 {
+			return d, "", errors.Join(err, errAnswer)
+		}
+		switch socket := os.NewFile(uintptr(fds[0]), words[0]); {
+		case words[0] == wordCommands:
+			d.commands = socket
+		case words[0] == wordChecks && len(words) > 1:
+			d.checks = &checks{words[1:], socket}
+		default:
+			return d, "", errAnswer
+		}
 	}
-	words := strings.Split(string(b[:n]), "\x00")
-	if words[0] != wordChecks {
-		return nil, words[0], nil
-	}
-	messages, err := unix.ParseSocketControlMessage(rights[:rn])
-	if err != nil || len(messages) != 1 || len(words) < 2 {
-		return nil, "", errors.Join(err, errAnswer)
-	}
-	fds, err := unix.ParseUnixRights(&messages[0])
-	if err != nil || len(fds) != 1 {
-		return nil, "", errors.Join(err, errAnswer)
-	}
-	return &checks{words[1:], os.NewFile(uintptr(fds[0]), "checks")}, "", nil
 }
 
 // start starts the health check command in the same way as begin starts the program.
@@ -79,7 +87,7 @@ func (c *checks) start(output *os.File) (pid int, err error) {
 		return 0, err
 	}
 	defer null.Close()
-	pid, err = fork(c.command, null.Fd(), output.Fd(), output.Fd())
+	pid, err = fork(c.command, &syscall.SysProcAttr{Setsid: true}, null.Fd(), output.Fd(), output.Fd())
 	if search, ok := errors.AsType[*exec.Error](err); ok {
 		err = search.Err
 	}

@@ -11,7 +11,9 @@
 // program's status. The gate stays because a program that is itself process 1 ignores the signals
 // that it does not handle and reaps no orphans, and because not every engine provides an init. If
 // the daemon dies before it has recorded the task, the gate exits and the container ends. A
-// container that is restarted by hand finds no socket and does not run.
+// container that is restarted by hand finds no socket and does not run. The gate also runs health
+// checks and operators' commands. If the program is to be process 1, the gate leaves that work to a
+// child and becomes the program (first.go).
 //
 // The package does not build images, store logins, publish ports or connect networks, and it keeps
 // no container that the engine could restart. Anyone with access to the engine's API is root on
@@ -361,21 +363,13 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	if err := e.giveChecks(g, spec, img); err != nil {
 		return err
 	}
-	err = g.run(ctx, spec.Container.IsStrict())
+	err = t.run(ctx, g, spec.Container, c.Config.Cmd)
 	// The platform is checked only after a failure, because some images declare another platform
 	// and still run.
 	if warden.CodeOf(err) == warden.CodeInvalid && img.platform != nodePlatform {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the image is for %s; this node runs %s: %w", img.platform, nodePlatform, err), "build the image for "+nodePlatform)
 	}
-	if err != nil {
-		return err
-	}
-	t.protectInit()
-	if err := t.save(); err != nil {
-		return warden.Wrap(op, err)
-	}
-	g.keep()
-	return nil
+	return err
 }
 
 // early returns an error with the reason if the container has exited before its gate connected. It

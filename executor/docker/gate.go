@@ -35,9 +35,14 @@ const (
 	wordHello = "hello"
 	// The gate responds, which proves that it was alive when the daemon opened its pidfd.
 	wordHere = "here"
+	// The daemon sends the socket for runner.Server, which is attached.
+	wordCommands = "commands"
 	// The daemon sends the health check, if the task has one. Each argument of the command follows
 	// after a zero byte, and the socket for health.Runner is attached.
 	wordChecks = "checks"
+	// If the program is to be process 1, the daemon asks for a runner, and the gate answers with
+	// wordHere. After wordRun, the gate becomes the program, which closes the connection.
+	wordRunner = "runner"
 	// The daemon reports that the secrets are in place and the program may start.
 	wordRun = "run"
 	// The daemon sends this word instead of wordRun if the program may access the gate's entry in
@@ -64,13 +69,19 @@ func (r refusal) err() error {
 	return err
 }
 
-// Main runs this process as a gate and exits if args (os.Args) ask for that. Otherwise it returns
+// Main runs this process as a gate or a runner and exits if args (os.Args) ask for that. Otherwise it returns
 // false. Call it first in main, and in TestMain of tests that start tasks.
 func Main(args []string) (handled bool) {
-	if len(args) < 2 || args[1] != gateVerb {
+	var err error
+	code := gateFailed
+	switch {
+	case len(args) > 1 && args[1] == gateVerb:
+		code, err = gate(args[2:])
+	case len(args) > 1 && args[1] == runnerVerb:
+		err = runRunner()
+	default:
 		return false
 	}
-	code, err := gate(args[2:])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "warden:", err) // appears in the task's log
 	}
@@ -103,14 +114,11 @@ func gate(command []string) (code int, err error) {
 	if _, err := conn.Write([]byte(wordHere)); err != nil {
 		return gateFailed, err
 	}
-	checks, word, err := receiveChecks(conn)
-	if err == nil && checks != nil {
-		word, err = receive(conn)
-	}
+	duties, word, err := receiveDuties(conn)
 	if err != nil {
 		return gateFailed, err
 	}
-	if word != wordRun && word != wordRunOpen {
+	if word != wordRun && word != wordRunOpen && word != wordRunner {
 		return gateFailed, errAnswer
 	}
 	// refuse sends the reason to the daemon, which reports it.
@@ -124,6 +132,13 @@ func gate(command []string) (code int, err error) {
 	// From here on, the gate needs none of the system calls that the filter denies.
 	if err := confine.Apply(); err != nil {
 		return refuse(refusal{warden.CodeInternal, "installing the seccomp filter: " + err.Error(), "the kernel and the engine must allow seccomp(2)"})
+	}
+	if word == wordRunner {
+		r, err := becomeProgram(conn, duties, command)
+		if err != nil {
+			return gateFailed, err
+		}
+		return refuse(r)
 	}
 	if word == wordRunOpen {
 		if err := unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0); err != nil {
@@ -148,20 +163,18 @@ func gate(command []string) (code int, err error) {
 	}()
 	go func() { // ends with the process
 		for s := range signals {
-			// SIGURG is not forwarded because the Go runtime uses it internally.
-			if n, ok := s.(syscall.Signal); ok && n != unix.SIGCHLD && n != unix.SIGURG {
+			if n, ok := s.(syscall.Signal); ok && forwards(n) {
 				_ = unix.Kill(pid, n)
 			}
 		}
 	}()
-	reaper := &confine.Reaper{}
-	if checks != nil {
-		reaper = confine.NewReaper()
-		runner := &health.Runner{Start: checks.start, Reaper: reaper, Mark: mark}
-		go runner.Serve(checks.socket) // ends with the process
-	}
-	return reap(reaper, pid), nil
+	return reap(duties.serve(mark), pid), nil
 }
+
+// forwards reports whether the gate passes a signal on to the program. The exceptions are the
+// signals that the gate causes itself: the Go runtime uses SIGURG, and SIGPIPE comes when a command
+// closes its input or the daemon hangs up.
+func forwards(s unix.Signal) bool { return s != unix.SIGCHLD && s != unix.SIGURG && s != unix.SIGPIPE }
 
 // errAnswer means that the gate received an unexpected packet.
 var errAnswer = errors.New("the daemon sent an unexpected answer")
@@ -196,20 +209,32 @@ func received(n int, err error) error {
 
 // begin starts the program with this process's environment, directory and output.
 func begin(command []string) (pid int, err error) {
-	return fork(command, 0, 1, 2)
+	// If the container has a terminal, it is the controlling terminal of the gate's session. The
+	// program must then stay in that session, as its foreground job.
+	if _, err := unix.IoctlGetUint32(0, unix.TIOCGPGRP); err == nil {
+		return fork(command, &syscall.SysProcAttr{Foreground: true, Ctty: 0}, 0, 1, 2)
+	}
+	return fork(command, &syscall.SysProcAttr{Setsid: true}, 0, 1, 2)
 }
 
 // fork starts a program with this process's environment and working directory. The program gets
 // files as its file descriptors 0, 1 and 2.
-func fork(command []string, files ...uintptr) (pid int, err error) {
-	path, err := exec.LookPath(command[0])
+func fork(command []string, session *syscall.SysProcAttr, files ...uintptr) (pid int, err error) {
+	path, err := find(command[0])
 	if err != nil {
 		return 0, err
 	}
-	if confine.Foreign(path) {
-		return 0, unix.ENOEXEC
+	return syscall.ForkExec(path, command, &syscall.ProcAttr{Env: os.Environ(), Files: files, Sys: session})
+}
+
+// find returns the path of the named program. It returns ENOEXEC for a 32-bit program, which the
+// seccomp filter would kill.
+func find(name string) (string, error) {
+	path, err := exec.LookPath(name)
+	if err == nil && confine.Foreign(path) {
+		err = unix.ENOEXEC
 	}
-	return syscall.ForkExec(path, command, &syscall.ProcAttr{Env: os.Environ(), Files: files, Sys: &syscall.SysProcAttr{Setsid: true}})
+	return path, err
 }
 
 // refused converts an error of begin into a refusal. The code is CodeInvalid if the program can

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/taskspec"
 	"warden/tmpfsmount"
 )
 
@@ -264,15 +265,36 @@ func (p plan) inject(g *gateConn) error {
 	return warden.Wrap(op, replaced)
 }
 
-// run tells the gate to start the program, and returns when the program is running.
-func (g *gateConn) run(ctx context.Context, isStrict bool) error {
+// run tells the gate to start the program, and returns when the program is running and the task is
+// recorded.
+func (t *task) run(ctx context.Context, g *gateConn, c taskspec.Container, command []string) error {
+	if err := g.giveCommands(t.e.taskDir(t.id)); err != nil {
+		return err
+	}
+	if c.IsFirst(command) {
+		return t.releaseFirst(ctx, g)
+	}
+	word := wordRunOpen
+	if c.IsStrict() {
+		word = wordRun
+	}
+	if err := g.ask(ctx, word, wordRunning); err != nil {
+		return err
+	}
+	t.protect(t.record.PID)
+	if err := t.save(); err != nil {
+		return err
+	}
+	g.keep()
+	return nil
+}
+
+// ask sends a word to the gate, and returns the gate's refusal unless it answers with want. If want
+// is "", the gate must close the connection.
+func (g *gateConn) ask(ctx context.Context, word, want string) error {
 	const op = "starting the command"
 	stop := context.AfterFunc(ctx, func() { _ = g.SetDeadline(time.Now()) })
 	defer stop()
-	word := wordRunOpen
-	if isStrict {
-		word = wordRun
-	}
 	if err := g.say(word); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
@@ -282,9 +304,9 @@ func (g *gateConn) run(ctx context.Context, isStrict bool) error {
 	switch {
 	case ctx.Err() != nil:
 		return warden.Wrap(op, ctx.Err())
-	case err != nil:
+	case err != nil && (want != "" || !errors.Is(err, io.EOF)):
 		return warden.Recode(warden.CodeInternal, op, err)
-	case string(b[:n]) == wordRunning:
+	case string(b[:n]) == want:
 		return nil
 	case json.Unmarshal(b[:n], &r) != nil || r.Code != warden.CodeInvalid && r.Code != warden.CodeInternal:
 		return warden.Errorf(warden.CodeInternal, op, "the gate sent an unknown answer")

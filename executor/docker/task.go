@@ -51,6 +51,7 @@ type record struct {
 	UID         uint32        // the task's uid on the host
 	HostNetwork bool          `json:",omitempty"` // whether the task uses the host's network
 	TTY         bool          `json:",omitempty"` // whether the task has a terminal
+	First       bool          `json:",omitempty"` // whether the program is process 1
 	StopSignal  string        // the container's stop signal, or ""
 	StopGrace   time.Duration `json:",omitempty"` // for executor.OwnGrace; 0 means the default
 	StopBy      time.Time
@@ -254,17 +255,16 @@ func exitOf(s *container.State) executor.Exit {
 	return exit
 }
 
-// protectInit resets the gate's oom_score_adj to 0, so that the kernel kills the program rather
-// than the gate when the task reaches its memory limit. The program is already running and keeps
-// the value oomAdjust that it inherited.
-func (t *task) protectInit() {
-	f, err := os.OpenFile(fmt.Sprintf("/proc/%d/oom_score_adj", t.record.PID), os.O_WRONLY, 0)
+// protect resets the oom_score_adj of the gate or of its runner to 0, so that the kernel kills the
+// program instead when the task reaches its memory limit. The program keeps the value oomAdjust.
+func (t *task) protect(pid int) {
+	f, err := os.OpenFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), os.O_WRONLY, 0)
 	if err != nil {
 		return
 	}
 	defer f.Close()
-	// If the gate is still alive after the open, the file is the gate's and not that of a process
-	// that reused the PID.
+	// If the gate is still alive after the open, no other process has reused the PID. That holds for
+	// the runner too, because the gate does not reap it.
 	if !hasEnded(t.pidfd) {
 		_, _ = f.WriteString("0")
 	}
@@ -278,9 +278,12 @@ func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	return t.exit, nil
 }
 
-// Health runs the task's health checks through its gate. The engine's own checks are not used,
+// Health runs the task's health checks through its gate or runner. The engine's own checks are not used,
 // because older engines have no start interval and leave hung checks running.
 func (t *task) Health(ctx context.Context, f func(executor.Health)) error {
+	if t.record.First {
+		return warden.Wrap("task "+t.id, t.followFirst(ctx, f))
+	}
 	return warden.Wrap("task "+t.id, health.Follow(ctx, t.e.taskDir(t.id), f))
 }
 
@@ -302,7 +305,7 @@ func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFi
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	defer unix.Close(fd)
-	return warden.Wrap(op, refresh.Files(ctx, t.e.taskDir(t.id), refresh.Init{PID: t.record.PID, FD: fd}, secrets, configs))
+	return warden.Wrap(op, refresh.Files(ctx, t.e.taskDir(t.id), refresh.Init{PID: t.record.PID, FD: fd, IsProgram: t.record.First}, secrets, configs))
 }
 
 // Stop sends the stop signal to the program and kills the whole task after grace. Both signals go
@@ -376,7 +379,7 @@ func (t *task) kill() {
 	}
 }
 
-// signal sends s to the container's process 1, which forwards it to the program. It does nothing if
+// signal sends s to the container's process 1, which is the program or forwards s to it. It does nothing if
 // that process has exited.
 func (t *task) signal(s unix.Signal) {
 	if t.pidfd == nil {
@@ -390,7 +393,7 @@ func (t *task) signal(s unix.Signal) {
 // stopSignal parses an image's STOPSIGNAL, which is a name or a number. It returns SIGTERM if text
 // is not a signal that the gate forwards.
 func stopSignal(text string) unix.Signal {
-	if s := unix.Signal(taskspec.SignalNumber(taskspec.SignalName(text))); s != 0 && s != unix.SIGCHLD && s != unix.SIGURG {
+	if s := unix.Signal(taskspec.SignalNumber(taskspec.SignalName(text))); s != 0 && forwards(s) {
 		return s
 	}
 	return unix.SIGTERM

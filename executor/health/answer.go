@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The daemon sends a request to the task's process 1, which replies with an answer. Each message is
+// The daemon sends a request to the task's runner, which replies with an answer. Each message is
 // one packet.
 type (
 	request struct{ Timeout time.Duration }

@@ -1,18 +1,18 @@
 // Package health runs a task's health check to find out whether its program works.
 //
 // The daemon decides when to check and evaluates the results (Follow). The check itself runs inside
-// the task. Process 1 of the task, which is Warden's own code in both executors, starts the command
-// in the same way as it started the program (Runner). A check therefore has the program's
-// namespaces, user, capabilities, limits, environment and working directory, and costs only one
-// fork. The daemon and process 1 communicate over a socket in the task's directory, which also lets
-// a restarted daemon find process 1 again.
+// the task. The task's runner, which is Warden's init or a process beside a program that is process
+// 1, starts the command with its own rights, which are those of the program (Runner). A check
+// therefore has the program's namespaces, user, capabilities, limits, environment and working
+// directory, and costs only one fork. The daemon and the runner communicate over a socket in the
+// task's directory, which also lets a restarted daemon find the runner again.
 //
 // Invariants:
 //   - A check and all its child processes are killed when the check times out or the daemon hangs
 //     up.
 //   - Only a short tail of a check's output is kept.
 //   - The command is never written to disk.
-//   - The daemon does not trust answers, because the program may be able to impersonate process 1.
+//   - The daemon does not trust answers, because the program may be able to impersonate the runner.
 //
 // Stopping an unhealthy task is left to the caller of Follow. References: HEALTHCHECK in Docker's
 // image format, unix(7).
@@ -53,7 +53,7 @@ type record struct {
 }
 
 // Prepare creates the record and the socket for health checks in a task's directory. It must be
-// called before the task starts. It returns the listening socket, which the task's process 1 passes
+// called before the task starts. It returns the listening socket, which the task's runner passes
 // to Runner.Serve. The caller must close the socket.
 func Prepare(dir string, plan taskspec.Health) (*os.File, error) {
 	const op = "preparing the task's health check"
@@ -146,14 +146,14 @@ func Follow(ctx context.Context, dir string, f func(executor.Health)) error {
 	return nil
 }
 
-// errEnded means that the task's process 1 has exited.
+// errEnded means that the task's runner has exited.
 var errEnded = errors.New("the task has ended")
 
-// answerTime is the time that process 1 gets, on top of the check's timeout, to kill the check's
+// answerTime is the time that the runner gets, on top of the check's timeout, to kill the check's
 // processes and to answer.
 const answerTime = sweepTime + 10*time.Second
 
-// ask makes process 1 run one check and returns its answer. The error is errEnded, the error of
+// ask makes the runner run one check and returns its answer. The error is errEnded, the error of
 // ctx, or a fault of this daemon or its machine.
 func ask(ctx context.Context, dir string, timeout time.Duration) (a answer, err error) {
 	var conn *net.UnixConn
@@ -183,7 +183,7 @@ func ask(ctx context.Context, dir string, timeout time.Duration) (a answer, err 
 		n, err = conn.Read(b)
 	}
 	switch {
-	// Process 1 is stopped or gets no CPU time.
+	// The runner is stopped or gets no CPU time.
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return answer{Late: true}, ctx.Err()
 	case errors.Is(err, io.EOF), errors.Is(err, unix.ECONNRESET), errors.Is(err, unix.EPIPE), err == nil && n == 0:

@@ -18,10 +18,13 @@ type Mark struct{ own *os.File }
 // marked is the oom_score_adj of checks. No known program uses this value.
 const marked = "997"
 
+// ofProgram is the oom_score_adj that both executors give a task's program.
+const ofProgram = "500"
+
 // sweepTime is how long sweep waits for killed processes to exit.
 const sweepTime = 2 * time.Second
 
-// NewMark returns a Mark for the children of this process, which must be process 1 of a task. Call
+// NewMark returns a Mark for the children of this process, which must be a task's runner. Call
 // it before the process drops its privileges. If marking is impossible, for example because /proc
 // is read-only, the Mark does nothing. Only the processes that stay in a check's process group are
 // then killed with the check.
@@ -51,12 +54,19 @@ func (m *Mark) set(value string) bool {
 }
 
 // give calls start, and marks the process that start creates.
-func (m *Mark) give(start func() error) error {
+func (m *Mark) give(start func() error) error { return m.with(marked, start) }
+
+// AsProgram calls start, and gives the process that start creates the oom_score_adj of the task's
+// program. No sweep kills that process. Like the start of a check, AsProgram must be called within
+// confine.Reaper.Start.
+func (m *Mark) AsProgram(start func() error) error { return m.with(ofProgram, start) }
+
+func (m *Mark) with(value string, start func() error) error {
 	if m.own == nil {
 		return start()
 	}
 	before := m.get()
-	m.set(marked)
+	m.set(value)
 	defer m.set(before)
 	return start()
 }
@@ -74,7 +84,7 @@ func (m *Mark) sweep() bool {
 			for _, pid := range m.find() {
 				if !stopped[pid] {
 					stopped[pid], more = true, true
-					_ = unix.Kill(pid, unix.SIGSTOP)
+					signal(pid, unix.SIGSTOP)
 				}
 			}
 		}
@@ -82,12 +92,21 @@ func (m *Mark) sweep() bool {
 			return true
 		}
 		for pid := range stopped {
-			_ = unix.Kill(pid, unix.SIGKILL)
+			signal(pid, unix.SIGKILL)
 		}
 		clear(stopped)
 		if time.Now().After(deadline) {
 			return false
 		}
+	}
+}
+
+// signal signals the process that has the ID pid in /proc. This process may be outside the PID
+// namespace that /proc shows, where kill(2) would take the ID for another process.
+func signal(pid int, s unix.Signal) {
+	if fd, err := unix.Open("/proc/"+strconv.Itoa(pid), unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0); err == nil {
+		_ = unix.PidfdSendSignal(fd, s, nil, 0)
+		unix.Close(fd)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"warden/internal/drain"
 )
 
-// Runner runs a task's health checks from the task's process 1.
+// Runner runs a task's health checks from a process that has the rights of the task's program.
 type Runner struct {
 	// Start starts the check's command in a new session, with the same privileges and environment
 	// as the program. The command writes to output.
@@ -74,6 +74,11 @@ func (r *Runner) answer(conn net.Conn) {
 	<-gone
 }
 
+// endTime delays the answer about a check that was killed or that found no memory. When a program
+// that is process 1 exits, the kernel kills the running check and refuses new ones with ENOMEM. A
+// runner outside the program's PID namespace exits a moment later, and must not report a failure.
+const endTime = 500 * time.Millisecond
+
 // check runs the command until it exits, the timeout passes, or gone is closed.
 func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
 	if r.left = r.left && !r.Mark.sweep(); r.left {
@@ -93,6 +98,9 @@ func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
 	})
 	theirs.Close()
 	if err != nil {
+		if errors.Is(err, unix.ENOMEM) {
+			time.Sleep(endTime)
+		}
 		return answer{Problem: err.Error()}
 	}
 	var kept tail
@@ -104,6 +112,9 @@ func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
 		a.Code = status.ExitStatus()
 		if status.Signaled() {
 			a.Code = 128 + int(status.Signal())
+		}
+		if status.Signal() == unix.SIGKILL {
+			time.Sleep(endTime)
 		}
 	case <-late.C:
 		a.Late = true
@@ -122,7 +133,7 @@ type tail struct {
 	sum   int // bytes that were read since the last pause
 }
 
-// Reading is throttled, so that a check with endless output cannot make process 1 use up the
+// Reading is throttled, so that a check with endless output cannot make the runner use up the
 // program's CPU time.
 const (
 	freely = 64 << 10 // bytes that are read between two pauses

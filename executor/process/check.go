@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"warden/executor/internal/runner"
 	"warden/taskspec"
 )
 
@@ -18,7 +19,7 @@ func (j initJob) check(output *os.File) (pid int, err error) {
 		return 0, err
 	}
 	defer null.Close()
-	path, err := j.find(j.Check[0])
+	path, err := runner.Find(j.Check[0], "", j.Env)
 	if err == nil {
 		pid, err = syscall.ForkExec(path, j.Check, &syscall.ProcAttr{Env: j.environment(), Files: []uintptr{null.Fd(), output.Fd(), output.Fd()}, Sys: &syscall.SysProcAttr{Setsid: true}})
 	}

@@ -22,7 +22,7 @@ func TestHostContainer(t *testing.T) {
 		script    string
 		want      string
 	}{
-		"nothing":        {taskspec.Container{}, "pwd; grep CapBnd /proc/self/status; ls /dev/pts 2>/dev/null; echo $TERM", "/tmp\nCapBnd:\t0000000000000000\n\n"},
+		"nothing":        {taskspec.Container{}, "pwd; grep CapBnd /proc/self/status; ls /dev/pts; echo $TERM", "/tmp\nCapBnd:\t0000000000000000\nptmx\n\n"},
 		"working folder": {taskspec.Container{Workdir: "/usr"}, "pwd", "/usr\n"},
 		"entrypoint":     {taskspec.Container{Entrypoint: []string{"/bin/echo", "a"}}, "", "a /bin/sh -c \n"},
 		"names": {taskspec.Container{Hostname: "web1", Hosts: []taskspec.HostEntry{{Name: "db", Address: "192.0.2.3"}}, DNSServers: []string{"192.0.2.1"}, DNSSearches: []string{"a"}, DNSOptions: []string{"rotate"}},

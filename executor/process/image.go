@@ -6,10 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"warden"
 	"warden/executor"
+	"warden/executor/internal/runner"
 	"warden/taskspec"
 )
 
@@ -91,7 +91,7 @@ func (j *job) fromImage(img Unpacked) error {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has no command, and the image %s has no entrypoint or default command", warden.Clip(j.Program.Image)),
 			"give a command after the image")
 	}
-	j.Env = merge(img.Env, j.Env)
+	j.Env = runner.Merge(img.Env, j.Env)
 	if c.User == "" {
 		c.User = img.User
 	}
@@ -120,18 +120,6 @@ func (j *job) fromImage(img Unpacked) error {
 		}
 	}
 	return nil
-}
-
-// merge combines two lists of environment variables. If both set a variable, over wins.
-func merge(base, over []string) []string {
-	out := slices.Clone(over)
-	for _, v := range base {
-		name, _, _ := strings.Cut(v, "=")
-		if !slices.ContainsFunc(over, func(o string) bool { return strings.HasPrefix(o, name+"=") }) {
-			out = append(out, v)
-		}
-	}
-	return out
 }
 
 // checkContainer rejects container settings that this executor does not support. Errors:

@@ -7,10 +7,8 @@ import (
 	"math"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"syscall"
 	"unsafe"
 
@@ -19,6 +17,7 @@ import (
 	"warden"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/executor/internal/runner"
 	"warden/internal/drain"
 	"warden/taskspec"
 )
@@ -32,14 +31,12 @@ const (
 	initMountFD  = 5
 	initConfigFD = 6 // the detached mount with the configs, if any
 	initChecksFD = 7 // the socket for health checks, if any
+	initExecFD   = 8 // the socket for commands
 )
 
-// defaultPath is the search path for commands if the task's environment has no PATH.
-const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-
-// runInit is the main function of a task's process 1. It builds the root, drops its privileges,
-// starts the program, forwards signals and reaps children. It exits when the program exits, and the
-// kernel then kills every other process in the PID namespace.
+// runInit is the main function of a task's init. It builds the root, drops its privileges, starts
+// the program, forwards signals, reaps children, and runs health checks and commands. It exits when
+// the program exits, and the kernel then kills every other process in the PID namespace.
 func runInit() int {
 	reports := os.NewFile(initReportFD, "report")
 	refuse := func(err error) int {
@@ -53,6 +50,7 @@ func runInit() int {
 	if err != nil {
 		return refuse(warden.Recode(warden.CodeInternal, "protecting the memory of the task's init", err))
 	}
+	_ = unix.SetNonblock(initJobFD, true) // a blocking read would occupy a thread
 	lifeline := os.NewFile(initJobFD, "job")
 	var j initJob
 	if err := readFrame(lifeline, &j); err != nil {
@@ -66,33 +64,27 @@ func runInit() int {
 		}
 		os.Exit(1)
 	}()
-	reaper, checks := &confine.Reaper{}, (*health.Runner)(nil)
-	if len(j.Check) > 0 {
-		reaper = confine.NewReaper()
-		checks = &health.Runner{Start: j.check, Reaper: reaper, Mark: health.NewMark()}
-	}
-	if err := j.enter(); err != nil {
-		return refuse(err)
-	}
-	if j.ProbeOnly {
-		return refuse(nil)
-	}
-	// New volumes must be marked as filled before the program can write to them.
-	if slices.ContainsFunc(j.Mounted, func(m mounted) bool { return m.Fills }) {
-		if err := writeFrame(reports, report{Filled: true}); err != nil {
-			return 1
-		}
-		<-noted
-	}
+	reaper, mark := confine.NewReaper(), health.NewMark()
 	signals := make(chan os.Signal, 32)
 	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2)
 	defaultSignals()
-	pid, drained, err := j.run()
+	// New volumes must be marked as filled before the program can write to them.
+	filled := func() {
+		if slices.ContainsFunc(j.Mounted, func(m mounted) bool { return m.Fills }) {
+			_ = writeFrame(reports, report{Filled: true}) // if the supervisor is gone, init exits
+			<-noted
+		}
+	}
+	if j.ProbeOnly {
+		return refuse(j.enter())
+	}
+	run := j.run
+	if j.isFirst() {
+		run = j.runFirst
+	}
+	pid, drained, err := run(filled)
 	if err != nil {
 		return refuse(err)
-	}
-	if err := j.retire(); err != nil {
-		return refuse(warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err))
 	}
 	stop := syscall.Signal(taskspec.SignalNumber(taskspec.SignalName(j.Container.StopSignal)))
 	go func() { // ends with the process
@@ -109,8 +101,10 @@ func runInit() int {
 	if err := writeFrame(reports, report{Running: true}); err != nil {
 		return 1
 	}
-	if checks != nil {
-		go checks.Serve(os.NewFile(initChecksFD, "checks")) // ends with the process
+	// These goroutines end with the process.
+	go (&runner.Server{Env: j.environment(), Reaper: reaper, Mark: mark, Fork: j.fork}).Serve(os.NewFile(initExecFD, "commands"))
+	if len(j.Check) > 0 {
+		go (&health.Runner{Start: j.check, Reaper: reaper, Mark: mark}).Serve(os.NewFile(initChecksFD, "checks"))
 	}
 	return reap(reaper, pid, reports, drained)
 }
@@ -151,23 +145,30 @@ func (j initJob) enter() error {
 			return warden.Errorf(warden.CodeInvalid, "entering the working directory", "%w", err)
 		}
 	}
-	// The cgroup namespace only hides the cgroup's path, so an error is ignored. Kernels before 4.6
-	// have no such namespace.
-	_ = unix.Unshare(unix.CLONE_NEWCGROUP)
+	if !j.isFirst() { // a forerunner is already in init's cgroup namespace
+		hideCgroup()
+	}
 	if err := j.giveUp(); err != nil {
 		return warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
 	}
 	return nil
 }
 
-// giveUp drops the privileges that the program must not have. If init has to start the program as
-// another user, it keeps a few more until retire is called.
+// hideCgroup gives the calling thread a cgroup namespace. That only hides the cgroup's path, so an
+// error is ignored. Kernels before 4.6 have no such namespace.
+func hideCgroup() { _ = unix.Unshare(unix.CLONE_NEWCGROUP) }
+
+// isFirst reports whether the program is process 1; see runFirst.
+func (j initJob) isFirst() bool { return j.Container.IsFirst(j.Command) }
+
+// giveUp drops the privileges that the program must not have. If init has to become another user,
+// it keeps a few more until retire is called.
 func (j initJob) giveUp() error {
 	steps := []func() error{func() error { return dropBounding(0) }, lockSecurebits, j.changeID, func() error { return setCapabilities(0) }}
 	if keep := j.capabilities(); j.privileged() {
 		steps = []func() error{func() error { return dropBounding(keep) }, j.keepSetuid, func() error { return setCapabilities(keep | inits) }}
 	}
-	for _, step := range append(steps, undumpable, j.noCore, dieWithParent, confine.Apply, closeOnExec) {
+	for _, step := range append(steps, j.forgetMounts, undumpable, j.noCore, dieWithParent, confine.Apply, closeOnExec) {
 		if err := step(); err != nil {
 			return err
 		}
@@ -186,28 +187,26 @@ func (j initJob) capabilities() (bits uint64) {
 // privileged reports whether init keeps more privileges than the program until retire is called.
 func (j initJob) privileged() bool { return j.capabilities() != 0 || !j.Container.IsStrict() }
 
-// retire drops the privileges that init needed only to start the program. Init keeps enough to
-// forward signals and to run health checks. In a task that runs an image, init also becomes
-// dumpable, because images write their logs to /proc/1/fd/1 and init has nothing left to hide.
+// retire makes init the program's user, with the program's capabilities, so that all its children
+// have the same rights. In a task that runs an image, process 1 also becomes dumpable, because
+// images write their logs to /proc/1/fd/1 from their first instruction on.
 func (j initJob) retire() error {
 	if !j.privileged() {
 		return nil
 	}
-	// Init becomes the program's user. It can still signal the program, because a program that is
-	// not root cannot change its user.
-	if j.User.UID != 0 || len(j.Check) > 0 {
-		if err := errors.Join(j.User.become(), dieWithParent()); err != nil {
-			return err
-		}
+	if err := errors.Join(j.User.become(), dieWithParent()); err != nil {
+		return err
 	}
-	left := uint64(1) << unix.CAP_KILL
-	if len(j.Check) > 0 {
-		left |= j.capabilities() // health checks get the same capabilities as the program
+	// Init needs KILL only for a program that can change its user. No other capability may differ,
+	// because a process cannot open the files in /proc of a process with more capabilities.
+	left := j.capabilities()
+	if left&(1<<unix.CAP_SETUID) != 0 {
+		left |= 1 << unix.CAP_KILL
 	}
 	if j.User.UID != 0 {
 		left = 0
 	}
-	if err := setCapabilities(left); err != nil || !j.FromImage {
+	if err := setCapabilities(left); err != nil || !j.FromImage || j.isFirst() {
 		return err
 	}
 	return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0)
@@ -238,32 +237,35 @@ func (j initJob) noCore() error {
 
 func closeOnExec() error { return unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) }
 
-// run starts the program. The returned function drained copies the remaining output of the
-// program's terminal, if it has one. Errors: CodeInvalid if the program can never run.
-func (j initJob) run() (pid int, drained func(), err error) {
-	op := "starting the command"
-	attr := &syscall.ProcAttr{Env: j.environment(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setsid: true}}
-	if j.privileged() {
-		attr.Sys.Credential = &syscall.Credential{Uid: uint32(j.User.UID), Gid: uint32(j.User.GID), Groups: j.User.Groups}
+// run builds the root, calls filled, and starts the program. The returned function drained copies
+// the remaining output of the program's terminal, if it has one. Errors: CodeInvalid if the program
+// can never run.
+func (j initJob) run(filled func()) (pid int, drained func(), err error) {
+	if err := j.enter(); err != nil {
+		return 0, nil, err
 	}
-	drained = func() {}
-	if j.Container.TTY {
-		t, err := openTerminal(j.User.UID)
-		if err != nil {
-			return 0, nil, warden.Recode(warden.CodeInternal, "opening the task's terminal", err)
-		}
-		defer t.program.Close()
-		fd := t.program.Fd()
-		attr.Files, attr.Sys.Setctty, drained = []uintptr{fd, fd, fd}, true, drain.Copy(os.Stdout, t.ours)
+	filled()
+	if err := j.retire(); err != nil {
+		return 0, nil, warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
+	}
+	attr := &syscall.ProcAttr{Env: j.environment(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setsid: true}}
+	terminal, drained, err := j.terminal()
+	if err != nil {
+		return 0, nil, err
+	}
+	if terminal != nil {
+		defer terminal.Close()
+		fd := terminal.Fd()
+		attr.Files, attr.Sys.Setctty = []uintptr{fd, fd, fd}, true
 	} else {
 		null, err := os.Open("/dev/null")
 		if err != nil {
-			return 0, nil, warden.Recode(warden.CodeInternal, op, err)
+			return 0, nil, warden.Recode(warden.CodeInternal, "starting the command", err)
 		}
 		defer null.Close()
 		attr.Files[0] = null.Fd()
 	}
-	path, err := j.find(j.Command[0])
+	path, err := runner.Find(j.Command[0], "", j.Env)
 	if err == nil {
 		err = j.takeLimits()
 	}
@@ -271,6 +273,19 @@ func (j initJob) run() (pid int, drained func(), err error) {
 		pid, err = syscall.ForkExec(path, j.Command, attr)
 	}
 	return pid, drained, j.refused(err)
+}
+
+// terminal opens the program's terminal, and copies all that is written to it to the task's output.
+// program is nil if the task has no terminal.
+func (j initJob) terminal() (program *os.File, drained func(), err error) {
+	if !j.Container.TTY {
+		return nil, func() {}, nil
+	}
+	t, err := runner.OpenTerminal()
+	if err != nil {
+		return nil, nil, warden.Recode(warden.CodeInternal, "opening the task's terminal", err)
+	}
+	return t.Program, drain.Copy(os.Stdout, t.Ours), nil
 }
 
 // refused converts an error from starting the program into an error for the user, with a code and a
@@ -298,53 +313,17 @@ func (j initJob) refused(err error) error {
 	return warden.Recode(warden.CodeInternal, op, err)
 }
 
-// find returns the path of the named program. It returns ENOEXEC for a 32-bit program, which the
-// seccomp filter would kill.
-func (j initJob) find(name string) (string, error) {
-	path, err := lookPath(name, j.Env)
-	if err == nil && confine.Foreign(path) {
-		err = unix.ENOEXEC
-	}
-	return path, err
-}
-
-// lookPath searches for a program as a shell would, using the PATH in env.
-func lookPath(name string, env []string) (string, error) {
-	if strings.Contains(name, "/") {
-		return name, nil
-	}
-	path := defaultPath
-	for _, v := range env {
-		if value, ok := strings.CutPrefix(v, "PATH="); ok {
-			path = value
-		}
-	}
-	err := error(unix.ENOENT)
-	for _, dir := range filepath.SplitList(path) {
-		candidate := filepath.Join(dir, name)
-		info, statErr := os.Stat(candidate)
-		if statErr != nil || info.IsDir() {
-			continue
-		}
-		if unix.Access(candidate, unix.X_OK) == nil {
-			return candidate, nil
-		}
-		err = unix.EACCES
-	}
-	return "", err
-}
-
 // environment returns the task's environment variables, with defaults for PATH, HOME and other
 // variables that programs expect.
 func (j initJob) environment() []string {
-	defaults := []string{"PATH=" + defaultPath, "HOME=/tmp"}
+	defaults := []string{"PATH=" + runner.DefaultPath, "HOME=/tmp"}
 	if j.FromImage {
-		defaults = []string{"PATH=" + defaultPath, "HOME=" + j.User.Home, "HOSTNAME=" + j.Hostname}
+		defaults = []string{"PATH=" + runner.DefaultPath, "HOME=" + j.User.Home, "HOSTNAME=" + j.Hostname}
 	}
 	if j.Container.TTY {
 		defaults = append(defaults, "TERM=xterm")
 	}
-	return merge(defaults, j.Env)
+	return runner.Merge(defaults, j.Env)
 }
 
 // reap reaps children until the program exits. It then waits for the remaining output and reports

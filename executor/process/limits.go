@@ -94,8 +94,9 @@ func (s *supervisor) setLimits() (restore func(), err error) {
 		var now unix.Rlimit
 		err := unix.Prlimit(s.init.Process.Pid, n, nil, &now)
 		if err == nil {
-			before[n] = now
-			err = unix.Prlimit(s.init.Process.Pid, n, &unix.Rlimit{Cur: now.Cur, Max: max(now.Max, rlimit(u).Max)}, nil)
+			// The hard limit stays raised, for health checks and commands.
+			raised := unix.Rlimit{Cur: now.Cur, Max: max(now.Max, rlimit(u).Max)}
+			before[n], err = raised, unix.Prlimit(s.init.Process.Pid, n, &raised, nil)
 		}
 		if errors.Is(err, unix.EPERM) {
 			restore()

@@ -4,7 +4,9 @@
 // binary (see Self). The supervisor runs in its own session and outlives the daemon. It owns the
 // task's output, exit status and cgroup, and records how the task ended. Init is process 1 of the
 // task. It builds the root, drops its privileges, starts the program as its child, forwards signals
-// and reaps children. If the supervisor dies, init and the whole task die with it.
+// and reaps children. It also runs health checks and operators' commands. If the program is to be
+// process 1 itself, init stays outside its PID namespace (first.go). If the supervisor dies, init
+// and the whole task die with it.
 //
 // A task has its own mount, PID, IPC, UTS, cgroup and user namespaces. Its user namespace maps to
 // 65536 uids of the host that no other task of this daemon has. Without user namespaces, the task
@@ -62,6 +64,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/executor/internal/runner"
 	"warden/executor/mounts"
 	"warden/internal/cgroups"
 	"warden/internal/netns"
@@ -72,16 +75,19 @@ import (
 // Image is the name of the built-in image, which consists of the host's own files, read-only.
 const Image = warden.HostImage
 
-// As the first argument, these words make this binary run as a supervisor or as an init.
+// As the first argument, these words make this binary run as a supervisor, as an init, as a
+// forerunner (first.go), or as the start of a command with ulimits (exec.go).
 const (
 	superviseVerb = "internal-supervise"
 	initVerb      = "internal-init"
+	firstVerb     = "internal-first"
+	limitVerb     = "internal-limit"
 )
 
 // A supervisor and an init stay on their main thread, because privileges belong to a thread and
 // because PR_SET_PDEATHSIG watches the parent's thread rather than its process.
 func init() {
-	if len(os.Args) > 1 && (os.Args[1] == superviseVerb || os.Args[1] == initVerb) {
+	if len(os.Args) > 1 && slices.Contains([]string{superviseVerb, initVerb, firstVerb}, os.Args[1]) {
 		runtime.LockOSThread()
 	}
 }
@@ -97,6 +103,10 @@ func Main(args []string) (handled bool) {
 		os.Exit(supervise())
 	case initVerb:
 		os.Exit(runInit())
+	case firstVerb:
+		os.Exit(runForerunner())
+	case limitVerb:
+		os.Exit(runLimited(args[2:]))
 	case checkVerb:
 		os.Exit(0)
 	}
@@ -396,6 +406,11 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		}
 		defer checks.Close()
 	}
+	commands, err := runner.Listen(j.Dir)
+	if err != nil {
+		return nil, err
+	}
+	defer commands.Close()
 	jobR, jobW, err := os.Pipe()
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
@@ -410,7 +425,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		hold = lock
 	}
 	cmd := &exec.Cmd{Path: e.self, Args: []string{"warden", superviseVerb, j.TaskID}, Dir: "/", Env: []string{"GOMAXPROCS=1"}, Stderr: stderr,
-		ExtraFiles: []*os.File{jobR, reportW, lock, hold, checks}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+		ExtraFiles: []*os.File{jobR, reportW, lock, hold, checks, commands}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	err = cmd.Start()
 	jobR.Close()
 	reportW.Close()

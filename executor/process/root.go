@@ -77,7 +77,7 @@ func (j initJob) enterHost() error {
 	}
 	b.proc("hidepid=2")
 	b.cgroups(j)
-	b.dev(j.ID, j.Container.TTY)
+	b.dev(j.ID, true) // an operator's command may need a terminal, even if the program has none
 	b.readOnly("/dev", unix.MS_NOEXEC)
 	b.tmpfs("/tmp", "1777", hardened, TmpBytesMax, j.ID)
 	b.tmpfs("/run", "0755", hardened, RunBytesMax, j.ID)

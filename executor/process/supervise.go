@@ -30,6 +30,7 @@ const (
 	lockFD   = 5 // the lock file, already locked
 	holdFD   = 6 // Unpacked.Hold
 	checksFD = 7 // the socket for health checks, if any
+	execFD   = 8 // the socket for commands
 )
 
 // drainTime is how long a supervisor keeps reading output after the task's processes have ended. It
@@ -44,7 +45,7 @@ func supervise() int {
 	signal.Notify(orders, unix.SIGTERM, scopeSignal)
 	_ = unix.Umask(0o077)
 	daemon := os.NewFile(reportFD, "report")
-	for _, fd := range []int{jobFD, reportFD, lockFD, holdFD, checksFD} {
+	for _, fd := range []int{jobFD, reportFD, lockFD, holdFD, checksFD, execFD} {
 		unix.CloseOnExec(fd)
 	}
 	if err := hide(); err != nil {
@@ -151,7 +152,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 		defer channel.Close()
 		defer passed.Close()
 	}
-	sources, trees, asked, err := s.mountAll(initChecksFD + 1)
+	sources, trees, asked, err := s.mountAll(initExecFD + 1)
 	if err != nil {
 		return err
 	}
@@ -161,8 +162,10 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	if len(s.job.Check) > 0 {
 		checks = os.NewFile(checksFD, "checks")
 	}
-	toInit, err := s.spawn(log, append([]*os.File{passed, configs, checks}, trees...)...)
+	commands := os.NewFile(execFD, "commands")
+	toInit, err := s.spawn(log, append([]*os.File{passed, configs, checks, commands}, trees...)...)
 	closeAll(trees)
+	commands.Close()
 	checks.Close() // closing a nil file is harmless
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "starting the task's init", err)

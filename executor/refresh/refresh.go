@@ -47,7 +47,10 @@ type pending struct{ Signals []string }
 
 // Init identifies process 1 of a task. PID is its process ID on the host, and FD is a pidfd that
 // the caller has verified to refer to that process.
-type Init struct{ PID, FD int }
+type Init struct {
+	PID, FD   int
+	IsProgram bool // whether this process is the program itself, and not its parent
+}
 
 // Files updates the secrets and configs of the task whose process 1 is init. The caller passes all
 // files that the task was started with. Files that already have the given value are left alone. dir

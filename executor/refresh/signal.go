@@ -43,7 +43,7 @@ func tell(ctx context.Context, init Init, signals []string) error {
 
 func send(ctx context.Context, init Init, n unix.Signal) error {
 	for {
-		p, err := program(init.PID)
+		p, err := program(init)
 		if err != nil || p.pid == 0 {
 			return err
 		}
@@ -62,7 +62,7 @@ func send(ctx context.Context, init Init, n unix.Signal) error {
 			}
 			continue
 		}
-		if p.age() < startMax && !handles(p.pid, n) {
+		if p.age() < startMax && !isReady(p.pid, n) {
 			unix.Close(pidfd)
 			if !warden.Sleep(ctx, startWait) {
 				return ctx.Err()
@@ -95,20 +95,39 @@ func (p process) age() time.Duration {
 	return time.Duration(now.Nano()) - time.Duration(p.start)*tick
 }
 
-// program returns the program that the task's process 1 started, or the zero value if there is
-// none. The program is the oldest child, because all orphans that process 1 adopts are younger.
-func program(init int) (p process, err error) {
+// program returns the task's program, or the zero value if the program has exited.
+func program(init Init) (process, error) {
+	if !init.IsProgram {
+		return oldestChild(init.PID)
+	}
+	p, err := readProcess(init.PID)
+	if err != nil {
+		return process{}, nil
+	}
+	return p, nil
+}
+
+// oldestChild returns the program that an init has started, or the zero value if there is none. The
+// program is the oldest child, because all orphans that an init adopts are younger. Warden's own
+// runner, which a program inherits if it is process 1 of a container, does not count.
+func oldestChild(init int) (p process, err error) {
 	children, err := Children(init)
 	if err != nil {
 		return p, err
 	}
 	for _, pid := range children {
 		c, err := readProcess(pid)
-		if err == nil && c.parent == init && (p.pid == 0 || c.start < p.start || c.start == p.start && c.pid < p.pid) {
+		if err == nil && c.parent == init && !isRunner(pid) && (p.pid == 0 || c.start < p.start || c.start == p.start && c.pid < p.pid) {
 			p = c
 		}
 	}
 	return p, nil
+}
+
+// isRunner reports whether a process is the runner of executor/docker.
+func isRunner(pid int) bool {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	return string(b) == "/.warden/init\x00internal-runner\x00"
 }
 
 // Children returns the process IDs of a process's children.
@@ -159,18 +178,46 @@ func readProcess(pid int) (p process, err error) {
 	return p, err
 }
 
-// handles reports whether the process has a handler for the signal, or ignores it.
+// forwarders lists the beginnings of the names of inits that pass every signal on to their child.
+var forwarders = []string{"tini", "dumb-init", "docker-init", "catatonit"}
+
+// isReady reports whether the program can take the signal. An init that forwards signals is ready
+// when its child is.
+func isReady(pid int, n unix.Signal) bool {
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+	if !slices.ContainsFunc(forwarders, func(f string) bool { return strings.HasPrefix(string(name), f) }) {
+		return handles(pid, n)
+	}
+	child, err := oldestChild(pid)
+	return err == nil && child.pid != 0 && handles(child.pid, n)
+}
+
+// handles reports whether the process has a handler for the signal, ignores it, or reads it from a
+// signalfd, as s6 does.
 func handles(pid int, n unix.Signal) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
+	if err != nil || inMask(b, "SigCgt", n) || inMask(b, "SigIgn", n) {
 		return true
 	}
-	return slices.ContainsFunc(strings.Split(string(b), "\n"), func(line string) bool {
-		key, value, _ := strings.Cut(line, ":")
-		if key != "SigCgt" && key != "SigIgn" {
-			return false
+	if !inMask(b, "SigBlk", n) {
+		return false
+	}
+	const fdsMax = 64 // a program opens its signalfd early
+	for fd := range fdsMax {
+		if info, _ := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%d", pid, fd)); inMask(info, "sigmask", n) {
+			return true
 		}
-		mask, err := strconv.ParseUint(strings.TrimSpace(value), 16, 64)
-		return err == nil && mask&(1<<(n-1)) != 0
-	})
+	}
+	return false
+}
+
+// inMask reports whether a file of /proc has the signal in the mask on its line "key:".
+func inMask(file []byte, key string, n unix.Signal) bool {
+	for line := range strings.Lines(string(file)) {
+		if value, ok := strings.CutPrefix(line, key+":"); ok {
+			mask, err := strconv.ParseUint(strings.TrimSpace(value), 16, 64)
+			return err == nil && mask&(1<<(n-1)) != 0
+		}
+	}
+	return false
 }

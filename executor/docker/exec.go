@@ -1,0 +1,61 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/executor"
+	"warden/executor/confine"
+	"warden/executor/health"
+	"warden/executor/internal/runner"
+)
+
+// Exec runs a command through the task's runner; see executor.Execer. The engine's exec is not
+// used, because its commands would lack Warden's seccomp filter.
+func (t *task) Exec(ctx context.Context, c executor.Command) (executor.Exit, error) {
+	exit, err := runner.Exec(ctx, t.e.taskDir(t.id), c)
+	if errors.Is(err, runner.ErrGone) && t.record.First && t.pidfd != nil && !hasEnded(t.pidfd) {
+		err = warden.Hint(warden.Errorf(warden.CodeConflict, "running a command", "the task is ending, or has killed %s", runnerName),
+			"if the task keeps running, replace it: wardenctl service update --force SERVICE")
+	}
+	return exit, warden.Wrap("task "+t.id, err)
+}
+
+// giveCommands sends the socket for commands to the gate. dir is the task's directory.
+func (g *gateConn) giveCommands(dir string) error {
+	socket, err := runner.Listen(dir)
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+	return warden.Recode(warden.CodeInternal, "giving the task its socket for commands", sendSocket(g.UnixConn, wordCommands, socket))
+}
+
+// sendSocket sends a packet with a socket attached.
+func sendSocket(conn *net.UnixConn, packet string, socket *os.File) error {
+	_, _, err := conn.WriteMsgUnix([]byte(packet), unix.UnixRights(int(socket.Fd())), nil)
+	return err
+}
+
+// duties holds the sockets on which a runner serves the daemon.
+type duties struct {
+	commands *os.File
+	checks   *checks // nil if the task has no health check
+}
+
+// serve answers the daemon in the background, for as long as this process lives. The caller must
+// run the Until of the returned Reaper.
+func (d duties) serve(mark *health.Mark) *confine.Reaper {
+	reaper := confine.NewReaper()
+	go (&runner.Server{Env: os.Environ(), Reaper: reaper, Mark: mark, Fork: syscall.ForkExec}).Serve(d.commands)
+	if d.checks != nil {
+		go (&health.Runner{Start: d.checks.start, Reaper: reaper, Mark: mark}).Serve(d.checks.socket)
+	}
+	return reaper
+}

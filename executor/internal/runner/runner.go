@@ -1,0 +1,143 @@
+// Package runner runs an operator's commands in a task. It implements executor.Execer for all
+// executors.
+//
+// The runner is the process of Warden that has the program's namespaces, cgroup, user, capabilities
+// and seccomp filter, and that also runs the health checks. A command is its child, so a command
+// can have no more rights than the program. The daemon (Exec) and the runner (Server) talk over a
+// socket in the task's directory, with one connection for each command.
+//
+// Invariants:
+//   - The socket has no path inside the task, and no command inherits it.
+//   - Only bytes cross the socket, never a file descriptor.
+//   - The daemon does not trust the runner: it bounds each frame, and acts on none of them.
+//   - A command and its process group are killed when the daemon hangs up.
+//
+// The package does not decide who may run a command. References: unix(7), pty(7).
+package runner
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"warden"
+	"warden/executor"
+)
+
+// socketFile is the runner's socket in a task's directory.
+const socketFile = "exec.sock"
+
+// Listen creates the runner's socket in a task's directory, and returns the listening socket for
+// Server.Serve. The caller must close the socket.
+func Listen(dir string) (socket *os.File, err error) {
+	err = at(dir, func(address *net.UnixAddr) error {
+		l, err := net.ListenUnix(address.Net, address)
+		if err != nil {
+			return err
+		}
+		defer l.Close()
+		l.SetUnlinkOnClose(false)
+		if err := os.Chmod(filepath.Join(dir, socketFile), 0o600); err != nil {
+			return err
+		}
+		socket, err = l.File()
+		return err
+	})
+	return socket, warden.Recode(warden.CodeInternal, "creating the task's socket for commands", err)
+}
+
+// at calls f with the address of the socket in a task's directory. The address goes through
+// /proc/self/fd because a socket path is limited to 107 bytes.
+func at(dir string, f func(*net.UnixAddr) error) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	return f(&net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), socketFile)})
+}
+
+// A frame is a byte for its kind, a four-byte length and the data. A task keeps its runner across
+// upgrades of the daemon, so a kind never changes its meaning.
+const (
+	// The daemon sends a request first. It sends the next input only when the runner has taken the
+	// previous one. A command that reads no input therefore never keeps the runner from seeing a
+	// new size or a hangup.
+	kindRequest = 'q' // a request
+	kindInput   = 'i' // bytes for the standard input; no bytes mean its end
+	kindSize    = 's' // an executor.TerminalSize
+
+	kindStarted = 'r' // the command is running
+	kindTaken   = 't' // the input has been passed on
+	kindStdout  = 'o'
+	kindStderr  = 'e'
+	kindResult  = 'x' // a result; the last frame
+)
+
+// Limits on the data of a frame, in bytes.
+const (
+	chunkMax   = 32 << 10
+	requestMax = 4 << 20
+)
+
+type request struct {
+	Args, Env []string
+	Workdir   string
+	Input     bool // whether input follows
+	Terminal  *executor.TerminalSize
+}
+
+type result struct {
+	Code, Signal int
+	Problem      string // why the command could not run
+}
+
+// link is one end of a connection. Any goroutine may send, but only one may receive.
+type link struct {
+	net.Conn
+	sending sync.Mutex // held while a frame is written
+}
+
+func (l *link) send(kind byte, data []byte) error {
+	l.sending.Lock()
+	defer l.sending.Unlock()
+	frame := net.Buffers{binary.BigEndian.AppendUint32([]byte{kind}, uint32(len(data))), data}
+	_, err := frame.WriteTo(l.Conn)
+	return err
+}
+
+func (l *link) sendJSON(kind byte, v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return l.send(kind, b)
+}
+
+// receive reads a frame with at most limit bytes of data.
+func (l *link) receive(limit uint32) (kind byte, data []byte, err error) {
+	var head [5]byte
+	if _, err := io.ReadFull(l, head[:]); err != nil {
+		return 0, nil, err
+	}
+	n := binary.BigEndian.Uint32(head[1:])
+	if n > limit {
+		return 0, nil, errMalformed
+	}
+	data = make([]byte, n)
+	_, err = io.ReadFull(l, data)
+	return head[0], data, err
+}
+
+// stream sends each write as a frame of one kind. A write must not exceed chunkMax.
+type stream struct {
+	link *link
+	kind byte
+}
+
+func (s stream) Write(b []byte) (int, error) { return len(b), s.link.send(s.kind, b) }
