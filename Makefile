@@ -111,6 +111,8 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,pg_ctlcluster,postgresql)
 	@$(call INSTALL,mariadbd,mariadb-server)
 	@$(call INSTALL,rabbitmq-server,rabbitmq-server)
+	@$(call INSTALL,tini,tini)
+	@$(call INSTALL,dumb-init,dumb-init)
 	@$(call INSTALL,groff,groff-base)
 	@$(call INSTALL,linux.uml,user-mode-linux)
 	@test/e2e/firewalls.sh bin/firewalls

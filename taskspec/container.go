@@ -279,6 +279,8 @@ func checkAskedContainer(c Container, image, network string) error {
 		return invalid("the uid or gid %d is too large; the highest is %d", c.HighestID(), idMax)
 	case c.Hostname != "" && (len(c.Hostname) > hostnameMax || !hostPattern.MatchString(c.Hostname)):
 		return warden.Hint(invalid("%q is not a hostname", warden.Clip(c.Hostname)), "use up to 63 letters, digits, '-' and '.'")
+	case c.Init != "" && c.Init != InitAlways && c.Init != InitNever:
+		return invalid("the choice of process 1 is neither always nor never")
 	case c.Workdir != "" && !path.IsAbs(c.Workdir):
 		return warden.Hint(invalid("the working directory %q is not absolute", warden.Clip(c.Workdir)), "begin it with /")
 	case c.StopSignal != "" && SignalNumber(c.StopSignal) == 0:

@@ -170,9 +170,6 @@ func (u *serviceChange) check(cmd *cobra.Command) error {
 	if err := u.checkFiles("config", configForm, u.configAdd, u.configRemove); err != nil {
 		return err
 	}
-	if err := u.checkContainer(); err != nil {
-		return err
-	}
 	if err := u.checkHealth(); err != nil {
 		return err
 	}

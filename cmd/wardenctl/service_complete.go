@@ -36,6 +36,9 @@ func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *a
 	if err := u.checkLogin(ctx, d, spec.GetTask().GetImage()); err != nil {
 		return nil, err
 	}
+	if err := u.chooseInit(spec.GetTask(), opt.Current.GetTask(), opt.ApplyVersion); err != nil {
+		return nil, err
+	}
 	if !u.asIs && (u.create || u.given("image")) {
 		u.resolver.c, u.resolver.d = c, d
 		opt.Images = &u.resolver

@@ -47,7 +47,7 @@ func (u *serviceChange) addContainer(c *cli, flags *pflag.FlagSet) {
 	flagOf(flags, &k.confinement, "confinement", "ordinary|strict", "what tasks may do beside their own work: as images expect it, or nothing"+map[bool]string{true: ` (default strict for "host", else ordinary)`}[u.create], parseConfinement)
 	flags.BoolVar(&k.readOnly, "read-only", false, "mount the root of tasks read-only")
 	flags.BoolVarP(&k.tty, "tty", short("t"), false, "give tasks a terminal")
-	flags.BoolVar(&k.init, "init", true, "run an init process in tasks; they always have one")
+	flags.BoolVar(&k.init, "init", false, "run the program under Warden's init; --init=false makes the program process 1 (default: under the init, unless the entrypoint is an init itself)")
 	flags.StringVarP(&k.user, "user", short("u"), "", "run the program as `USER`[:GROUP], names or numbers")
 	flags.StringVar(&k.hostname, "hostname", "", "`NAME` of the host that tasks see")
 	flags.StringVarP(&k.workdir, "workdir", short("w"), "", "`FOLDER` that the program starts in")
@@ -190,11 +190,25 @@ func (u *serviceChange) refreshes() string {
 	return ""
 }
 
-// checkContainer refuses container flags that Warden does not support. Errors: CodeUsage.
-func (u *serviceChange) checkContainer() error {
-	if u.given("init") && !u.container.init {
-		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "tasks always run under an init process"), "leave out --init=false; a program that is an init itself works, too")
+// chooseInit applies --init to t, in a cluster with the given apply version. now is the service's
+// current task spec, or nil. Errors: CodeUnsupported.
+func (u *serviceChange) chooseInit(t, now *api.TaskSpec, version uint32) error {
+	choice := api.Init_INIT_NEVER
+	switch {
+	case !u.given("init"):
+		return nil
+	case !u.container.init && version < warden.ProgramsVersion:
+		return notUpgraded("--init=false")
+	case !u.container.init:
+	case version < warden.ProgramsVersion, now != nil && now.GetEdition() < warden.EditionsVersion && now.GetContainer().GetInit() == api.Init_INIT_UNSPECIFIED:
+		return nil // the service has Warden's init anyway, and a changed spec would replace its tasks
+	default:
+		choice = api.Init_INIT_ALWAYS
 	}
+	if t.Container == nil {
+		t.Container = &api.Container{}
+	}
+	t.Container.Init = choice
 	return nil
 }
 

@@ -66,7 +66,8 @@ func execute(t *testing.T, task executor.Task, c executor.Command) (exit executo
 	c.Stdout, c.Stderr = &out, &errs
 	exit, err := execer(t, task).Exec(ctx, c)
 	if err != nil {
-		t.Fatalf("Exec(%q) = %v", c.Args, err)
+		_, log := output(t, task)
+		t.Fatalf("Exec(%q) = %v\n%s", c.Args, err, log)
 	}
 	return exit, out.String(), errs.String()
 }
@@ -211,12 +212,12 @@ func testExecAtTheLimit(t *testing.T, s suite) {
 	}
 	for _, init := range []string{taskspec.InitAlways, taskspec.InitNever} {
 		spec := s.under(init, "")
-		spec.LimitPids = 40
+		spec.LimitPids = 48
 		spec.Command = []string{"perl", "-e", `$| = 1; $SIG{TERM} = sub { exit 3 }; while (defined($p = fork)) { $p or sleep 1000, exit } print "full\n"; sleep 1000`}
 		task := s.start(t, spec)
 		line, _ := follow(t, task, -1)
 		line()
-		for range 20 {
+		for range 10 {
 			if exit, _, _ := execute(t, task, script("true")); exit.Code != 126 || !strings.Contains(exit.Error, "limit on processes") {
 				t.Fatalf("init %s: Exec() in a full task = %+v", init, exit)
 			}

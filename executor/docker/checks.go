@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -70,7 +71,8 @@ func receiveDuties(conn net.Conn) (d duties, word string, err error) {
 			return d, "", errors.Join(err, errAnswer)
 		}
 		switch socket := os.NewFile(uintptr(fds[0]), words[0]); {
-		case words[0] == wordCommands:
+		case words[0] == wordCommands && len(words) > 1:
+			d.pids, _ = strconv.ParseInt(words[1], 10, 64)
 			d.commands = socket
 		case words[0] == wordChecks && len(words) > 1:
 			d.checks = &checks{words[1:], socket}

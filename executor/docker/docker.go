@@ -363,7 +363,7 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	if err := e.giveChecks(g, spec, img); err != nil {
 		return err
 	}
-	err = t.run(ctx, g, spec.Container, c.Config.Cmd)
+	err = t.run(ctx, g, spec.Program, c.Config.Cmd)
 	// The platform is checked only after a failure, because some images declare another platform
 	// and still run.
 	if warden.CodeOf(err) == warden.CodeInvalid && img.platform != nodePlatform {

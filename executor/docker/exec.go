@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"strconv"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -27,15 +28,18 @@ func (t *task) Exec(ctx context.Context, c executor.Command) (executor.Exit, err
 	return exit, warden.Wrap("task "+t.id, err)
 }
 
-// giveCommands sends the socket for commands to the gate. dir is the task's directory.
-func (g *gateConn) giveCommands(dir string) error {
+// giveCommands sends the socket for commands to the gate. dir is the task's directory, and pids
+// is its limit on processes.
+func (g *gateConn) giveCommands(dir string, pids int64) error {
 	socket, err := runner.Listen(dir)
 	if err != nil {
 		return err
 	}
 	defer socket.Close()
-	return warden.Recode(warden.CodeInternal, "giving the task its socket for commands", sendSocket(g.UnixConn, wordCommands, socket))
+	return warden.Recode(warden.CodeInternal, "giving the task its socket for commands", sendSocket(g.UnixConn, commandsPacket(pids), socket))
 }
+
+func commandsPacket(pids int64) string { return wordCommands + "\x00" + strconv.FormatInt(pids, 10) }
 
 // sendSocket sends a packet with a socket attached.
 func sendSocket(conn *net.UnixConn, packet string, socket *os.File) error {
@@ -46,6 +50,7 @@ func sendSocket(conn *net.UnixConn, packet string, socket *os.File) error {
 // duties holds the sockets on which a runner serves the daemon.
 type duties struct {
 	commands *os.File
+	pids     int64   // the limit on the processes of the task
 	checks   *checks // nil if the task has no health check
 }
 

@@ -19,6 +19,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/health"
+	"warden/executor/internal/runner"
 	"warden/executor/refresh"
 )
 
@@ -91,7 +92,7 @@ func startRunner(d duties) error {
 		return err
 	}
 	defer conn.Close()
-	err = sendSocket(conn, wordCommands, d.commands)
+	err = sendSocket(conn, commandsPacket(d.pids), d.commands)
 	if err == nil && d.checks != nil {
 		err = sendSocket(conn, strings.Join(append([]string{wordChecks}, d.checks.command...), "\x00"), d.checks.socket)
 	}
@@ -138,6 +139,7 @@ func runRunner() error {
 	if err != nil {
 		return err
 	}
+	runner.ReserveThreads(d.pids)
 	reaper := d.serve(mark)
 	if _, err := io.WriteString(conn, wordHere); err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"warden"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/executor/internal/runner"
 )
 
 // gateVerb is the first argument that makes this binary run as a gate.
@@ -35,7 +36,8 @@ const (
 	wordHello = "hello"
 	// The gate responds, which proves that it was alive when the daemon opened its pidfd.
 	wordHere = "here"
-	// The daemon sends the socket for runner.Server, which is attached.
+	// The daemon sends the socket for runner.Server, which is attached. The task's limit on
+	// processes follows after a zero byte.
 	wordCommands = "commands"
 	// The daemon sends the health check, if the task has one. Each argument of the command follows
 	// after a zero byte, and the socket for health.Runner is attached.
@@ -147,6 +149,7 @@ func gate(command []string) (code int, err error) {
 	}
 	signals := make(chan os.Signal, 64)
 	signal.Notify(signals) // catch every signal
+	runner.ReserveThreads(duties.pids)
 	pid, err := begin(command)
 	if err != nil {
 		return refuse(refused(command[0], err))

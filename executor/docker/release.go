@@ -267,15 +267,15 @@ func (p plan) inject(g *gateConn) error {
 
 // run tells the gate to start the program, and returns when the program is running and the task is
 // recorded.
-func (t *task) run(ctx context.Context, g *gateConn, c taskspec.Container, command []string) error {
-	if err := g.giveCommands(t.e.taskDir(t.id)); err != nil {
+func (t *task) run(ctx context.Context, g *gateConn, p taskspec.Program, command []string) error {
+	if err := g.giveCommands(t.e.taskDir(t.id), p.PidsLimit()); err != nil {
 		return err
 	}
-	if c.IsFirst(command) {
+	if p.Container.IsFirst(command) {
 		return t.releaseFirst(ctx, g)
 	}
 	word := wordRunOpen
-	if c.IsStrict() {
+	if p.Container.IsStrict() {
 		word = wordRun
 	}
 	if err := g.ask(ctx, word, wordRunning); err != nil {

@@ -78,6 +78,7 @@ func runInit() int {
 	if j.ProbeOnly {
 		return refuse(j.enter())
 	}
+	runner.ReserveThreads(j.PidsLimit())
 	run := j.run
 	if j.isFirst() {
 		run = j.runFirst
