@@ -173,7 +173,7 @@ func container(c *api.Container) Object {
 		}
 		return all
 	}
-	return Object{
+	view := Object{
 		{"Confinement", c.GetConfinement().Word()},
 		{"Command", List(c.GetEntrypoint())},
 		{"Hostname", c.GetHostname()},
@@ -190,6 +190,10 @@ func container(c *api.Container) Object {
 		{"CapabilityDrop", capabilities(c.GetCapabilityDrop())},
 		{"Ulimits", ulimits},
 	}
+	if c.GetInit() != api.Init_INIT_UNSPECIFIED { // as in Docker, the member is absent by default
+		view = append(view, Member{"Init", c.GetInit() == api.Init_INIT_ALWAYS})
+	}
+	return view
 }
 
 // platforms shows the platforms that the image is known to support.

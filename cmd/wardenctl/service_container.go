@@ -201,7 +201,8 @@ func (u *serviceChange) chooseInit(t, now *api.TaskSpec, version uint32) error {
 		return notUpgraded("--init=false")
 	case !u.container.init:
 	case version < warden.ProgramsVersion, now != nil && now.GetEdition() < warden.EditionsVersion && now.GetContainer().GetInit() == api.Init_INIT_UNSPECIFIED:
-		return nil // the service has Warden's init anyway, and a changed spec would replace its tasks
+		// the service has Warden's init anyway, and a changed spec would replace its tasks
+		return nil
 	default:
 		choice = api.Init_INIT_ALWAYS
 	}

@@ -93,7 +93,8 @@ func testInits(t *testing.T, s suite) {
 		if err := task.Refresh(t.Context(), spec.Secrets, nil); err != nil {
 			t.Fatalf("%s: Refresh() = %v", name, err)
 		}
-		for got := line(); got != "hup"; got = line() { // the shell may report its killed sleep first
+		// the shell may report its killed sleep first
+		for got := line(); got != "hup"; got = line() {
 			if got == "" {
 				t.Fatalf("%s: its child got no signal", name)
 			}

@@ -71,8 +71,8 @@ func (r refusal) err() error {
 	return err
 }
 
-// Main runs this process as a gate or a runner and exits if args (os.Args) ask for that. Otherwise it returns
-// false. Call it first in main, and in TestMain of tests that start tasks.
+// Main runs this process as a gate or a runner and exits if args (os.Args) ask for that. Otherwise
+// it returns false. Call it first in main, and in TestMain of tests that start tasks.
 func Main(args []string) (handled bool) {
 	var err error
 	code := gateFailed

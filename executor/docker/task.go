@@ -263,8 +263,8 @@ func (t *task) protect(pid int) {
 		return
 	}
 	defer f.Close()
-	// If the gate is still alive after the open, no other process has reused the PID. That holds for
-	// the runner too, because the gate does not reap it.
+	// If the gate is still alive after the open, no other process has reused the PID. That holds
+	// for the runner too, because the gate does not reap it.
 	if !hasEnded(t.pidfd) {
 		_, _ = f.WriteString("0")
 	}
@@ -278,8 +278,8 @@ func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	return t.exit, nil
 }
 
-// Health runs the task's health checks through its gate or runner. The engine's own checks are not used,
-// because older engines have no start interval and leave hung checks running.
+// Health runs the task's health checks through its gate or runner. The engine's own checks are not
+// used, because older engines have no start interval and leave hung checks running.
 func (t *task) Health(ctx context.Context, f func(executor.Health)) error {
 	if t.record.First {
 		return warden.Wrap("task "+t.id, t.followFirst(ctx, f))
@@ -379,8 +379,8 @@ func (t *task) kill() {
 	}
 }
 
-// signal sends s to the container's process 1, which is the program or forwards s to it. It does nothing if
-// that process has exited.
+// signal sends s to the container's process 1, which is the program or forwards s to it. It does
+// nothing if that process has exited.
 func (t *task) signal(s unix.Signal) {
 	if t.pidfd == nil {
 		return

@@ -11,8 +11,8 @@ const spareMax = 6
 
 // ReserveThreads makes Go's runtime keep spare threads. Call it before the program starts. Threads
 // count towards the task's limit on processes, and the runtime ends this process if it cannot get
-// one. A request to a task at its limit would then end the task. The reserve is at most an eighth of limit,
-// because the program needs the rest.
+// one. A request to a task at its limit would then end the task. The reserve is at most an eighth
+// of limit, because the program needs the rest.
 func ReserveThreads(limit int64) {
 	spare := int(min(spareMax, limit/8))
 	var locked, done sync.WaitGroup
