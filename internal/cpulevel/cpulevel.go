@@ -11,11 +11,12 @@ import (
 )
 
 // levels lists what each level of the x86-64 psABI adds to the level before it, by the names that
-// /proc/cpuinfo uses.
+// /proc/cpuinfo uses. LZCNT ("abm") is left out: some virtual machines do not list it although it
+// works, and each processor with the other features of v3 has it.
 var levels = []struct{ variant, flags string }{
 	{"v1", ""},
 	{"v2", "cx16 lahf_lm popcnt pni sse4_1 sse4_2 ssse3"},
-	{"v3", "avx avx2 bmi1 bmi2 f16c fma abm movbe xsave"},
+	{"v3", "avx avx2 bmi1 bmi2 f16c fma movbe xsave"},
 	{"v4", "avx512f avx512bw avx512cd avx512dq avx512vl"},
 }
 

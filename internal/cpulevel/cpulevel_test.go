@@ -8,7 +8,7 @@ import (
 func TestSupported(t *testing.T) {
 	const (
 		nehalem = "fpu sse2 pni ssse3 cx16 sse4_1 sse4_2 popcnt lahf_lm"
-		haswell = nehalem + " fma movbe xsave avx f16c abm bmi1 avx2 bmi2"
+		haswell = nehalem + " fma movbe xsave avx f16c bmi1 avx2 bmi2"
 		avx512  = " avx512f avx512dq avx512cd avx512bw avx512vl"
 	)
 	for flags, want := range map[string]string{
