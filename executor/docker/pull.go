@@ -8,8 +8,10 @@ import (
 	"github.com/moby/moby/api/pkg/authconfig"
 	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/client"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"warden"
+	"warden/internal/cpulevel"
 	"warden/internal/sensitive"
 )
 
@@ -48,10 +50,7 @@ func (e *engine) pull(ctx context.Context, ref string, login sensitive.Login) er
 		return warden.Wrap(op, err)
 	}
 	err = e.call(ctx, pullTime, op, func(ctx context.Context, cli *client.Client) error {
-		r, err := cli.ImagePull(ctx, ref, client.ImagePullOptions{RegistryAuth: auth})
-		if err == nil {
-			err = r.Wait(ctx)
-		}
+		err := pullAnyLevel(ctx, cli, ref, auth)
 		answered = err != nil && said(err)
 		return err
 	})
@@ -64,6 +63,29 @@ func (e *engine) pull(ctx context.Context, ref string, login sensitive.Login) er
 		return warden.Hint(warden.Errorf(why.code, "looking for the image", "the engine does not have it, and %s", why.text), why.hint)
 	}
 	return warden.Hint(warden.Errorf(why.code, "looking for the image", "the engine does not have it, and %s: %w", why.text, err), why.hint)
+}
+
+// pullAnyLevel pulls an image. If the engine finds none for its platform, pullAnyLevel asks for
+// each level of amd64 that the processor supports, because some engines look only for the baseline.
+func pullAnyLevel(ctx context.Context, cli *client.Client, ref, auth string) error {
+	pull := func(platforms ...ocispec.Platform) error {
+		r, err := cli.ImagePull(ctx, ref, client.ImagePullOptions{RegistryAuth: auth, Platforms: platforms})
+		if err != nil {
+			return err
+		}
+		return r.Wait(ctx)
+	}
+	unmatched := func(err error) bool { return err != nil && registryError(err.Error()).text == otherArchitectures }
+	first := pull()
+	for _, variant := range cpulevel.Variants() {
+		if !unmatched(first) || variant == "v1" {
+			break
+		}
+		if err := pull(ocispec.Platform{OS: "linux", Architecture: "amd64", Variant: variant}); !unmatched(err) {
+			return err
+		}
+	}
+	return first
 }
 
 // authOf encodes a login for the engine's API. It returns "" if there is no login.
@@ -87,11 +109,16 @@ type refusalOf struct {
 	text, hint string
 }
 
+const otherArchitectures = "its registry has the image for other architectures only"
+
 // refusals is searched in order. The order matters because, for example, the message about a rate
 // limit also mentions logging in.
 var refusals = []refusalOf{
 	{[]string{"verification failed for digest", "unexpected commit digest", "invalid tar header", "gzip: invalid", "don't match image configuration"}, warden.CodeCorrupt,
 		"the data from its registry is damaged", "Warden tries again; if that does not help, push the image again"},
+	{[]string{"proxy authentication required"}, warden.CodeInvalid, "the engine's proxy requires a login, or does not accept it", "check the user and the password in the engine's HTTPS_PROXY"},
+	{[]string{`": forbidden`}, warden.CodeInvalid, "the engine's proxy forbids the connection", "allow the registry's hosts on the proxy, or add them to the engine's NO_PROXY"},
+	{[]string{"proxyconnect tcp"}, warden.CodeUnavailable, "the engine's proxy cannot be reached", "Warden tries again; check the engine's HTTPS_PROXY"},
 	{[]string{"toomanyrequests: ", "too many requests", " rate limit", "http 429", "status: 429"}, warden.CodeUnavailable, "its registry limits the number of pulls",
 		"Warden tries again; you can also load the image on the node (docker load)"},
 	{[]string{"internal server error", "service unavailable", "bad gateway", "gateway time", "http 50", "status: 50"}, warden.CodeUnavailable, "its registry has an internal error",
@@ -105,7 +132,7 @@ var refusals = []refusalOf{
 		"its registry does not have the image or requires a login", "check the name; or log in, on a manager: `wardenctl registry login --username USER REGISTRY`"},
 	{[]string{"manifest unknown", "name unknown", " not found", "does not exist"}, warden.CodeInvalid, "its registry does not have the image",
 		"check the name and the tag; or load the image on the node (docker load)"},
-	{[]string{"no matching manifest", "no match for platform", "cannot be used on this platform"}, warden.CodeInvalid, "its registry has the image for other architectures only", "build the image for this node's architecture"},
+	{[]string{"no matching manifest", "no match for platform", "cannot be used on this platform"}, warden.CodeInvalid, otherArchitectures, "build the image for this node's architecture"},
 	{[]string{"x509: ", "http response to https client"}, warden.CodeInvalid, "the engine does not trust its registry",
 		"install the registry's CA in /etc/docker/certs.d, or list the registry under insecure-registries"},
 	{[]string{"no space left"}, warden.CodeUnavailable, "the node's disk is full", "free disk space on the node: see docker system df"},
