@@ -12,10 +12,13 @@ import (
 // value.
 func (c *console) environment(flag string, given []string) ([]string, error) {
 	var env []string
-	for _, e := range given {
+	for i, e := range given {
 		key, _, whole := strings.Cut(e, "=")
 		if key == "" {
 			return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+flag, "want KEY=VALUE"), "KEY alone copies the value from the environment of wardenctl")
+		}
+		if strings.Contains(key, "\n") {
+			return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+flag, "the name of variable %d has several lines", i+1), "write KEY=VALUE")
 		}
 		if !whole {
 			value, set := os.LookupEnv(key)
@@ -33,21 +36,13 @@ func (c *console) environment(flag string, given []string) ([]string, error) {
 // variables returns a service's environment variables. Those from --env-file come first, so that
 // flags override them.
 func (c *console) variables(flag string, u *serviceChange) ([]string, error) {
-	var lines []string
+	var ofFiles []string
 	for _, path := range u.envFiles {
-		raw, err := os.ReadFile(path)
+		env, err := c.readEnvFile(path)
 		if err != nil {
-			return nil, warden.Recode(warden.CodeUsage, "reading --env-file", err)
+			return nil, err
 		}
-		for line := range strings.Lines(string(plainText(raw))) {
-			if line = strings.TrimLeft(strings.TrimRight(line, "\r\n"), " \t"); line != "" && line[0] != '#' {
-				lines = append(lines, line)
-			}
-		}
-	}
-	ofFiles, err := c.environment("env-file", lines)
-	if err != nil {
-		return nil, err
+		ofFiles = append(ofFiles, env...)
 	}
 	ofFlags, err := c.environment(flag, u.envAdd)
 	return append(ofFiles, ofFlags...), err

@@ -97,7 +97,12 @@ const textSlack = 4
 // plainText returns a copy of a text without what editors, shells and web pages put around it: a
 // byte order mark, UTF-16 (in which PowerShell writes files), white space and invisible characters.
 // Pure.
-func plainText(raw []byte) []byte {
+func plainText(raw []byte) []byte { return bytes.TrimFunc(decodeText(raw), invisible) }
+
+func invisible(r rune) bool { return unicode.IsSpace(r) || unprintable(r) }
+
+// decodeText returns a copy of a text, converted to UTF-8 if it is UTF-16. Pure.
+func decodeText(raw []byte) []byte {
 	text := bytes.Clone(raw)
 	if order := utf16Order(raw); order != nil {
 		units := make([]uint16, len(raw)/2)
@@ -117,7 +122,7 @@ func plainText(raw []byte) []byte {
 		}
 		clear(units)
 	}
-	return bytes.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unprintable(r) })
+	return text
 }
 
 // utf16Order returns the byte order of UTF-16 text, with or without a byte order mark. It returns
