@@ -11,7 +11,11 @@ import (
 // distinguish an address that the host has lost from the address of a NAT.
 type Kept struct {
 	Advertise string // the daemon's --advertise
-	Listen    string // the daemon's --listen
+	Listen    string // the address that the daemon listens on
+	// ListenChosen is true if Listen comes from the node's init or join. ListenFlag is then the
+	// daemon's --listen, whose place it takes.
+	ListenChosen bool   `json:",omitempty"`
+	ListenFlag   string `json:",omitempty"`
 	// Own is the advertised address as of the last time that the host itself had that address.
 	// Until the advertised address is known, Own lists all addresses of the host.
 	Own string

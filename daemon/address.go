@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -26,15 +27,18 @@ import (
 // addresses determines the address at which other nodes reach this node. Data that must survive a
 // restart is stored with the node's identity.
 type addresses struct {
-	listen, advertise string // Config.Listen and Config.Advertise
-	logger            *slog.Logger
+	listenFlag, advertise string // Config.Listen and Config.Advertise
+	// chosen is the listen address that the init or the join asked for, or nil. It takes the place
+	// of listenFlag.
+	chosen *atomic.Pointer[string]
+	logger *slog.Logger
 }
 
 // host returns this host's interfaces, and the address and port that the daemon listens on.
 func (a addresses) host() (advertise.Host, error) {
 	interfaces, err := advertise.Interfaces()
 	h := advertise.Host{Port: strconv.Itoa(warden.DefaultPort), Interfaces: interfaces}
-	if host, port, serr := net.SplitHostPort(a.listen); serr == nil {
+	if host, port, serr := net.SplitHostPort(a.listen()); serr == nil {
 		h.Port = port
 		if ip, perr := netip.ParseAddr(host); perr == nil && !ip.IsUnspecified() {
 			h.Listen = ip.Unmap()
@@ -46,11 +50,12 @@ func (a addresses) host() (advertise.Host, error) {
 // given returns the address that the operator has specified, or "". It prefers the caller's
 // argument asked, then the flag --advertise, then --listen if that flag contains a host name.
 func (a addresses) given(asked string) string {
-	host, _, _ := net.SplitHostPort(a.listen)
+	listen := a.listen()
+	host, _, _ := net.SplitHostPort(listen)
 	if _, err := netip.ParseAddr(host); err == nil || host == "" {
 		return cmp.Or(asked, a.advertise)
 	}
-	return cmp.Or(asked, a.advertise, a.listen)
+	return cmp.Or(asked, a.advertise, listen)
 }
 
 // first returns the address that the first manager of a cluster advertises. It returns CodeInvalid
@@ -84,7 +89,7 @@ const comesBackMax = 3 * time.Second
 // comesBack checks an address that no interface of this host has. It dials the address, and returns
 // an error unless the connection arrives back at this host, for example through a NAT.
 func (a addresses) comesBack(ctx context.Context, address string) error {
-	l, err := net.Listen("tcp", a.listen)
+	l, err := net.Listen("tcp", a.listen())
 	if err != nil {
 		return nil // The code that needs the port reports this error.
 	}
@@ -157,7 +162,7 @@ func (a addresses) now(i *identity, inForce string) string {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	now := advertise.Kept{Advertise: a.given(""), Listen: a.listen, Own: i.kept.Own}
+	now := a.kept(i.kept.Own)
 	next, err := h.Follow(inForce, i.kept, now)
 	if err != nil && i.refused != now.Advertise {
 		i.refused = now.Advertise
@@ -202,7 +207,7 @@ func (a addresses) keep(dir string) error {
 	if err := durable.MkdirPrivate(filepath.Join(dir, identityDir)); err != nil {
 		return err
 	}
-	k := advertise.Kept{Advertise: a.given(""), Listen: a.listen}
+	k := a.kept("")
 	if h, err := a.host(); err == nil {
 		// Store all addresses, because the one in force is known only when the manager runs.
 		k.Own = h.All()
@@ -243,9 +248,13 @@ func (a addresses) portFree() error {
 }
 
 func (a addresses) openPort() (net.Listener, error) {
-	l, err := net.Listen("tcp", a.listen)
+	l, err := net.Listen("tcp", a.listen())
 	if err != nil {
-		return nil, warden.Hint(warden.Recode(warden.CodeUnavailable, "opening the port "+a.listen, err), "start the daemon with another --listen")
+		hint := "start the daemon with another --listen"
+		if a.chosen.Load() != nil {
+			hint = "give another --listen-addr"
+		}
+		return nil, warden.Hint(warden.Recode(warden.CodeUnavailable, "opening the port "+a.listen(), err), hint)
 	}
 	return l, nil
 }

@@ -18,6 +18,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -126,7 +127,7 @@ type Daemon struct {
 
 func newDaemon(ctx context.Context, cfg Config) *Daemon {
 	return &Daemon{cfg: cfg, logger: cfg.Logger, ctx: ctx, failed: make(chan error, 1), state: StateUninitialized,
-		dir: stateDir{cfg.StateDir, cfg.Logger}, addresses: addresses{cfg.Listen, cfg.Advertise, cfg.Logger}}
+		dir: stateDir{cfg.StateDir, cfg.Logger}, addresses: addresses{cfg.Listen, cfg.Advertise, new(atomic.Pointer[string]), cfg.Logger}}
 }
 
 // Run runs the daemon until ctx ends. Tasks keep running after it returns. It fails if the state
@@ -191,6 +192,7 @@ func (d *Daemon) load() error {
 	if err != nil {
 		return d.dir.advise(err)
 	}
+	d.addresses.restore(readKept(d.cfg.StateDir))
 	if kf.Role == ca.RoleManager {
 		// A locked manager reports a missing log before anyone fetches the unlock key.
 		if err := d.dir.checkLog(); err != nil {
@@ -263,7 +265,7 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 func (d *Daemon) managerConfig(i *identity) manager.Config {
 	id, sealer := i.sealed()
 	return manager.Config{
-		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Listen: d.cfg.Listen,
+		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Listen: d.addresses.listen(),
 		Root: i.ownRoot, Handovers: i.keyHandovers, Sealer: sealer, Certificate: i.certificate,
 		Known:    func() *api.ManagerList { l, _ := i.known(); return l },
 		Lock:     func() *api.ManagerLock { return d.lockStatus(i) },

@@ -44,6 +44,10 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if err := api.DataPathOf(r.DataPathPort).Check(); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	defer d.forgetListen()
+	if err := d.addresses.choose(r.Listen); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	address, err := d.addresses.first(ctx, r.Advertise)
 	if err != nil {
 		return nil, warden.Wrap(op, err)

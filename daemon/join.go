@@ -40,6 +40,10 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	if waits {
 		return d.comeBack(ctx, r, token)
 	}
+	defer d.forgetListen()
+	if err := d.addresses.choose(r.Listen); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	host, err := d.addresses.host()
 	if err != nil {
 		return nil, warden.Wrap(op, err)

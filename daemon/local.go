@@ -137,6 +137,7 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 	d.halt()
 	d.endNetwork(true)
 	d.set(func() { d.state, d.message, d.identity, d.locked = StateUninitialized, "", nil, nil })
+	d.forgetListen()
 	if err := d.dir.wipe(d.cfg.Executor); err != nil {
 		return nil, err
 	}
@@ -189,7 +190,7 @@ func (d *Daemon) info() *api.InfoReply {
 	defer d.mu.Unlock()
 	r := &api.InfoReply{
 		State: d.state, Message: d.message, Hostname: d.cfg.hostname(), Version: d.cfg.Version, StateDir: d.cfg.StateDir,
-		Executor: d.cfg.Executor.Name(), Address: d.cfg.Listen, ApplyVersion: warden.ApplyVersion,
+		Executor: d.cfg.Executor.Name(), Address: d.addresses.listen(), ApplyVersion: warden.ApplyVersion,
 	}
 	switch {
 	case d.locked != nil:
