@@ -185,6 +185,9 @@ func Check(s Spec) error {
 			return err
 		}
 	}
+	if err := checkLogs(s); err != nil {
+		return err
+	}
 	if err := s.Health.Check(); err != nil {
 		return err
 	}

@@ -63,6 +63,7 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 	}{
 		{"Exit", testExit}, {"Refusals", testRefusals}, {"Wait", testWait}, {"Stop", testStop}, {"StopKillsAll", testStopKillsAll},
 		{"StopSooner", testStopSooner}, {"OwnGrace", testOwnGrace}, {"Reaps", testReaps}, {"Environment", testEnvironment}, {"Logs", testLogs}, {"LogsByPath", testLogsByPath}, {"LogsExact", testLogsExact}, {"LogsSince", testLogsSince}, {"LogsFollow", testLogsFollow},
+		{"LogLimits", testLogLimits},
 		{"LogsBounded", testLogsBounded}, {"Secrets", testSecrets}, {"SecretsNowhereElse", testSecretsNowhereElse},
 		{"SecretsOfOthers", testSecretsOfOthers}, {"Configs", testConfigs}, {"Refresh", testRefresh},
 		{"SecretPaths", testSecretPaths}, {"SecretPathsRefused", testSecretPathsRefused}, {"Shares", testShares},

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -199,7 +198,7 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), socketFile), Target: gateSocket, ReadOnly: true}),
 		// The log is kept in two files of half the limit each. They are not compressed, because
 		// compressed files would expand beyond the limit when they are read.
-		LogConfig: container.LogConfig{Type: "local", Config: map[string]string{"max-size": strconv.Itoa(warden.TaskLogMax / 2), "max-file": "2", "compress": "false"}},
+		LogConfig: logConfig(spec.Logs),
 		Resources: container.Resources{
 			NanoCPUs: can.nanoCPUs(spec.LimitNanoCPUs), Memory: spec.LimitMemoryBytes, MemorySwap: can.swapLimit(spec.LimitMemoryBytes), PidsLimit: &pids,
 			Ulimits: ulimits(k.Ulimits),

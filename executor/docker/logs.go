@@ -11,10 +11,12 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
 	"warden"
 	"warden/executor"
+	"warden/taskspec"
 )
 
 // Limits for reading logs.
@@ -28,6 +30,12 @@ const (
 	resumeMax  = 5 * time.Second
 	followTime = 24 * time.Hour // maximum duration of one stream
 )
+
+// logConfig returns the engine's settings for a log with these limits.
+func logConfig(limits taskspec.LogLimits) container.LogConfig {
+	limits = limits.OrDefaults()
+	return container.LogConfig{Type: "local", Config: map[string]string{"max-size": fmt.Sprint(limits.FileBytes), "max-file": fmt.Sprint(limits.Files), "compress": "false"}}
+}
 
 // Logs calls f with each line of the task's output. The engine splits long lines at the same length
 // as executor.Line requires. If the stream breaks while the task is running, for example because

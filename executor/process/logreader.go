@@ -8,7 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"warden"
@@ -70,7 +72,7 @@ func readLogs(ctx context.Context, dir string, o executor.LogOptions, ended <-ch
 // errTail stops drain once all requested lines have been delivered.
 var errTail = errors.New("the tail is complete")
 
-// logReader reads the old and the current log file in order, and follows the writer's rotations.
+// logReader reads the files of a log in order, and follows the writer's rotations.
 type logReader struct {
 	ctx context.Context
 	dir string
@@ -84,11 +86,15 @@ type logReader struct {
 }
 
 // skipTo makes the reader skip all but the last tail existing lines. It returns the number of lines
-// that remain, which is less than tail for a short log. The files are read twice so that no lines
-// have to be buffered.
+// that remain, which is less than tail for a short log. The files that hold these lines are read
+// twice, so that no lines have to be buffered.
 func (r *logReader) skipTo(tail int64) (int64, error) {
 	var lines int64
-	for _, file := range r.files {
+	for i, file := range slices.Backward(r.files) {
+		if lines >= tail && i < len(r.files)-1 {
+			r.drop(i + 1)
+			break
+		}
 		if err := r.read(file, func(executor.Line) error { lines++; return nil }); err != nil {
 			return 0, err
 		}
@@ -102,10 +108,14 @@ func (r *logReader) skipTo(tail int64) (int64, error) {
 	return tail, nil
 }
 
-func (r *logReader) close() {
-	for _, f := range r.files {
+func (r *logReader) close() { r.drop(len(r.files)) }
+
+// drop closes the n oldest files, which are then not read.
+func (r *logReader) drop(n int) {
+	for _, f := range r.files[:n] {
 		f.Close()
 	}
+	r.files = r.files[n:]
 }
 
 func (r *logReader) openFile(name string) (*os.File, error) {
@@ -116,28 +126,59 @@ func (r *logReader) openFile(name string) (*os.File, error) {
 	return f, err
 }
 
-// start opens the old and the current log file. It retries if the writer rotates them in between.
+// start opens all files of the log. It retries if the writer rotates them in between.
 func (r *logReader) start() error {
-	for {
-		current, err := r.openFile(logFile)
-		if err != nil {
+	for r.files = nil; r.ctx.Err() == nil; r.close() {
+		if err := r.openAll(); err != nil {
 			return warden.Recode(warden.CodeInternal, "opening a task's log", err)
 		}
-		old, err := r.openFile(oldLogFile)
-		r.files = nil
-		for _, f := range []*os.File{old, current} {
-			if f != nil {
-				r.files = append(r.files, f)
-			}
-		}
-		if err != nil {
-			return warden.Recode(warden.CodeInternal, "opening a task's log", err)
-		}
-		if current == nil || !r.rotated(current) {
+		if len(r.files) == 0 || hasItsName(r.files[len(r.files)-1]) {
 			return nil
 		}
-		r.close()
 	}
+	return r.ctx.Err()
+}
+
+// hasItsName reports whether f is still at the path by which it was opened.
+func hasItsName(f *os.File) bool {
+	now, err := os.Stat(f.Name())
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	mine, err := f.Stat()
+	return err != nil || os.SameFile(mine, now)
+}
+
+// openAll opens the files from the newest to the oldest. A rotation moves files in the same
+// direction, so openAll may meet a file twice, but misses none.
+func (r *logReader) openAll() error {
+	var seen []fs.FileInfo
+	add := func(name string) error {
+		f, err := r.openFile(name)
+		if f == nil {
+			return err
+		}
+		info, err := f.Stat()
+		if err != nil || slices.ContainsFunc(seen, func(o fs.FileInfo) bool { return os.SameFile(o, info) }) {
+			f.Close()
+			return err
+		}
+		seen, r.files = append(seen, info), slices.Insert(r.files, 0, f)
+		return nil
+	}
+	if err := errors.Join(add(logFile), add(oldLogFile)); err != nil {
+		return err
+	}
+	entries, err := os.ReadDir(r.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range slices.Backward(entries) {
+		if err == nil && strings.HasPrefix(e.Name(), olderLogPrefix) {
+			err = add(e.Name())
+		}
+	}
+	return err
 }
 
 // rotated reports whether the writer has switched from f to a new file. It returns false in the
@@ -181,10 +222,8 @@ func (r *logReader) drain(f func(executor.Line) error) error {
 		}
 		r.held, r.ends = nil, false
 		err := r.start()
-		if err == nil && len(r.files) > 1 && same(r.files[0], last) {
-			r.files[0].Close()
-			r.files = r.files[1:]
-		}
+		read := slices.IndexFunc(r.files, func(f *os.File) bool { return same(f, last) })
+		r.drop(read + 1)
 		last.Close()
 		if err != nil {
 			return err

@@ -2,7 +2,9 @@ package process
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -13,10 +15,12 @@ import (
 	"golang.org/x/time/rate"
 
 	"warden"
+	"warden/taskspec"
 )
 
-// logWriter stores a task's output in two files of warden.TaskLogMax bytes in total. A file that
-// has become full replaces the older file. Each file begins with logHead.
+// logWriter stores a task's output in as many files as its limits allow. A full logFile becomes
+// oldLogFile. If more than two files are kept, the previous oldLogFile first gets a name from
+// olderLogFile, which it keeps until it is removed. Each file begins with logHead.
 //
 // A record has the form "<nanoseconds since 1970> <o or e> <line>\n". A leading "+" means that no
 // newline followed the line: either the line continues in the next record of the same output, or
@@ -26,13 +30,21 @@ import (
 // than logRate is slowed down, because the supervisor is outside the task's limits and must not be
 // made to waste the host's CPU and disk.
 type logWriter struct {
-	pace *rate.Limiter
+	pace   *rate.Limiter
+	limits taskspec.LogLimits // must not change after the first write
 
-	mu   sync.Mutex // guards the fields below; held across the write of a record
-	dir  string
-	file *os.File
-	size int64
+	mu    sync.Mutex // guards the fields below; held across the write of a record
+	dir   string
+	file  *os.File
+	size  int64
+	older int64 // the number of files that have got a name from olderLogFile
 }
+
+// olderLogPrefix begins the names of the log files that are older than oldLogFile.
+const olderLogPrefix = "log.older."
+
+// olderLogFile returns the name of the nth such file. The names sort from the oldest to the newest.
+func olderLogFile(n int64) string { return fmt.Sprintf("%s%016x", olderLogPrefix, n) }
 
 // logHead is the first line of a log file that uses the "+" prefix. Older versions of Warden do not
 // write this line, and skip it as a torn record when they read it.
@@ -40,6 +52,10 @@ const logHead = "warden log 2\n"
 
 // logRate is the limit on a task's log records in bytes per second. It is also the burst size.
 const logRate = 8 << 20
+
+// rotationCost is how many bytes of logRate a rotation counts for, so that small files do not make
+// a task's output costlier.
+const rotationCost = 64 << 10
 
 func newLogWriter(dir string) (*logWriter, error) {
 	w := &logWriter{dir: dir, pace: rate.NewLimiter(logRate, logRate)}
@@ -57,23 +73,53 @@ func (w *logWriter) open() (err error) {
 }
 
 // append writes complete records under the lock, so that records never interleave. It rotates the
-// files first if the current one is full.
-func (w *logWriter) append(records []byte) {
+// files whenever the current one is full, and returns the cost of its work in bytes of logRate.
+func (w *logWriter) append(records []byte) (cost int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.size+int64(len(records)) > warden.TaskLogMax/2 && w.size > int64(len(logHead)) {
-		w.file.Close()
-		_ = os.Rename(filepath.Join(w.dir, logFile), filepath.Join(w.dir, oldLogFile))
-		if w.open() != nil {
-			return
+	limits := w.limits.OrDefaults()
+	for cost = len(records); len(records) > 0; {
+		room := max(0, min(limits.FileBytes-w.size, int64(len(records))))
+		fit := bytes.LastIndexByte(records[:room], '\n') + 1
+		if fit == 0 && w.size > int64(len(logHead)) {
+			if cost += rotationCost; w.rotate(int64(limits.Files)) != nil {
+				return cost
+			}
+			continue
+		}
+		if fit == 0 { // A record that is larger than a file gets a file of its own.
+			fit = cmp.Or(bytes.IndexByte(records, '\n')+1, len(records))
+		}
+		n, err := w.file.Write(records[:fit])
+		w.size += int64(n)
+		if err != nil {
+			// End the torn record with a newline, so that it does not corrupt the next record.
+			if n > 0 {
+				_, _ = w.file.Write([]byte("\n"))
+			}
+			return cost
+		}
+		records = records[fit:]
+	}
+	return cost
+}
+
+// rotate starts a new file, and removes the oldest one if there would be more than files.
+func (w *logWriter) rotate(files int64) error {
+	w.file.Close()
+	current, old := filepath.Join(w.dir, logFile), filepath.Join(w.dir, oldLogFile)
+	if files == 1 {
+		// Readers notice a new file, but would not notice a truncated one.
+		_ = os.Remove(current)
+		return w.open()
+	}
+	if files > 2 && os.Rename(old, filepath.Join(w.dir, olderLogFile(w.older))) == nil {
+		if w.older++; w.older > files-2 {
+			_ = os.Remove(filepath.Join(w.dir, olderLogFile(w.older-(files-2)-1)))
 		}
 	}
-	n, err := w.file.Write(records)
-	w.size += int64(n)
-	// End the torn record with a newline, so that it does not corrupt the next record.
-	if err != nil && n > 0 {
-		_, _ = w.file.Write([]byte("\n"))
-	}
+	_ = os.Rename(current, old)
+	return w.open()
 }
 
 // copy reads r to its end and writes its lines as records of stream.
@@ -103,9 +149,9 @@ func (w *logWriter) copy(r io.Reader, stream byte) {
 			held = rest
 		}
 		if len(records) > 0 {
-			w.append(records)
+			cost := w.append(records)
 			// WaitN fails only for more than logRate bytes, which min rules out.
-			_ = w.pace.WaitN(context.Background(), min(len(records), logRate))
+			_ = w.pace.WaitN(context.Background(), min(cost, logRate))
 		}
 		held = append([]byte(nil), held...)
 		if err != nil {

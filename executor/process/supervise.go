@@ -137,6 +137,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "opening the task's log", err)
 	}
+	log.limits = s.job.Logs
 	if err := s.job.Cgroup.create(cgroups.Limits{NanoCPUs: s.job.LimitNanoCPUs, MemoryBytes: s.job.LimitMemoryBytes, Pids: s.job.PidsLimit()}); err != nil {
 		return err
 	}
