@@ -27,6 +27,9 @@ func checkPlacement(v *store.View, op string, spec *api.ServiceSpec) error {
 		if err := scheduler.CheckSpread(key); err != nil {
 			return warden.Wrap(op, err)
 		}
+		if scheduler.IsAttribute(key) && v.ApplyVersion() < warden.HabitsVersion {
+			return upgradeFirst(op, "older managers spread tasks only over labels, not over %s", key)
+		}
 		if slices.Contains(p.Spreads[:i], key) {
 			return warden.Errorf(warden.CodeInvalid, op, "it spreads its tasks over %s twice", key)
 		}

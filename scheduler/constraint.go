@@ -158,11 +158,13 @@ func (c *Constraint) wanted() string {
 }
 
 // value returns the node's value for a constraint key, in canonical form. The second result is
-// false if the node lacks the label. The key must not be ipKey.
+// false if the node lacks the label.
 func value(n *Node, key string) (string, bool) {
 	switch key {
 	case "node.id":
 		return n.ID, true
+	case ipKey:
+		return address(n).String(), true
 	case "node.hostname":
 		return strings.ToLower(n.Hostname), true
 	case "node.role":

@@ -8,19 +8,29 @@ import (
 	"warden"
 )
 
-// CheckSpread returns a CodeInvalid error unless key is a node label over which tasks can be
-// spread. Valid keys are node.labels.NAME and engine.labels.NAME.
+// CheckSpread returns a CodeInvalid error unless tasks can be spread over the values of key. Valid
+// keys are those of constraints: node.labels.NAME, engine.labels.NAME, and the attributes of a
+// node.
 func CheckSpread(key string) error {
+	if IsAttribute(key) {
+		return nil
+	}
 	name, ok := strings.CutPrefix(key, nodeLabel)
 	if !ok {
 		name, ok = strings.CutPrefix(key, engineLabel)
 	}
 	if !ok || name == "" || len(name) > warden.LabelKeyMax || strings.Contains(name, " ") || !warden.Printable(name) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "parsing placement preference", "%q is not a node label", warden.Clip(key)),
-			"write spread=node.labels.NAME or spread=engine.labels.NAME")
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "parsing placement preference", "%q is not a node label or an attribute of nodes", warden.Clip(key)),
+			"write spread=node.labels.NAME or spread=engine.labels.NAME, or spread over one of "+strings.Join(attributes, ", "))
 	}
 	return nil
 }
+
+var attributes = []string{"node.id", "node.hostname", "node.role", ipKey, "node.platform.os", "node.platform.arch"}
+
+// IsAttribute reports whether key names something that every node has, such as node.id, as opposed
+// to a label.
+func IsAttribute(key string) bool { return slices.Contains(attributes, key) }
 
 // partition groups the nodes by their values for a list of labels. A node that lacks a label has
 // the value "" for it.
