@@ -61,7 +61,8 @@ const (
 	VolumesMax         = 100_000   // volumes of a cluster
 	TaskNetworksMax    = 32        // networks of a task
 	AliasesMax         = 32        // aliases of a service in one network
-	PortsMax           = 64        // published ports of a service
+	PortsMax           = 2_048     // published ports of a service, from HabitsVersion on
+	FewPortsMax        = 64        // the same before that version; silent ports of a task
 	HostPortsMax       = 64        // ports on a zone's nodes that tasks may connect to
 	ZoneImagesMax      = 256       // image patterns that a zone allows
 	AddedIPsMax        = 16        // addresses that operators add to a node

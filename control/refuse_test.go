@@ -237,7 +237,7 @@ func TestRefusals(t *testing.T) {
 		{method: "CreateService", req: connected([]string{"vault"}, &api.PortConfig{Protocol: 1, Target: 80, Mode: 1}), code: warden.CodeInvalid, text: "internal"},
 		{method: "CreateService", req: connected(nil, &api.PortConfig{Protocol: 1, Target: 80, Published: 70000, Mode: 1}), code: warden.CodeInvalid, text: "out of range"},
 		{method: "CreateService", req: connected(nil, &api.PortConfig{Protocol: 1, Target: 80, Published: 80, Mode: 1, Zones: []string{"pcl"}}), code: warden.CodeNotFound, text: "pcl"},
-		{method: "CreateService", req: connected(nil, make([]*api.PortConfig, 65)...), code: warden.CodeTooLarge, text: "creating service new: 65 published ports; the limit is 64"},
+		{method: "CreateService", req: connected(nil, make([]*api.PortConfig, warden.PortsMax+1)...), code: warden.CodeTooLarge, text: "creating service new: 2049 published ports; the limit is 2048"},
 
 		{method: "UpdateService", req: &api.UpdateServiceRequest{Reference: "web", Version: 1}, code: warden.CodeInvalid, text: "spec is missing"},
 		{method: "UpdateService", req: update("nobody", 1, func(*api.ServiceSpec) {}), code: warden.CodeNotFound},

@@ -242,6 +242,9 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 			return err
 		}
 	}
+	if n := len(spec.Ports); n > warden.FewPortsMax && v.ApplyVersion() < warden.HabitsVersion {
+		return upgradeFirst(op, "older managers allow %d published ports, not %d", warden.FewPortsMax, n)
+	}
 	if err := resolveNetworks(v, op, t); err != nil {
 		return err
 	}

@@ -10,9 +10,9 @@ import (
 )
 
 // cutPorts returns the valid ports among those that a node reports as silent, each once, without
-// unknown fields, and no more than a service can publish.
+// unknown fields, and no more than a node watches.
 func cutPorts(reported []*api.HostPort) (ports []*api.HostPort) {
-	for _, p := range reported[:min(len(reported), warden.PortsMax)] {
+	for _, p := range reported[:min(len(reported), warden.FewPortsMax)] {
 		if p.GetProtocol().Word() != "" && p.GetPort() > 0 && p.GetPort() <= math.MaxUint16 && !p.In(ports) {
 			ports = append(ports, &api.HostPort{Protocol: p.GetProtocol(), Port: p.GetPort()})
 		}

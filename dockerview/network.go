@@ -87,15 +87,24 @@ func PortsText(ports []*api.PortConfig) string {
 		return cmp.Or(cmp.Compare(a.GetMode(), b.GetMode()), cmp.Compare(a.GetProtocol(), b.GetProtocol()), cmp.Compare(a.GetPublished(), b.GetPublished()), cmp.Compare(a.GetTarget(), b.GetTarget()))
 	})
 	var out []string
-	for i := 0; i < len(ports); {
-		first, n := ports[i], uint32(1)
-		for i++; i < len(ports); i++ {
-			if p := ports[i]; p.GetMode() != first.GetMode() || p.GetProtocol() != first.GetProtocol() || first.GetPublished() == 0 || p.GetPublished() != first.GetPublished()+n || p.GetTarget() != first.GetTarget()+n {
+	// run returns how many ports from i on are published in a row, with targets that grow by step.
+	run := func(i int, step uint32) (n uint32) {
+		first := ports[i]
+		for _, p := range ports[i:] {
+			if n > 0 && (p.GetMode() != first.GetMode() || p.GetProtocol() != first.GetProtocol() || first.GetPublished() == 0 || p.GetPublished() != first.GetPublished()+n || p.GetTarget() != first.GetTarget()+n*step) {
 				break
 			}
 			n++
 		}
+		return n
+	}
+	for i := 0; i < len(ports); {
+		first, n := ports[i], run(i, 1)
 		text := span(first.GetTarget(), n) + "/" + first.GetProtocol().Word()
+		if n == 1 {
+			n = run(i, 0)
+		}
+		i += int(n)
 		if first.GetPublished() != 0 {
 			by := map[bool]string{true: "host", false: "*"}[first.GetMode() == api.PublishMode_PUBLISH_HOST]
 			text = by + ":" + span(first.GetPublished(), n) + "->" + text

@@ -87,6 +87,7 @@ func TestPortsText(t *testing.T) {
 		{[]*api.PortConfig{{Protocol: udp, Target: 53, Published: 53}, {Protocol: tcp, Target: 53, Published: 53}}, "*:53->53/tcp, *:53->53/udp"},
 		{[]*api.PortConfig{{Protocol: tcp, Target: 92, Published: 82}, {Protocol: tcp, Target: 90, Published: 80}, {Protocol: tcp, Target: 91, Published: 81}, {Protocol: tcp, Target: 1, Published: 83}}, "*:80-82->90-92/tcp, *:83->1/tcp"},
 		{[]*api.PortConfig{{Protocol: tcp, Target: 80}, {Protocol: tcp, Target: 81}}, "80/tcp, 81/tcp"},
+		{[]*api.PortConfig{{Protocol: tcp, Target: 80, Published: 90}, {Protocol: tcp, Target: 80, Published: 91}, {Protocol: tcp, Target: 80, Published: 92}}, "*:90-92->80/tcp"},
 		{[]*api.PortConfig{{Protocol: tcp, Target: 80, Published: 80, Mode: host}}, "host:80->80/tcp"},
 	} {
 		if got := dockerview.PortsText(c.ports); got != c.want {

@@ -207,6 +207,10 @@ func (c *cluster) group(t *api.Task) *group {
 	if t.NeedsCapitals() {
 		g.Needs |= scheduler.Capitals
 	}
+	if len(c.service(t.GetServiceId()).GetPorts()) > warden.FewPortsMax {
+		// An older node would keep clients away from the ports of a range that are not open yet.
+		g.Needs |= scheduler.NewSettings
+	}
 	if why := neverRuns(g.Needs); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassAbility, why)
 	}

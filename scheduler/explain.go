@@ -289,9 +289,13 @@ func (r refused) fault(g *Group) string {
 
 // ports formats a list of ports as "port 80/tcp" or "one of the ports 80/tcp, 443/tcp".
 func ports(all []Port) string {
-	texts := make([]string, len(all))
-	for i, p := range all {
-		texts[i] = fmt.Sprintf("%d/%s", p.Number, p.Protocol)
+	const shown = 8
+	texts := make([]string, min(len(all), shown))
+	for i := range texts {
+		texts[i] = fmt.Sprintf("%d/%s", all[i].Number, all[i].Protocol)
+	}
+	if more := len(all) - shown; more > 0 {
+		texts[shown-1] += fmt.Sprintf(" and %d more", more)
 	}
 	if len(texts) == 1 {
 		return "port " + texts[0]

@@ -14,6 +14,8 @@ type Endpoint struct {
 	Ports        []Port
 	AddressesAll bool // the name resolves to all task addresses, not to a virtual IP
 	ModeKnown    bool // the endpoint mode is valid
+	Replicas     uint64
+	ApplyVersion uint32 // of the rules that apply
 }
 
 // Port is a port that a service publishes.
@@ -34,11 +36,11 @@ const portMax = 1<<16 - 1
 
 // CheckEndpoint refuses invalid ports and endpoint modes. Errors: CodeInvalid, CodeTooLarge.
 func CheckEndpoint(e Endpoint) error {
-	switch {
+	switch tooMany := checkPortCount(e); {
 	case !e.ModeKnown:
 		return invalid("the endpoint mode is neither vip nor dnsrr")
-	case len(e.Ports) > warden.PortsMax:
-		return tooLarge("%d published ports; the limit is %d", len(e.Ports), warden.PortsMax)
+	case tooMany != nil:
+		return tooMany
 	case len(e.Ports) > 0 && e.Network == NetworkHost:
 		return warden.Hint(invalid("a service on the host network cannot publish ports"),
 			"remove its published ports, or give it another network")

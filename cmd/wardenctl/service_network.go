@@ -56,6 +56,10 @@ func (u *serviceChange) checkNetwork() (err error) {
 	if n.ports, err = parsePorts(n.publishAdd); err != nil {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+u.adds("publish"), "%w", err), publishForm)
 	}
+	if len(n.ports) > warden.PortsMax {
+		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "%d published ports; the limit is %d", len(n.ports), warden.PortsMax),
+			"publish a shorter range, or let the tasks use the ports of their node with --"+u.adds("network")+" host")
+	}
 	if n.unport, err = parseRemovedPorts(n.publishRemove); err != nil {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --publish-rm", "%w", err), "write [PUBLISHED:]TARGET[/udp]")
 	}
@@ -168,6 +172,7 @@ func (n *networkChange) join(net *api.TaskNetwork) {
 // publish applies the port flags to spec. A new port replaces any port with the same published
 // number.
 func (n *networkChange) publish(spec *api.ServiceSpec) (missing []string) {
+	var absent []string
 	for _, gone := range n.unport {
 		same := func(p *api.PortConfig) bool {
 			return p.GetTarget() == gone.GetTarget() && p.GetProtocol() == gone.GetProtocol() && (gone.GetPublished() == 0 || p.GetPublished() == gone.GetPublished())
@@ -176,9 +181,15 @@ func (n *networkChange) publish(spec *api.ServiceSpec) (missing []string) {
 			return same(p) || p.GetPublished() == 0 && p.GetTarget() == gone.GetTarget() && slices.ContainsFunc(n.has, same)
 		}
 		if !slices.ContainsFunc(spec.Ports, fits) {
-			missing = append(missing, fmt.Sprintf("published port %s", portText(gone)))
+			absent = append(absent, portText(gone))
 		}
 		spec.Ports = slices.DeleteFunc(spec.Ports, fits)
+	}
+	if len(absent) > namesShown {
+		absent = []string{some(absent)}
+	}
+	for _, text := range absent {
+		missing = append(missing, "published port "+text)
 	}
 	for _, p := range n.ports {
 		same := func(q *api.PortConfig) bool {

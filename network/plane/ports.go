@@ -43,6 +43,16 @@ func (p port) String() string {
 // conflicts, and are not reserved.
 const socketsMax = 1024
 
+// rangeSocketsMax returns the same limit for the services with more than warden.FewPortsMax ports.
+// They have a limit of their own, so that one range does not leave all other ports unreserved.
+func rangeSocketsMax() int {
+	var files unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) != nil {
+		return 0
+	}
+	return int(min(8*socketsMax, files.Cur/4))
+}
+
 // hold reserves the ports that s publishes on this node, and releases all others. local holds the
 // IDs of the services that have tasks on this node. hold reports whether p.taken changed.
 func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
@@ -56,11 +66,15 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 			}
 		}
 	}
+	hasRanges := func(id string) bool { return len(s.Ports().Services[id].GetPorts()) > warden.FewPortsMax }
+	room := map[bool]int{false: socketsMax, true: rangeSocketsMax()} // by hasRanges
 	for at, sockets := range p.held {
 		if want[at] == "" {
 			closeAll(sockets)
 			delete(p.held, at)
+			continue
 		}
+		room[hasRanges(want[at])] -= len(sockets)
 	}
 	addresses := []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
 	for _, peer := range s.Peers().Peers {
@@ -85,7 +99,8 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 		switch {
 		case !isFree:
 			p.taken[at] = id
-		case len(p.held)*len(addresses) < socketsMax:
+		case room[hasRanges(id)] > 0:
+			room[hasRanges(id)] -= len(sockets)
 			p.held[at] = sockets
 			continue
 		default:

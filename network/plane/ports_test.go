@@ -83,6 +83,30 @@ func TestPassPortStaysFree(t *testing.T) {
 	}
 }
 
+// TestRangeLeavesRoomForOtherPorts checks that ports are still reserved after a long range.
+func TestRangeLeavesRoomForOtherPorts(t *testing.T) {
+	wire.NeedRoot(t)
+	var s network.State
+	p := ports{held: map[port][]int{}}
+	defer p.close()
+	publish := func(id string, first, n uint32) {
+		service := &api.ServiceEndpoint{ServiceId: id}
+		for i := range n {
+			service.Ports = append(service.Ports, &api.PortConfig{Protocol: api.Protocol_PROTOCOL_UDP, Target: 1, Published: first + i, Mode: api.PublishMode_PUBLISH_INGRESS})
+		}
+		if _, err := s.Take(&api.NetworkSet{Index: 1, Settings: address, Scopes: []*api.NetworkScope{{Id: network.PortsScope(address.Zone), PutServices: []*api.ServiceEndpoint{service}}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	publish("range", 10000, warden.PortsMax)
+	p.hold(&s, nil)
+	publish(web, 9999, 1)
+	p.hold(&s, nil)
+	if len(p.held[port{api.Protocol_PROTOCOL_UDP, 9999}]) == 0 {
+		t.Error("a port that is published after a range is not reserved")
+	}
+}
+
 type writer func(p []byte)
 
 func (w writer) Write(p []byte) (int, error) { w(p); return len(p), nil }

@@ -9,6 +9,7 @@
 //     is expected to open that port, and an update must not replace the tasks that answer there.
 //   - A task without published ports is ready when it listens on any port, or after 5 s, since it
 //     may be only a client.
+//   - A range of ports does not count as published here; see withoutRanges.
 //
 // A ready task stays ready, as in Docker when a service has no health check. If a server stops
 // listening for a moment, for example to reload its configuration, it still gets connections, and
@@ -84,6 +85,7 @@ func New(report func(*api.TaskReady)) *Watcher {
 // path of the task's network namespace and is needed only during the call. The namespace stays open
 // until polling ends or Stop is called.
 func (w *Watcher) Watch(task *api.Task, ports []*api.PortConfig, netns string) error {
+	ports = withoutRanges(ports, task.GetSpec().GetEdition())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	was := w.tasks[task.GetId()]

@@ -22,8 +22,10 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 	if shares := task.SharesHostNetwork(); shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(old, next)) {
 		return errHostForbidden(zone)
 	}
+	endpoint := spec.Endpoint()
+	endpoint.Replicas, endpoint.ApplyVersion = spec.GetReplicas(), x.version()
 	if err := firstError(
-		taskspec.CheckEndpoint(spec.Endpoint()),
+		taskspec.CheckEndpoint(endpoint),
 		networksOpen(x, task.GetNetwork().GetNetworks(), task.GetZone()),
 		namesFree(x, next),
 		publishable(x, next)); err != nil {

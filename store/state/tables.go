@@ -253,11 +253,10 @@ func portKey(protocol api.Protocol, port uint32) string {
 func portKeys(s *api.Service) []string {
 	var out []string
 	for _, p := range s.GetPorts() {
-		if k := portKey(p.GetProtocol(), p.GetPublished()); !slices.Contains(out, k) {
-			out = append(out, k)
-		}
+		out = append(out, portKey(p.GetProtocol(), p.GetPublished()))
 	}
-	return out
+	slices.Sort(out)
+	return slices.Compact(out)
 }
 
 // secretIDs returns the distinct IDs of the secrets and configs that a task uses.
