@@ -25,6 +25,7 @@ type awaiting struct {
 	c      *cli
 	cmd    *cobra.Command
 	detach bool
+	quiet  bool // show no progress
 }
 
 func (a *awaiting) add(c *cli, cmd *cobra.Command) {
@@ -32,6 +33,12 @@ func (a *awaiting) add(c *cli, cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&a.detach, "detach", "d", true, "return at once; this is the default without a terminal. --detach=false waits until all tasks run, or says why they do not")
 	// hide the default, which depends on the terminal
 	cmd.Flags().Lookup("detach").DefValue = "false"
+}
+
+// addForService declares the flags of a command that waits for a service.
+func (a *awaiting) addForService(c *cli, cmd *cobra.Command) {
+	a.add(c, cmd)
+	cmd.Flags().BoolVarP(&a.quiet, "quiet", "q", false, "do not show the progress while waiting")
 }
 
 // ongoing wraps an error that ended a wait. The command's change stays in effect despite the error.
@@ -53,6 +60,9 @@ func (a *awaiting) begin(ctx context.Context, d *daemon) *wait {
 	w.attended = w.screen != nil && terminalOf(a.c.stdin) != nil && terminalOf(a.c.stdout.w) != nil
 	if a.detach && (a.cmd.Flags().Changed("detach") || !w.attended) {
 		return nil
+	}
+	if a.quiet {
+		w.screen = nil
 	}
 	if !a.cmd.Flags().Changed("timeout") {
 		w.ctx = a.cmd.Context()

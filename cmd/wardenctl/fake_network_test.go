@@ -18,7 +18,7 @@ func (f *fake) CreateNetwork(_ context.Context, r *api.CreateNetworkRequest) (*a
 	}
 	id := f.newID("n")
 	f.add(&api.Object{Of: &api.Object_Network{Network: &api.Network{Id: id, Meta: meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(),
-		Internal: r.GetInternal(), Subnet: r.GetSubnet()}}})
+		Internal: r.GetInternal(), Subnet: r.GetSubnet(), Attachable: r.GetAttachable()}}})
 	f.add(&api.Object{Of: &api.Object_AddressBlock{AddressBlock: &api.AddressBlock{Id: id, Prefix: "10.200.0.0/26", NetworkId: id}}})
 	return f.change(id), nil
 }

@@ -21,7 +21,7 @@ func serviceLogsCommand(c *cli) *cobra.Command {
 		Use:   "logs SERVICE|TASK...",
 		Short: "Show the logs of services or tasks",
 		Long: `Show the logs of services or tasks on all nodes, in order of time. What a task wrote to standard error is printed to standard error; so are
-warnings about nodes whose logs cannot be read. A node keeps the last 5 to 10 MiB of output of each task.
+warnings about nodes whose logs cannot be read. A node keeps the last 5 to 10 MiB of output of each task, unless the service has --log-opt.
 
 With --follow the command prints new lines, including those of tasks that start later. It ends when the service is removed, or when its
 tasks have ended and are not restarted.`,
@@ -47,6 +47,7 @@ tasks have ended and are not restarted.`,
 	flags.BoolVar(&show.details, "details", false, "show the labels of the task that wrote a line (--container-label)")
 	flags.BoolVar(&show.raw, "raw", false, "print the output of the tasks unchanged, without task names")
 	flags.BoolVar(&show.noResolve, "no-resolve", false, "show the IDs of services and nodes, not their names")
+	flags.BoolVar(&show.noTaskIDs, "no-task-ids", false, "leave the IDs of tasks out of their names")
 	flags.BoolVar(&show.noTrunc, "no-trunc", false, "show IDs in full")
 	return cmd
 }
@@ -66,7 +67,7 @@ func parseSince(s string, now time.Time) (int64, error) {
 }
 
 // logFlags control how log lines are shown.
-type logFlags struct{ timestamps, details, raw, noResolve, noTrunc bool }
+type logFlags struct{ timestamps, details, raw, noResolve, noTrunc, noTaskIDs bool }
 
 // copyLogs prints lines until the stream ends.
 func copyLogs(c *cli, ctx context.Context, d *daemon, request *api.ControlLogsRequest, show logFlags) error {
@@ -202,12 +203,15 @@ func (f logFlags) writer(chunk *api.LogChunk, task *api.Task, hostname string) s
 	if f.noResolve || hostname == "" {
 		hostname = id(chunk.GetNodeId())
 	}
-	name := id(chunk.GetTaskId()) + "@" + hostname
-	switch {
-	case task == nil:
-		return name
-	case f.noResolve:
-		return fmt.Sprintf("%s.%d.%s", id(task.GetServiceId()), task.GetSlot(), name)
+	if task == nil { // Only its ID is left to name the task.
+		return id(chunk.GetTaskId()) + "@" + hostname
 	}
-	return task.Name() + "." + name
+	name := task.Name()
+	if f.noResolve {
+		name = fmt.Sprintf("%s.%d", id(task.GetServiceId()), task.GetSlot())
+	}
+	if !f.noTaskIDs {
+		name += "." + id(chunk.GetTaskId())
+	}
+	return name + "@" + hostname
 }

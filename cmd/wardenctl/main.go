@@ -88,6 +88,9 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
 			return cmd.Args(cmd, words)
 		}
+		if refused, ok := errors.AsType[refusal](err); ok {
+			return refused.explain()
+		}
 		return usage(cmd, "%w", plainNumber(err))
 	})
 	help := root.HelpFunc()
@@ -104,6 +107,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 	root.PersistentFlags().StringVar(&c.requestID, "request-id", "", "repeat a command safely: with the same `ID`, a change is made only once (default: a random ID for each run)")
 	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), secretCommand(c), configCommand(c), volumeCommand(c), registryCommand(c), imageCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
 		eventsCommand(c), statusCommand(c), versionCommand(c), manpage.Command("wardenctl", version))
+	addDockerFlags(root)
 	completes(c, root)
 	wrapLong(root)
 	root.SetHelpCommand(helpCommand())

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,6 +44,11 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 			if err := d.needs(ctx, warden.NetworksVersion, "network create"); err != nil {
 				return err
 			}
+			if request.GetAttachable() {
+				if err := d.needs(ctx, warden.HabitsVersion, "--attachable"); err != nil {
+					return err
+				}
+			}
 			request.Name, request.Labels = args[0], labels
 			reply, err := d.control.CreateNetwork(ctx, &request)
 			if err != nil {
@@ -56,56 +60,19 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 		}),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&request.Subnet, "subnet", "", "`PREFIX` for the virtual IPs of services, such as 10.9.0.0/24 (default: from the address pools of the cluster)")
+	flags.BoolVar(&request.Attachable, "attachable", false, "record the network as attachable, as files written for Docker expect; only tasks of services can join it")
+	subnet := &eachOf{kind: "string", take: func(text string) error {
+		if request.Subnet != "" || strings.Contains(text, ",") {
+			return refusal{"subnet", "a network has only one subnet", "give one prefix, or leave out --subnet: the network then grows as needed"}
+		}
+		request.Subnet = text
+		return nil
+	}}
+	flags.Var(subnet, "subnet", "`PREFIX` for the virtual IPs of services, such as 10.9.0.0/24 (default: from the address pools of the cluster)")
 	flags.BoolVar(&request.Internal, "internal", false, "do not connect the network to the world outside the cluster")
 	flags.Var(labels, "label", "set a label (repeatable)")
 	flags.StringArrayVar(&request.Zones, "zone", nil, "`ZONE` whose services can use the network (repeatable; default \""+warden.DefaultZone+"\")")
-	for _, f := range dockerNetworkFlags {
-		flags.VarPF(f, f.name, f.short, "").Hidden = true
-		if slices.Contains(f.takes, "true") || slices.Contains(f.takes, "false") {
-			flags.Lookup(f.name).NoOptDefVal = "true"
-		}
-	}
 	return cmd
-}
-
-// dockerFlag is a Docker flag of which Warden supports only the values in takes. Any other value is
-// refused with the given reason.
-type dockerFlag struct {
-	name, short string
-	takes       []string
-	reason      string
-}
-
-var dockerNetworkFlags = []dockerFlag{
-	{"driver", "d", []string{dockerview.NetworkDriver}, "all networks use the driver overlay"},
-	{"scope", "", []string{dockerview.NetworkScope}, "all networks have the scope swarm"},
-	{"opt", "o", []string{"encrypted", "encrypted=", "encrypted=true"}, "networks have no options, and are always encrypted"},
-	{"attachable", "", []string{"false"}, "only tasks of services can be in a network"},
-	{"ingress", "", []string{"false"}, "published ports need no network: see `wardenctl service create --publish`"},
-	{"ipv4", "", []string{"true"}, "tasks have IPv4 addresses"},
-	{"ipv6", "", []string{"false"}, "tasks have IPv4 addresses"},
-	{"gateway", "", nil, "the node of a task is its gateway"},
-	{"ip-range", "", nil, "tasks get their addresses from their node"},
-	{"aux-address", "", nil, "tasks get their addresses from their node"},
-	{"ipam-driver", "", []string{"default"}, "the managers give out all addresses"},
-	{"ipam-opt", "", nil, "the managers give out all addresses"},
-	{"config-only", "", []string{"false"}, "networks cannot share a configuration"},
-	{"config-from", "", nil, "networks cannot share a configuration"},
-}
-
-// String returns nothing: the flag has no default.
-func (dockerFlag) String() string { return "" }
-
-// Type returns the word for the help, which does not show the flag.
-func (dockerFlag) Type() string { return "value" }
-
-// Set refuses any value that is not in f.takes.
-func (f dockerFlag) Set(text string) error {
-	if slices.Contains(f.takes, text) {
-		return nil
-	}
-	return errors.New(f.reason)
 }
 
 func networkListCommand(c *cli) *cobra.Command {

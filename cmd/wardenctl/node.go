@@ -169,8 +169,8 @@ func nodeUpdateCommand(c *cli) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "update [flags] NODE",
-		Short: "Change a node's availability, labels, zone or addresses",
-		Long: `Change a node's availability, labels, zone or addresses.
+		Short: "Change a node's availability, role, labels, zone or addresses",
+		Long: `Change a node's availability, role, labels, zone or addresses. --role does the same as "node promote" and "node demote".
 
 A node with availability "pause" keeps its tasks and gets no new ones. With "drain" its tasks move to other nodes.
 A task of a service with --update-order start-first keeps running until its successor is ready, for 10 minutes at most.
@@ -184,8 +184,8 @@ node's host, such as that of a second network card. "wardenctl network check" na
 		Example: "  wardenctl node update --availability drain worker-1\n  wardenctl node update --label-add disk=ssd --label-rm tier worker-1\n  wardenctl node update --zone pci worker-2\n  wardenctl node update --address-add 192.0.2.7 worker-1",
 		Args:    takes(1, 1), ValidArgsFunction: name(c, api.Kind_KIND_NODE, noFiles),
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
-			if request.GetAvailability() == 0 && len(add) == 0 && len(request.GetLabelsRemove()) == 0 && request.GetZone() == "" && len(request.GetAddressesAdd())+len(request.GetAddressesRemove()) == 0 {
-				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --availability, --label-add, --label-rm, --zone, --address-add or --address-rm")
+			if request.GetAvailability() == 0 && request.GetRole() == 0 && len(add) == 0 && len(request.GetLabelsRemove()) == 0 && request.GetZone() == "" && len(request.GetAddressesAdd())+len(request.GetAddressesRemove()) == 0 {
+				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --availability, --role, --label-add, --label-rm, --zone, --address-add or --address-rm")
 			}
 			if len(request.GetAddressesAdd())+len(request.GetAddressesRemove()) > 0 {
 				if err := d.needs(ctx, warden.AddressesVersion, "changing the addresses of a node"); err != nil {
@@ -212,6 +212,7 @@ node's host, such as that of a second network card. "wardenctl network check" na
 	wait.add(c, cmd)
 	cmd.Flags().Lookup("detach").Usage = "with --zone, return at once; this is the default without a terminal. --detach=false waits until the node has moved"
 	flagOf(cmd.Flags(), &request.Availability, "availability", "active|pause|drain", "whether the node runs tasks", parseAvailability)
+	flagOf(cmd.Flags(), &request.Role, "role", "worker|manager", "promote or demote the node", parseRole)
 	cmd.Flags().Var(add, "label-add", "set a label (repeatable)")
 	cmd.Flags().StringArrayVar(&request.LabelsRemove, "label-rm", nil, "remove the label `KEY` (repeatable)")
 	cmd.Flags().StringVar(&request.Zone, "zone", "", "move the node to this `ZONE`")

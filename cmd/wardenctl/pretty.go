@@ -50,6 +50,7 @@ var (
 		{label: "Mounts", path: "Spec.TaskTemplate.ContainerSpec.Mounts", below: []fact{{path: "Target"}, {path: "Source"}, {path: "ReadOnly"}, {path: "Type"}}},
 		{label: "Configs", path: "Spec.TaskTemplate.ContainerSpec.Configs", below: fileFacts("ConfigName")},
 		{label: "Secrets", path: "Spec.TaskTemplate.ContainerSpec.Secrets", below: fileFacts("SecretName")},
+		{label: "Log Driver", path: "Spec.TaskTemplate.LogDriver", below: []fact{{path: "Name"}, {label: "LogOpts", path: "Options"}}},
 		{label: "Resources", path: "Spec.TaskTemplate.Resources", below: []fact{{path: "Reservations", below: resourceFacts}, {path: "Limits", below: resourceFacts}}},
 		{label: "Networks", path: "Spec.TaskTemplate.Networks.Name"},
 		{label: "Endpoint Mode", path: "Spec.EndpointSpec.Mode"},

@@ -68,6 +68,8 @@ func startDaemon(ts *testscript.TestScript, neg bool, args []string) {
 	f := newFakeManager(time.Now().Add(-5 * time.Minute))
 	switch args[0] {
 	case "manager":
+	case "newest-rules":
+		f.cluster().ApplyVersion = warden.ApplyVersion
 	case "old-rules": // an upgrade is under way
 		f.cluster().ApplyVersion = warden.NetworksVersion - 1
 	case "waits":

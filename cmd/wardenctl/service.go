@@ -180,7 +180,7 @@ func serviceScaleCommand(c *cli) *cobra.Command {
 			return nil
 		}),
 	}
-	wait.add(c, cmd)
+	wait.addForService(c, cmd)
 	return cmd
 }
 
@@ -200,7 +200,7 @@ The --rollback flags of "service create" and "service update" say how tasks are 
 			return rollBack(c, ctx, d, args[0], &wait)
 		}),
 	}
-	wait.add(c, cmd)
+	wait.addForService(c, cmd)
 	return cmd
 }
 

@@ -57,6 +57,8 @@ type serviceChange struct {
 	placement                    placementChange
 	resolver                     imageResolver
 	health                       healthChange
+	logs                         logChange
+	rollBack                     bool // --rollback
 	envFiles                     []string
 	wait                         awaiting
 	given                        func(flag string) bool
@@ -67,8 +69,7 @@ func newServiceChange(c *cli, cmd *cobra.Command, create bool) *serviceChange {
 	u := &serviceChange{create: create, labelAdd: pairs{}, taskLabelAdd: pairs{}, given: cmd.Flags().Changed}
 	flags := cmd.Flags()
 	if create {
-		flags.StringVar(&u.name, "name", "", "`NAME` of the service")
-		cmd.MarkFlagRequired("name")
+		flags.StringVar(&u.name, "name", "", "`NAME` of the service (default: the name of the image or program, and a random suffix)")
 		flagOf(flags, &u.mode, "mode", "replicated|global|replicated-job|global-job", `run a number of tasks, or one on each node that fits; those of a job end with success once (default "`+taskspec.ModeReplicated+`")`,
 			parseOne("want replicated, global, replicated-job or global-job", api.ServiceMode.Word, api.ServiceMode_SERVICE_MODE_REPLICATED, api.ServiceMode_SERVICE_MODE_GLOBAL, api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, api.ServiceMode_SERVICE_MODE_GLOBAL_JOB))
 	} else {
@@ -80,7 +81,8 @@ func newServiceChange(c *cli, cmd *cobra.Command, create bool) *serviceChange {
 	u.addContainer(c, flags)
 	u.addPlacement(flags)
 	u.addHealth(flags)
-	u.wait.add(c, cmd)
+	u.addLogs(flags)
+	u.wait.addForService(c, cmd)
 	return u
 }
 
@@ -113,6 +115,7 @@ func (u *serviceChange) addLists(flags *pflag.FlagSet) {
 func (u *serviceChange) addRemovals(flags *pflag.FlagSet) {
 	flags.StringVar(&u.image, "image", "", "`IMAGE` to run")
 	flags.StringVar(&u.args, "args", "", "`COMMAND` as one string: it is split at spaces outside quotes; an empty string runs the image's default command")
+	flags.BoolVar(&u.rollBack, "rollback", false, "undo the last update, like \"service rollback\"")
 	flags.BoolVar(&u.force, "force", false, "replace all tasks, even if nothing else changes")
 	flags.StringArrayVar(&u.envRemove, "env-rm", nil, "remove the environment variable `KEY` (repeatable)")
 	flags.StringArrayVar(&u.secretRemove, "secret-rm", nil, "remove a secret: `NAME` or NAME@VERSION (repeatable)")
@@ -151,7 +154,7 @@ func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 func (u *serviceChange) check(cmd *cobra.Command) error {
 	something := u.command != nil
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		something = something || f.Changed && !slices.Contains([]string{"detach", "help", "no-resolve-image", "with-registry-auth"}, f.Name)
+		something = something || f.Changed && !slices.Contains([]string{"detach", "quiet", "rollback", "help", "no-resolve-image", "with-registry-auth"}, f.Name)
 	})
 	u.nothing = !something
 	if u.given("args") {
@@ -233,6 +236,7 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secrets, configs map[string
 	missing = append(missing, u.contain(t)...)
 	missing = append(missing, u.place(spec)...)
 	u.watch(t)
+	u.limitLogs(t)
 	missing = append(missing, relabel(&spec.Labels, "label", u.labelRemove, u.labelAdd)...)
 	return append(missing, relabel(&t.Labels, "container label", u.taskLabelRemove, u.taskLabelAdd)...)
 }

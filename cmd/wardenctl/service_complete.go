@@ -27,6 +27,9 @@ func (u *serviceChange) checkVersion(ctx context.Context, d *daemon) (uint32, er
 	if flag := cmp.Or(mount, u.contains(), u.checks(), u.refreshes(), u.replaces(), u.places()); flag != "" && version < warden.ContainersVersion {
 		return 0, notUpgraded("--" + flag)
 	}
+	if u.given("log-opt") && version < warden.ProgramsVersion {
+		return 0, notUpgraded("--log-opt")
+	}
 	return version, nil
 }
 

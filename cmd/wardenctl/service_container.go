@@ -39,18 +39,15 @@ var containerFlags = []string{"confinement", "read-only", "tty", "user", "hostna
 	"group", "dns", "dns-search", "dns-option", "sysctl", "ulimit", "host"}
 
 func (u *serviceChange) addContainer(c *cli, flags *pflag.FlagSet) {
-	k, short := &u.container, func(string) string { return "" }
-	if u.create {
-		short = func(letter string) string { return letter }
-	}
+	k := &u.container
 	k.sysctlAdd = pairs{}
 	flagOf(flags, &k.confinement, "confinement", "ordinary|strict", "what tasks may do beside their own work: as images expect it, or nothing"+map[bool]string{true: ` (default strict for "host", else ordinary)`}[u.create], parseConfinement)
 	flags.BoolVar(&k.readOnly, "read-only", false, "mount the root of tasks read-only")
-	flags.BoolVarP(&k.tty, "tty", short("t"), false, "give tasks a terminal")
+	flags.BoolVarP(&k.tty, "tty", "t", false, "give tasks a terminal")
 	flags.BoolVar(&k.init, "init", false, "run the program under Warden's init; --init=false makes the program process 1 (default: under the init, unless the entrypoint is an init itself)")
-	flags.StringVarP(&k.user, "user", short("u"), "", "run the program as `USER`[:GROUP], names or numbers")
+	flags.StringVarP(&k.user, "user", "u", "", "run the program as `USER`[:GROUP], names or numbers")
 	flags.StringVar(&k.hostname, "hostname", "", "`NAME` of the host that tasks see")
-	flags.StringVarP(&k.workdir, "workdir", short("w"), "", "`FOLDER` that the program starts in")
+	flags.StringVarP(&k.workdir, "workdir", "w", "", "`FOLDER` that the program starts in")
 	flagOf(flags, &k.stopSignal, "stop-signal", "signal", "signal that asks the program to end", parseSignal)
 	flagOf(flags, &k.entrypoint, "entrypoint", "command", "run this instead of the image's entrypoint, split at spaces outside quotes; an empty string: no entrypoint", parseEntrypoint)
 	flagOf(flags, &k.limitPids, "limit-pids", "n", fmt.Sprintf("processes and threads that each task may have (0: %d, and %d with strict confinement)", taskspec.PidsOrdinary, taskspec.PidsStrict), parseCount)

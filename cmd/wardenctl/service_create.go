@@ -15,7 +15,7 @@ import (
 
 func serviceCreateCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "create --name NAME [flags] IMAGE [COMMAND...]",
+		Use:   "create [flags] IMAGE [COMMAND...]",
 		Short: "Create a service",
 		Long: `Create a service: a number of tasks that run one image in one zone. Tasks that end are replaced.
 
@@ -60,6 +60,9 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 			if err != nil {
 				return err
 			}
+			if spec.Name == "" {
+				spec.Name = chooseName(spec.GetTask(), c.requestID)
+			}
 			spec, err := u.complete(c, ctx, d, spec, servicespec.Options{ApplyVersion: version, Nodes: d})
 			if err != nil {
 				return err
@@ -72,6 +75,9 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 				return err
 			}
 			c.changed(reply)
+			if u.name == "" && !u.wait.quiet {
+				fmt.Fprintf(c.stderr, "wardenctl: the service is named %s\n", spec.GetName())
+			}
 			u.strangers(c, ctx, d, spec.GetName())
 			fmt.Fprintln(c.stdout, reply.GetId())
 			return u.wait.service(ctx, d, reply.GetId(), spec.GetName(), "created")
@@ -84,14 +90,14 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 // part of the task's command. createArgs refuses such a flag if it is clearly a mistake, and warns
 // if it may be intended.
 func createArgs(c *cli, cmd *cobra.Command, args []string) error {
-	flag := ""
+	flag, lateName := "", false
 	if len(args) > 1 && isFlagOf(cmd, args[1]) {
 		flag = args[1]
 	}
 	if !cmd.Flags().Changed("name") {
 		for i, word := range args {
 			if i > 0 && (word == "--name" || strings.HasPrefix(word, "--name=")) {
-				flag = cmp.Or(flag, word)
+				flag, lateName = cmp.Or(flag, word), true
 			}
 		}
 	}
@@ -100,7 +106,7 @@ func createArgs(c *cli, cmd *cobra.Command, args []string) error {
 	}
 	flag, _, _ = strings.Cut(flag, "=")
 	const what = "%s comes after the image, so it is part of the command that the tasks run"
-	if !cmd.Flags().Changed("name") || args[0] == warden.HostImage {
+	if lateName || args[0] == warden.HostImage {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", what, flag), fmt.Sprintf("put flags before the image: `%s --name NAME … %s`", cmd.CommandPath(), args[0]))
 	}
 	c.warn(what+"; to set the flag of `%s`, put it before the image", flag, cmd.CommandPath())

@@ -32,7 +32,7 @@ func (u *serviceChange) addPlacement(flags *pflag.FlagSet) {
 		list                   *listChange
 		name, text, help, less string
 	}{
-		{&p.preferences, "placement-pref", "spread=LABEL", "spread tasks evenly over the values of a label of the nodes, such as spread=node.labels.rack", "no longer spread tasks over the label"},
+		{&p.preferences, "placement-pref", "spread=LABEL", "spread tasks evenly over the values of a label or attribute of the nodes, such as spread=node.labels.rack or spread=node.id", "no longer spread tasks over the label"},
 		{&p.affinities, "affinity", "KEY==VALUE", "run only on nodes that run a task of the service, or one with the label: service==db, service.labels.KEY==VALUE, container.labels.KEY==VALUE", "remove the affinity"},
 		{&p.antiAffinities, "anti-affinity", "KEY==VALUE", "do not run on nodes that run such a task", "remove the anti-affinity"},
 	} {
@@ -56,7 +56,7 @@ func (listChange) take(list *[]string, flag string) func(string) error {
 		if flag == "placement-pref" {
 			key, ok := strings.CutPrefix(strings.TrimSpace(text), "spread=")
 			if !ok {
-				return errors.New("want spread=node.labels.NAME")
+				return errors.New("want spread=KEY, such as spread=node.labels.NAME or spread=node.id")
 			}
 			text = key
 		} else if strings.Contains(text, "==") {

@@ -50,6 +50,9 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 			if err := d.knowsDataPath(ctx, request.DataPathPort); err != nil {
 				return err
 			}
+			if err := d.knowsListen(ctx, request.Listen); err != nil {
+				return err
+			}
 			if !request.Autolock {
 				reply, err := root.init(ctx, d, &request)
 				if err != nil {
@@ -77,10 +80,11 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&request.Advertise, "advertise-addr", "", "`ADDRESS` where other nodes reach this manager: an interface, IP address or host name, with an optional :PORT (default: detected)")
+	listenFlag(flags, &request.Listen)
 	flags.BoolVar(&request.Autolock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
 	flagOf(flags, &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d (default 90d)", parseDuration)
 	flagOf(flags, &request.Availability, "availability", "active|pause|drain", "whether this node runs tasks (default drain)", parseAvailability)
-	flags.StringArrayVar(&request.AddressPools, "default-addr-pool", nil, "`PREFIX` for the addresses of tasks and virtual IPs, such as 10.192.0.0/12 (repeatable; default: detected)")
+	flags.StringSliceVar(&request.AddressPools, "default-addr-pool", nil, "`PREFIX` for the addresses of tasks and virtual IPs, such as 10.192.0.0/12 (repeatable; default: detected)")
 	flags.Uint32Var(&request.AddressMaskLength, "default-addr-pool-mask-length", 0, "prefix `LENGTH` of the blocks that nodes and networks get from the pool (default 26)")
 	dataPathFlag(flags, &request.DataPathPort, " (default 51820)")
 	root.add(cmd)

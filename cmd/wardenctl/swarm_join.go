@@ -53,6 +53,9 @@ terminal does not show it.`,
 				request.Addresses = append(request.Addresses, address)
 			}
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
+				if err := d.knowsListen(ctx, request.Listen); err != nil {
+					return err
+				}
 				reply, err := d.local.Join(ctx, &request)
 				if err != nil {
 					return err
@@ -70,6 +73,7 @@ terminal does not show it.`,
 	flags.StringVar(&token, "token", "", "join `TOKEN` (visible to other users of this host: see --token-file)")
 	flags.StringVar(&fromFile, "token-file", "", "`FILE` with the join token, \"-\" for standard input")
 	flags.StringVar(&request.Advertise, "advertise-addr", "", "`ADDRESS` where other nodes reach this node as a manager: an interface, IP address or host name, with an optional :PORT (default: the address that a manager sees)")
+	listenFlag(flags, &request.Listen)
 	flagOf(flags, &request.Availability, "availability", "active|pause|drain", "whether this node runs tasks (default: workers active, managers drain)", parseAvailability)
 	cmd.MarkFlagsOneRequired("token", "token-file")
 	cmd.MarkFlagsMutuallyExclusive("token", "token-file")

@@ -54,9 +54,9 @@ volume is on the node of its first task. Without NAME, the volume gets a random 
 }
 
 var dockerVolumeFlags = []dockerFlag{
-	{"driver", "d", []string{api.VolumeDriver}, "all volumes have the driver local"},
-	{"opt", "o", nil, "volumes have no options: mount a file system on the node, and use it with `wardenctl service create --mount type=bind`"},
-	{"scope", "", []string{"single"}, "each volume is of one node"},
+	{"driver", "d", []string{api.VolumeDriver}, "all volumes have the driver local", leaveOut},
+	{"opt", "o", nil, "volumes have no options", "mount a file system on the node, and use it with `wardenctl service create --mount type=bind`"},
+	{"scope", "", []string{"single"}, "each volume is of one node", leaveOut},
 }
 
 func volumeListCommand(c *cli) *cobra.Command {

@@ -1,0 +1,30 @@
+package main
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"path"
+	"regexp"
+	"strings"
+
+	"warden"
+	"warden/api"
+)
+
+var nameWord = regexp.MustCompile(`[a-z0-9]+`)
+
+// chooseName returns a name for a service that was given none, such as nginx-3fa85f64. The suffix
+// comes from the request ID, so that a repeated command asks for the same service. Pure.
+func chooseName(t *api.TaskSpec, requestID string) string {
+	const stemMax = 32
+	stem, _, _ := strings.Cut(t.GetImage(), "@")
+	if stem == warden.HostImage && len(t.GetCommand()) > 0 {
+		stem = t.GetCommand()[0]
+	}
+	stem, _, _ = strings.Cut(path.Base(stem), ":")
+	stem = strings.Join(nameWord.FindAllString(strings.ToLower(stem), -1), "-")
+	stem = strings.TrimRight(stem[:min(len(stem), stemMax)], "-")
+	sum := sha256.Sum256([]byte(requestID))
+	return fmt.Sprintf("%s-%x", cmp.Or(stem, "service"), sum[:4])
+}
