@@ -336,11 +336,15 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 
 // spec builds the executor's spec for the task. The spec holds copies of the secrets and configs,
 // which the caller must wipe. The caller holds Agent.mu. spec returns CodeInvalid if this node
-// lacks a secret, config or address that the task needs, and CodeTooLarge if the files exceed their
-// limit.
+// lacks a secret, config or address that the task needs, or if a placeholder gives an invalid
+// result. It returns CodeTooLarge if the files or a result exceed their limit.
 func (t *task) spec(record *api.Task) (executor.Spec, error) {
 	s := record.GetSpec()
-	spec := executor.Spec{TaskID: record.GetId(), ServiceName: record.GetServiceName(), Program: s.Values(0).Program}
+	values, err := taskspec.Expand(s.Values(0), record.Facts())
+	if err != nil {
+		return executor.Spec{}, err
+	}
+	spec := executor.Spec{TaskID: record.GetId(), ServiceName: record.GetServiceName(), Program: values.Program}
 	spec.StopGrace = graceOf(record)
 	if s.OwnNetwork() && spec.Container.NamesNode() {
 		if _, err := netip.ParseAddr(t.a.nodeAddress); err != nil {
@@ -348,15 +352,11 @@ func (t *task) spec(record *api.Task) (executor.Spec, error) {
 		}
 		spec.Container.Hosts = spec.Container.HostsOn(t.a.nodeAddress)
 	}
-	for i := range spec.Mounts {
-		m := &spec.Mounts[i]
-		if m.Type == taskspec.MountVolume {
-			m.Source = taskspec.VolumeName(m.Source, record.GetServiceName(), record.GetSlot())
-		}
-	}
-	var err error
 	if spec.Secrets, err = t.files(s.GetSecrets(), "secret", taskspec.SecretFileMode, warden.TaskSecretsMax); err == nil {
 		spec.Configs, err = t.files(s.GetConfigs(), "config", taskspec.ConfigFileMode, warden.TaskConfigsMax)
+	}
+	if err == nil {
+		err = expandFiles(&spec, record)
 	}
 	spec.Login = t.a.login(record.GetLogin())
 	return spec, err

@@ -71,6 +71,10 @@ func TestChanged(t *testing.T) {
 		{"container", "another user", func(s *api.TaskSpec) { s.Container = &api.Container{User: "app"} }, true},
 		{"configs", "one", func(s *api.TaskSpec) { s.Configs = []*api.SecretReference{{SecretId: "c1", Version: 1, Target: "/x"}} }, true},
 		{"mounts", "one", func(s *api.TaskSpec) { s.Mounts = []*api.Mount{{Target: "/x"}} }, true},
+		{"edition", "newer", func(s *api.TaskSpec) { s.Edition = 6 }, true},
+		{"templates", "on", func(s *api.TaskSpec) { s.Templates = true }, true},
+		{"logs", "more files", func(s *api.TaskSpec) { s.Logs = &api.LogLimits{Files: 9} }, true},
+		{"service_labels", "one that no placeholder uses", func(s *api.TaskSpec) { s.ServiceLabels = map[string]string{"a": "b"} }, false},
 		{"health", "one", func(s *api.TaskSpec) { s.Health = &api.HealthCheck{Retries: 9} }, true},
 		{"network", "none", func(s *api.TaskSpec) { s.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE} }, true},
 	}

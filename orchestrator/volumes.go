@@ -1,6 +1,9 @@
 package orchestrator
 
 import (
+	"slices"
+	"strings"
+
 	"warden/api"
 	"warden/scheduler"
 	"warden/store"
@@ -64,7 +67,7 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 		for name := range t.Volumes() {
 			all, known := copies[name]
 			if !known {
-				for _, v := range c.volumes(name) {
+				for _, v := range c.copiesOf(t, name) {
 					if c.host(v.GetNodeId()) != nil {
 						all = append(all, v)
 					}
@@ -72,8 +75,8 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 				copies[name] = all
 			}
 			home := c.home(t, before, all)
-			if home != "" {
-				inUse[store.VolumeID(home, name)] = true
+			if i := slices.IndexFunc(all, func(v *api.Volume) bool { return v.GetNodeId() == home }); i >= 0 {
+				inUse[all[i].GetId()] = true
 			}
 			found.needs[t.GetId()] = append(found.needs[t.GetId()], scheduler.Volume{Name: name, Home: home})
 		}
@@ -96,6 +99,28 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 		}
 	}
 	return found
+}
+
+// copiesOf returns the volumes that the waiting task would find under the name, at most one on each
+// node. If the name has placeholders of the node, each node has its own name for the volume, and
+// the cost is linear in the number of nodes.
+func (c *cluster) copiesOf(t *api.Task, name string) (copies []*api.Volume) {
+	if !strings.Contains(name, "{{") {
+		return c.volumes(name)
+	}
+	mounts := t.GetSpec().GetMounts()
+	mount := mounts[slices.IndexFunc(mounts, func(m *api.Mount) bool { return t.VolumeName(m) == name })]
+	named := map[string][]*api.Volume{}
+	for _, id := range c.ids() {
+		own := t.On(c.record(id)).VolumeName(mount)
+		if _, known := named[own]; !known && own != "" {
+			named[own] = c.volumes(own)
+		}
+		if i := slices.IndexFunc(named[own], func(v *api.Volume) bool { return v.GetNodeId() == id }); i >= 0 {
+			copies = append(copies, named[own][i])
+		}
+	}
+	return copies
 }
 
 // shut reports whether no task may use the volume. That is the case if the volume is being removed,

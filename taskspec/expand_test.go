@@ -110,22 +110,22 @@ func TestOlderRulesKnowNoNewPlaceholders(t *testing.T) {
 
 func someSources() taskspec.Sources {
 	return taskspec.Sources{Facts: someFacts(), Env: []string{"A=1"},
-		Secrets: map[string][]byte{"pw": []byte(`{{secret "pw"}}`)}, Configs: map[string][]byte{"/base": []byte("base")}}
+		Secrets: map[string][]byte{"pw": []byte(`{{secret "pw"}}`), "big": make([]byte, warden.SecretBytesMax)}, Configs: map[string][]byte{"/base": []byte("base")}}
 }
 
 func TestTemplateMistakes(t *testing.T) {
 	for text, want := range map[string]string{
-		"a\nb {{ if hush }} c\n":           "line 2: {{ if hush }}: these braces are not a placeholder",
-		"{{/* a\nb */}}\n{{hush":           "line 3: {{hush: these braces are not a placeholder",
-		`{{secret "hush"}}`:                `line 1: {{secret "hush"}}: the service has no secret with this target`,
-		"\n" + `{{config "hush"}}`:         `line 2: {{config "hush"}}: the service has no config with this target`,
-		"{{.Service.Labels.hush}}":         "line 1: {{.Service.Labels.hush}}: the service does not have this label",
-		strings.Repeat("{{.Task.ID}}", 34): "it is too large with its placeholders replaced; the limit is 100 bytes",
+		"a\nb {{ if hush }} c\n":              "line 2: {{ if hush }}: these braces are not a placeholder",
+		"{{/* a\nb */}}\n{{hush":              "line 3: {{hush: these braces are not a placeholder",
+		`{{secret "hush"}}`:                   `line 1: {{secret "hush"}}: the service has no secret with this target`,
+		"\n" + `{{config "hush"}}`:            `line 2: {{config "hush"}}: the service has no config with this target`,
+		"{{.Service.Labels.hush}}":            "line 1: {{.Service.Labels.hush}}: the service does not have this label",
+		strings.Repeat(`{{secret "big"}}`, 3): "it is too large with its placeholders replaced; the limit is 1024000 bytes",
 	} {
-		if _, err := (taskspec.Template{Text: []byte(text)}).Expand(someSources(), 100); err == nil || err.Error() != want {
+		if _, err := (taskspec.Template{Text: []byte(text)}).Expand(someSources()); err == nil || err.Error() != want {
 			t.Errorf("Expand(%q) = %v, want %s", text, err, want)
 		}
-		if _, err := (taskspec.Template{Text: []byte(text), Secret: true}).Expand(someSources(), 100); err == nil || strings.Contains(err.Error(), "hush") {
+		if _, err := (taskspec.Template{Text: []byte(text), Secret: true}).Expand(someSources()); err == nil || strings.Contains(err.Error(), "hush") {
 			t.Errorf("Expand(%q) of a secret = %v, want an error that quotes nothing", text, err)
 		}
 	}
@@ -158,7 +158,7 @@ func TestLawTemplatesMeanWhatTheyMeanInGo(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := someText.Draw(t, "text")
 		ours := taskspec.Template{Text: []byte(text)}
-		got, err := ours.Expand(from, 1<<20)
+		got, err := ours.Expand(from)
 		if checked := ours.Check(); (checked == nil) != (err == nil) {
 			t.Fatalf("Check = %v, but Expand = %v", checked, err)
 		}

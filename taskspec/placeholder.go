@@ -3,6 +3,7 @@ package taskspec
 import (
 	"bytes"
 	"iter"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -213,6 +214,19 @@ func (s *scanner) quoted() (text string, ok bool) {
 func HasPlaceholder(text string) bool {
 	for p := range pieces([]byte(text), false) {
 		if p.name != "" {
+			return true
+		}
+	}
+	return false
+}
+
+var nearPlaceholder = regexp.MustCompile(`(?i)\{\{[^{}]*\.(Node|Task|Service)\.`)
+
+// HasNearPlaceholder reports whether such a setting has braces that name the node, the task or the
+// service, but are not a placeholder. They are probably a mistake. Pure.
+func HasNearPlaceholder(text string) bool {
+	for p := range pieces([]byte(text), false) {
+		if p.name == "" && nearPlaceholder.Match(p.text) {
 			return true
 		}
 	}

@@ -22,7 +22,7 @@ func CheckTemplateDriver(name string) error {
 // Template is the value of a secret or config that has a template driver.
 type Template struct {
 	Text []byte
-	// Secret says that the text is secret. Errors then give a line's number, but quote nothing.
+	// Secret says that the text is a secret's. Errors then give a line's number, but quote nothing.
 	Secret bool
 }
 
@@ -48,7 +48,11 @@ func (t Template) Check() error {
 }
 
 // Size returns the length of the text that Expand returns, or the error of Expand.
-func (t Template) Size(from Sources, bytesMax int) (size int, err error) {
+func (t Template) Size(from Sources) (size int, err error) {
+	bytesMax := warden.ConfigBytesMax
+	if t.Secret {
+		bytesMax = warden.SecretBytesMax
+	}
 	for p := range pieces(t.Text, true) {
 		value, ok := from.value(p)
 		if !ok {
@@ -61,11 +65,12 @@ func (t Template) Size(from Sources, bytesMax int) (size int, err error) {
 	return size, nil
 }
 
-// Expand returns the template's text with its placeholders replaced. The result is the only copy
-// that Expand makes of the plain text and of the inserted files, so the caller can wipe it. Pure.
-// Errors: CodeInvalid, CodeTooLarge. No error contains an inserted value.
-func (t Template) Expand(from Sources, bytesMax int) ([]byte, error) {
-	size, err := t.Size(from, bytesMax)
+// Expand returns the template's text with its placeholders replaced. The result has the size limit
+// of a secret or of a config. It is the only copy that Expand makes of the plain text and of the
+// inserted files, so the caller can wipe it. Pure. Errors: CodeInvalid, CodeTooLarge. No error
+// contains an inserted value.
+func (t Template) Expand(from Sources) ([]byte, error) {
+	size, err := t.Size(from)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +90,7 @@ func (s Sources) value(p piece) (value []byte, ok bool) {
 	case unknown:
 		return nil, false
 	case funcSecret:
-		value, ok = s.Secrets[p.arg]
+		value, ok = s.Secrets[SecretTarget(p.arg)]
 		return value, ok
 	case funcConfig:
 		if value, ok = s.Configs[p.arg]; !ok {
