@@ -46,7 +46,10 @@ func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecre
 	id := s.request.newID(s.cfg.ClusterID, kind)
 	zones := slices.Compact(slices.Sorted(slices.Values(r.Zones)))
 	return s.alter(ctx, func(v *store.View) (change, error) {
-		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG}
+		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG, TemplateDriver: r.TemplateDriver}
+		if err := checkTemplate(v, op, record, r.Data); err != nil {
+			return change{}, err
+		}
 		if err := needsConfigs(v, op, record.Config); err != nil {
 			return change{}, err
 		}
@@ -155,6 +158,9 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
 				full = id
 			}
+			return c, err
+		}
+		if err := checkNextVersion(v, op, now, r.Data); err != nil {
 			return c, err
 		}
 		version, err := seal(v, next, next.CurrentVersion, r.Data)

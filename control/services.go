@@ -126,6 +126,11 @@ func (s *call) scaleService(ctx context.Context, r *api.ScaleServiceRequest) (*a
 		}
 		sv := api.Clone(now) // a paused update stays paused
 		sv.Spec.Replicas, sv.Previous = r.Replicas, nil
+		if r.Replicas > now.Spec.Replicas { // A higher slot can make a name too long.
+			if _, _, err := sampleTask(sv.Spec, max(1, v.ApplyVersion())); err != nil {
+				return c, warden.Wrap("scaling service "+r.Reference, err)
+			}
+		}
 		if now.Spec.Replicas == r.Replicas {
 			c.already = now.Meta
 		}
@@ -232,6 +237,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 			return err
 		}
 	}
+	servicespec.Normalize(spec, v.ApplyVersion()) // Only now is it known which files are templates.
 	if t.Network != nil || len(spec.Ports) > 0 || spec.EndpointMode != api.EndpointMode_ENDPOINT_MODE_UNSPECIFIED {
 		if err := needsNetworks(op, v.ApplyVersion()); err != nil {
 			return err
@@ -260,6 +266,9 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if setting := t.NewSetting(); setting != "" && rules < warden.ProgramsVersion {
 		return upgradeFirst(op, "older managers do not support %s", setting)
 	}
+	if err := checkEdition(op, t.Edition, rules); err != nil {
+		return err
+	}
 	if err := taskspec.Check(t.Values(rules)); err != nil {
 		return warden.Recode(warden.CodeInvalid, op, err)
 	}
@@ -270,12 +279,28 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if now != nil {
 		has = new(now.Values(rules))
 	}
-	if err := taskspec.CheckAsked(t.Values(rules), has); err != nil {
+	sample, err := checkPlaceholders(v, spec, rules)
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
+	if err := taskspec.CheckAsked(sample, has); err != nil {
 		return warden.Wrap(op, err)
 	}
 	if n := proto.Size(t); n > specMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "the task spec has %d bytes; the limit is %d", n, specMax),
 			"put large values into the image, or into secrets or configs, not into environment variables")
+	}
+	return nil
+}
+
+// checkEdition refuses an edition of the defaults that the cluster does not know. A later release
+// would otherwise change the behaviour of the service.
+func checkEdition(op string, edition, applyVersion uint32) error {
+	switch {
+	case edition != 0 && edition != warden.EditionsVersion:
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "this manager does not know edition %d of the defaults", edition), "leave out the edition")
+	case edition > applyVersion:
+		return upgradeFirst(op, "older managers do not know edition %d of the defaults", edition)
 	}
 	return nil
 }
@@ -337,7 +362,7 @@ func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, crea
 			return warden.Hint(warden.Errorf(warden.CodeWrongZone, op, "%s %q: %s", noun, file.Name, d.Reason),
 				fmt.Sprintf("%s the service with a --zone that the %s may enter (%s), or use another %[2]s", verb, noun, strings.Join(file.Zones, ", ")))
 		}
-		ref.SecretId, ref.SecretName = id, file.Name
+		ref.SecretId, ref.SecretName, ref.Templated = id, file.Name, file.TemplateDriver != ""
 		if err := checkOnChange(v, op, noun, ref); err != nil {
 			return err
 		}

@@ -212,15 +212,16 @@ func volumeServices(v *store.View, volume *api.Volume, idle bool) []string {
 		names = append(names, t.ServiceName)
 	}
 	if owner := v.ServiceByName(volume.ServiceName); owner != nil {
-		next := &api.Task{ServiceName: volume.ServiceName, Slot: volume.Slot, Spec: owner.Spec.Task}
-		if idle && next.HasVolume(volume.Name) {
+		node := v.Node(volume.NodeId)
+		next := &api.Task{ServiceId: owner.Id, ServiceName: volume.ServiceName, Slot: volume.Slot, Spec: owner.Spec.Task}
+		if idle && next.On(node).HasVolume(volume.Name) {
 			names = append(names, volume.ServiceName)
 		}
 		for t := range v.BySlot(owner.Id, volume.Slot) {
 			if t.Slot != volume.Slot {
 				break
 			}
-			if t.NodeId == "" && t.DesiredState == api.TaskState_TASK_RUNNING && t.HasVolume(volume.Name) {
+			if t.NodeId == "" && t.DesiredState == api.TaskState_TASK_RUNNING && t.On(node).HasVolume(volume.Name) {
 				names = append(names, t.ServiceName)
 			}
 		}

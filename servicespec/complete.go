@@ -3,7 +3,8 @@
 // Every client calls [Complete] before it creates or updates a service, so that the same request
 // gives the same service whichever client sends it. Complete needs no manager, so its result can be
 // signed. A manager that accepts a completed spec stores it unchanged, except that the manager adds
-// the IDs of the secrets, configs and networks that the spec names.
+// the IDs of the secrets, configs and networks that the spec names. If a secret or config is a
+// template, the manager also marks its reference, and copies the service's labels for it.
 //
 // Managers call only [Normalize], which is the last step of Complete. They must not apply the other
 // defaults, because older clients rely on the meaning of an absent field: a spec without a
@@ -65,6 +66,7 @@ type NodeLister interface {
 const (
 	WarnEngineBridge = "engine-bridge" // The tasks get no network of their own.
 	WarnNoDigest     = "no-digest"     // The image is not pinned to a digest.
+	WarnPlainBraces  = "plain-braces"  // Text that looks like a placeholder is not replaced.
 )
 
 // Complete returns a copy of spec with all defaults filled in, and warnings for the user.
@@ -72,15 +74,18 @@ const (
 // A new service that runs an image gets ordinary confinement and a network of its own. A new
 // service that runs a program of the host stays strict, and shares the node's network unless it
 // publishes ports or joins networks. The image is pinned to its digest. The number of replicas has
-// no default here, because zero is a valid number.
+// no default here, because zero is a valid number. A new service records the newest edition that
+// the cluster knows, which selects the defaults that nodes apply. TaskSpec.Templates is set if the
+// spec has placeholders that need it.
 //
-// An update that leaves out the zone or the confinement keeps that of the current spec. A service
-// that has no network setting gets one only if the update needs it. Defaults alone therefore never
-// replace the tasks of an older service.
+// An update that leaves out the zone, the confinement or the edition keeps that of the current
+// spec. A service that has no network setting gets one only if the update needs it, and braces that
+// its tasks get as plain text stay so. Defaults alone therefore never replace the tasks of an older
+// service.
 //
 // Complete is deterministic and idempotent as long as opt.Images and opt.Nodes give the same
-// answers. It does no I/O of its own. Errors: CodeInvalid if the spec has no task, and the errors
-// of opt.Images.
+// answers. It does no I/O of its own. Errors: CodeInvalid if the spec has no task,
+// CodeUnsupported for placeholders that the cluster is too old for, and the errors of opt.Images.
 func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.ServiceSpec, []warden.Reason, error) {
 	if spec.GetTask() == nil {
 		return nil, nil, warden.Errorf(warden.CodeInvalid, "completing the spec of a service", "the spec has no task")
@@ -95,15 +100,13 @@ func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.Ser
 	if opt.ApplyVersion >= warden.ContainersVersion {
 		completeContainer(t, current)
 	}
-	switch {
-	case current != nil:
-		t.Edition = cmp.Or(t.Edition, current.Edition)
-	case opt.ApplyVersion >= warden.EditionsVersion:
-		t.Edition = cmp.Or(t.Edition, warden.EditionsVersion)
+	completeEdition(t, current, opt.ApplyVersion)
+	warnings, err := completeTemplates(t, opt)
+	if err != nil {
+		return nil, nil, err
 	}
-	var warnings []warden.Reason
 	if opt.ApplyVersion >= warden.NetworksVersion {
-		warnings = completeNetwork(ctx, spec, opt)
+		warnings = append(warnings, completeNetwork(ctx, spec, opt)...)
 	}
 	more, err := pinImage(ctx, t, opt)
 	if err != nil {
@@ -160,6 +163,18 @@ func shortest(p *api.UpdatePolicy) *api.UpdatePolicy {
 		return nil
 	}
 	return p
+}
+
+// completeEdition chooses the edition of the defaults if t names none. A new service gets the
+// newest edition that the cluster knows. An update keeps the edition of the current spec, even if
+// that edition is 0. current is nil for a new service.
+func completeEdition(t, current *api.TaskSpec, applyVersion uint32) {
+	switch {
+	case current != nil:
+		t.Edition = cmp.Or(t.Edition, current.Edition)
+	case applyVersion >= warden.EditionsVersion:
+		t.Edition = cmp.Or(t.Edition, warden.EditionsVersion)
+	}
 }
 
 // completeContainer chooses the confinement if t has none. current is nil for a new service.

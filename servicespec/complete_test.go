@@ -113,8 +113,29 @@ func TestComplete(t *testing.T) {
 			`task{image:"host" ` + base + own + `}`},
 	} {
 		got, warnings, err := servicespec.Complete(t.Context(), parse(t, c.spec), servicespec.Options{ApplyVersion: c.version, Current: parse(t, c.current), Images: registry{}})
-		if want := parse(t, c.want); err != nil || len(warnings) > 0 || !proto.Equal(got, want) {
+		want := parse(t, c.want)
+		if c.current == "" && c.version == newest {
+			want.Task.Edition = warden.EditionsVersion
+		}
+		if err != nil || len(warnings) > 0 || !proto.Equal(got, want) {
 			t.Errorf("%s: Complete(%s) = %v, %v, %v\nwant %v", c.name, c.spec, got, warnings, err, want)
+		}
+	}
+}
+
+func TestEdition(t *testing.T) {
+	const first = warden.EditionsVersion
+	for _, c := range []struct {
+		version       uint32
+		current, spec string
+		want          uint32
+	}{
+		{first, "", `task{}`, first}, {first - 1, "", `task{}`, 0},
+		{first, `task{}`, `task{}`, 0}, {first, `task{edition:6}`, `task{}`, first}, {first, `task{}`, `task{edition:6}`, first},
+	} {
+		got, _, err := servicespec.Complete(t.Context(), parse(t, c.spec), servicespec.Options{ApplyVersion: c.version, Current: parse(t, c.current)})
+		if err != nil || got.Task.Edition != c.want {
+			t.Errorf("Complete(%s) after %q at apply version %d = %v, %v, want edition %d", c.spec, c.current, c.version, got, err, c.want)
 		}
 	}
 }

@@ -44,6 +44,8 @@ func Spec(t *rapid.T, version uint32) *api.ServiceSpec {
 			task.Secrets[0].OnChange, task.Secrets[0].Signal = api.OnChange_ON_CHANGE_SIGNAL, "hup"
 		}
 	}
+	task.Env = oneOf(t, "env", nil, []string{"FORMAT={{.Name}}"}, []string{"NODE={{.Node.Hostname}}", `TIER={{ index .Service.Labels "tier" }}`})
+	spec.Labels = oneOf(t, "labels", nil, map[string]string{"tier": "gold", "team": "web"})
 	return spec
 }
 
