@@ -22,9 +22,13 @@ func configCommand(c *cli) *cobra.Command {
 
 Everybody who can use wardenctl can read a config. Put passwords and keys into secrets.
 
+With --template-driver golang the config is a template. For each task, the node replaces the placeholders that "service create --help" lists, and also
+{{env "NAME"}}, {{secret "TARGET"}} and {{config "TARGET"}}, which insert an environment variable, a secret or a config of the service. The node keeps the result like a secret.
+
 With --zone only nodes in these zones can receive the config. Without it, nodes in any zone can.`, "1,000"),
 			Example: `  wardenctl config create nginx.conf ./nginx.conf
-  sed s/PORT/8080/ app.template | wardenctl config create --label team=web app.conf -`,
+  sed s/PORT/8080/ app.template | wardenctl config create --label team=web app.conf -
+  echo 'password={{secret "db-password"}}' | wardenctl config create --template-driver golang db.conf -`,
 		}),
 		rotates(c, configFiles, &cobra.Command{
 			Short: "Give a config new content",
@@ -109,6 +113,9 @@ func prettyConfig(s *api.Secret, v *api.SecretVersion) string {
 	line("Version", fmt.Sprint(v.GetVersion()))
 	line("Labels", labelText(s.GetLabels()))
 	line("Zones", strings.Join(s.GetZones(), ","))
+	if driver := s.GetTemplateDriver(); driver != "" {
+		line("Templating", driver)
+	}
 	line("Created at", dockerview.Stamp(s.GetMeta().GetCreatedNs()))
 	line("Updated at", dockerview.Stamp(v.GetMeta().GetCreatedNs()))
 	if !utf8.Valid(v.GetData()) || bytes.ContainsRune(v.GetData(), 0) {

@@ -57,6 +57,11 @@ func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 			if err := k.known(ctx, d, "create"); err != nil {
 				return err
 			}
+			if request.TemplateDriver != "" {
+				if err := d.needs(ctx, warden.ProgramsVersion, "--template-driver"); err != nil {
+					return err
+				}
+			}
 			reply, err := k.create(d.control, ctx, request)
 			if err != nil {
 				return err
@@ -67,6 +72,7 @@ func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 		})(cmd, args)
 	}
 	cmd.Flags().VarP(labels, "label", "l", "set a label of the "+k.noun+" (repeatable)")
+	cmd.Flags().StringVar(&request.TemplateDriver, "template-driver", "", "with the `DRIVER` golang, nodes replace the placeholders in the "+k.noun+" for each task")
 	cmd.Flags().StringArrayVar(&request.Zones, "zone", nil, "`ZONE` whose nodes may receive the "+k.noun+" (repeatable)")
 	return cmd
 }

@@ -12,9 +12,10 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
-// mountHelp says what --mount understands.
+// mountHelp says what --mount understands, and lists the placeholders.
 const mountHelp = `
 
 --mount has the keys of Docker:
@@ -34,7 +35,14 @@ const mountHelp = `
                                with readonly: writable, readonly
   tmpfs-size=BYTES             such as 64m; it counts towards the task's memory
   tmpfs-mode=MODE              octal (default 1777)
-An operator must allow bind mounts: wardenctl zone update --bind-mount-add /PATH ZONE`
+An operator must allow bind mounts: wardenctl zone update --bind-mount-add /PATH ZONE
+
+The node replaces placeholders in --hostname, in the values of --env, and in a volume's name and a
+mount's target:
+  {{.Service.ID}}  {{.Service.Name}}  {{.Service.Labels}}  {{index .Service.Labels "KEY"}}
+  {{.Node.ID}}  {{.Node.Hostname}}  {{.Node.Platform.OS}}  {{.Node.Platform.Architecture}}
+  {{.Task.ID}}  {{.Task.Name}}  {{.Task.Slot}}
+Other text in braces stays as it is. {{"{{"}} stands for two braces.`
 
 // mountKeys maps the aliases of keys to their canonical names.
 var mountKeys = map[string]string{"src": "source", "dst": "target", "destination": "target", "ro": "readonly"}
@@ -45,7 +53,9 @@ func parseMount(text string) (*api.Mount, error) {
 	if strings.ContainsAny(text, "\r\n") {
 		return nil, fmt.Errorf("%q has a line break", warden.Clip(text))
 	}
-	fields, err := csv.NewReader(strings.NewReader(text)).Read()
+	reader := csv.NewReader(strings.NewReader(text))
+	reader.LazyQuotes = taskspec.HasPlaceholder(text) // for {{index .Service.Labels "KEY"}}
+	fields, err := reader.Read()
 	if err != nil {
 		return nil, fmt.Errorf("%q is not a list of KEY=VALUE", warden.Clip(text))
 	}

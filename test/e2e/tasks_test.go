@@ -179,6 +179,7 @@ func TestI7SecretsLiveAsLongAsTheTask(t *testing.T) {
 		t.Fatalf("the task's secret after the daemon came back = %q, %v", s, ok)
 	}
 	t.Run("Refresh", func(t *testing.T) { refreshUnderLoad(t, c, m, w) })
+	t.Run("Templates", func(t *testing.T) { templates(t, m, w) })
 	for _, pid := range taskPid(mark) {
 		syscall.Kill(pid, syscall.SIGKILL)
 	}
