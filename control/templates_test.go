@@ -40,7 +40,7 @@ func TestMistakesInPlaceholdersAreFoundEarly(t *testing.T) {
 
 	do[*api.ChangeReply](t, w.Server, "CreateService", service(hostname, strings.Repeat("a", 62)))
 	_, err = call(t.Context(), w.Server, "ScaleService", &api.ScaleServiceRequest{Reference: "db", Replicas: 10})
-	wantError(t, "a slot with one digit too many", err, warden.CodeInvalid, "not a hostname")
+	wantError(t, "a slot with one digit too many", err, warden.CodeInvalid, "gets 64 characters")
 	_, err = call(t.Context(), w.Server, "UpdateService", &api.UpdateServiceRequest{Reference: "db", Version: 1, Spec: service(hostname, "-").Spec})
 	wantError(t, "an update of the label alone", err, warden.CodeInvalid, `becomes "-1"`)
 }

@@ -86,7 +86,7 @@ func completeTemplates(t *api.TaskSpec, opt Options) (warnings []warden.Reason, 
 		default:
 			asked = append(asked, s)
 		}
-		if !old && s.canBePlain() && taskspec.HasNearPlaceholder(s.text) {
+		if !old && s.kind != inVolume && taskspec.HasNearPlaceholder(s.text) {
 			warn("%s has braces that are not a placeholder, so they stay as they are. `wardenctl service create --help` lists the placeholders", s)
 		}
 	}

@@ -106,8 +106,12 @@ const missingLabelHint = `give the service this label, or write {{index .Service
 func (f Facts) Hostname(text string) (string, error) {
 	what := fmt.Sprintf("the hostname %q", warden.Clip(text))
 	name, err := f.expand(what, text, wordMax, false)
-	if err == nil && name != text && (len(name) > hostnameMax || !hostPattern.MatchString(name)) {
-		return "", warden.Hint(invalid("%s becomes %q, which is not a hostname", what, warden.Clip(name)), "a hostname has up to 63 letters, digits, '-' and '.'")
+	switch {
+	case err != nil || name == text:
+	case len(name) > hostnameMax:
+		return "", warden.Hint(invalid("%s gets %d characters; the limit is %d", what, len(name), hostnameMax), fmt.Sprintf("use fewer placeholders; an ID has %d characters", warden.IDLength))
+	case !hostPattern.MatchString(name):
+		return "", warden.Hint(invalid("%s becomes %q, which is not a hostname", what, warden.Clip(name)), "a hostname has only letters, digits, '-' and '.'")
 	}
 	return name, err
 }
@@ -211,22 +215,14 @@ func (f Facts) env(env []string) ([]string, error) {
 	return env, nil
 }
 
-// withSampleVolumes returns the mounts with two letters in place of each placeholder in the names
-// of volumes, so that Check judges the rest of each name. Expand checks the real names.
+// withSampleVolumes returns the mounts with a valid name for each volume whose name has a
+// placeholder. Such a name can be checked only with its values, which Expand does.
 func withSampleVolumes(mounts []Mount) []Mount {
 	mounts = slices.Clone(mounts)
 	for i, m := range mounts {
-		if m.Type != MountVolume || !HasPlaceholder(m.Source) || len(m.Source) > mountPathMax {
-			continue
+		if m.Type == MountVolume && len(m.Source) <= mountPathMax && HasPlaceholder(m.Source) {
+			mounts[i].Source = "sample"
 		}
-		var name []byte
-		for p := range pieces([]byte(m.Source), false) {
-			if p.name != "" {
-				p.text = []byte("xx")
-			}
-			name = append(name, p.text...)
-		}
-		mounts[i].Source = string(name)
 	}
 	return mounts
 }

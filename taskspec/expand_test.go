@@ -72,7 +72,7 @@ func TestExpandChecksItsResult(t *testing.T) {
 		program     taskspec.Program
 		value, want string // value is both the label and the node's host name
 	}{
-		{host, "a b", "not a hostname"}, {host, "a\nb", "not a hostname"}, {host, strings.Repeat("a", 62), "not a hostname"},
+		{host, "a b", "not a hostname"}, {host, "a\nb", "not a hostname"}, {host, strings.Repeat("a", 62), "gets 64 characters"},
 		{volume("{{.Node.Hostname}}", "/d"), "../../etc", "not the name of a volume"},
 		{volume("v"+label, "/d"), "{{.Task.Slot}}", "not the name of a volume"},
 		{volume(label, "/d"), "", "not the name of a volume"},

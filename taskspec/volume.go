@@ -37,7 +37,7 @@ func CheckVolumeName(name string) error {
 func CheckVolumeSource(source string) error {
 	for _, found := range placeholder.FindAllStringSubmatch(source, -1) {
 		if found[1] != taskSlot && found[1] != serviceName {
-			return warden.Hint(invalid("the name of volume %q cannot have %s", warden.Clip(source), found[0]), "use {{.Task.Slot}} or {{.Service.Name}}")
+			return warden.Hint(invalid("the name of volume %q cannot have %s", warden.Clip(source), found[0]), "`wardenctl service create --help` lists the placeholders")
 		}
 	}
 	name := VolumeName(source, strings.Repeat("a", warden.NameMax), warden.ReplicasMax)
