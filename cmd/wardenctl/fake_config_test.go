@@ -17,7 +17,8 @@ import (
 func (f *fake) CreateConfig(_ context.Context, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	c := &api.Secret{Id: f.newID("c"), Meta: meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(), CurrentVersion: 1, Config: true}
+	c := &api.Secret{Id: f.newID("c"), Meta: meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(), CurrentVersion: 1, Config: true,
+		TemplateDriver: r.GetTemplateDriver()}
 	f.add(&api.Object{Of: &api.Object_Config{Config: c}})
 	f.addContent(c, r.GetData())
 	return f.change(c.Id), nil
