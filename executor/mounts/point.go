@@ -148,9 +148,9 @@ func resolveText(target string) (real string, links []string, err error) {
 	return real, links, nil
 }
 
-// create opens the file or folder at the resolved path real, and creates what is missing. It follows no
-// symlink, so a link that has appeared in the meantime is an error. dir is the last folder that
-// create has reached.
+// create opens the file or folder at the resolved path real, and creates what is missing. It
+// follows no symlink, so a link that has appeared in the meantime is an error. dir is the last
+// folder that create has reached.
 func (t *Targets) create(real string, isDir bool) (point *os.File, dir string, err error) {
 	const flags = unix.O_PATH | unix.O_NOFOLLOW | unix.O_CLOEXEC
 	fd, err := unix.Open("/", flags, 0)

@@ -29,9 +29,24 @@ func sharedHostname(t *api.Task) string {
 	// An older service may have the name of an outside host, which its peers must still reach.
 	case strings.Contains(name, ".") && t.GetSpec().GetEdition() < warden.PeerNamesVersion:
 		return ""
+	case nodeAddsDots(t, name):
+		return ""
 	// These names have a meaning of their own.
 	case strings.HasPrefix(name, taskspec.TasksPrefix), strings.HasSuffix(name, ".in-addr.arpa"), strings.HasSuffix("."+name, ".localhost"):
 		return ""
 	}
 	return name
+}
+
+// nodeAddsDots reports whether the task's host name has dots that come from a placeholder of the
+// node. A node chooses these values, so a compromised node could otherwise take the name of any
+// outside host in the task's networks.
+func nodeAddsDots(t *api.Task, name string) bool {
+	if t.GetNode() == nil || !strings.Contains(name, ".") {
+		return false
+	}
+	facts := t.Facts()
+	facts.NodeHostname, facts.NodeOS, facts.NodeArch = "n", "n", "n"
+	plain, _ := facts.Hostname(t.GetSpec().GetContainer().GetHostname())
+	return strings.Count(strings.TrimSuffix(plain, "."), ".") != strings.Count(name, ".")
 }
