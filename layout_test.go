@@ -71,7 +71,7 @@ var may = map[string]string{
 	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel",
 	"image":                ". internal/cpulevel internal/durable internal/sensitive",
 	"agent":                ". api taskspec executor internal/sensitive internal/tally",
-	"orchestrator":         ". api store scheduler internal/tally",
+	"orchestrator":         ". api store scheduler taskspec internal/tally",
 	"control":              ". api taskspec autolock store policy scheduler secrets servicespec tokens internal/sensitive internal/tally",
 	"internal/allowance":   ".",
 	"liveness":             ". api ca store store/rafttransport internal/allowance",
