@@ -53,6 +53,7 @@ func Dial(ctx context.Context, addr, door string, cert *tls.Certificate, want Ex
 		}
 		return nil, warden.Recode(warden.CodeUnavailable, op, err)
 	}
+	limitBacklog(raw, door)
 	var shown ca.Presented
 	cfg := &tls.Config{
 		MinVersion:             tls.VersionTLS13,

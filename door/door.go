@@ -239,6 +239,7 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 	}
 	s.shaking.end(c)
 	first.left = -1
+	limitBacklog(c.raw, c.Door)
 	c.raw.SetDeadline(time.Time{})
 	// Cut the connection when Serve ends. Each connection must arrange this itself, because
 	// handlers need not watch their context, and connections at the join door are not in the table.
