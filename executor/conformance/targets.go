@@ -65,8 +65,14 @@ func testSecretPaths(t *testing.T, s suite) {
 	for _, path := range s.Paths(s.e) {
 		Search(t, path, canary, "while it runs")
 	}
-	if hasMounts { // another task with the same volume finds only the empty mount points
-		s.want(t, mounting(s.spec("stat -c %s /data/tls/key /data/app.conf"), volume(name, "/data")), "0\n0\n")
+	if !hasMounts {
+		return
+	}
+	// Another task with the same volume finds only the empty mount points. A link that this task
+	// makes does not lead a new version to another file.
+	s.want(t, mounting(s.spec(`stat -c %s /data/tls/key /data/app.conf; perl -e 'rename("/data/tls", "/data/old") && symlink("/etc/app", "/data/tls") or die'`), volume(name, "/data")), "0\n0\n")
+	if err := task.Refresh(t.Context(), spec.Secrets, spec.Configs); warden.CodeOf(err) != warden.CodeConflict {
+		t.Errorf("Refresh(a secret whose path leads to another secret) = %v, want %s", err, warden.CodeConflict)
 	}
 }
 

@@ -71,6 +71,9 @@ func misplaced(spec executor.Spec, err error) error {
 		if strings.Contains(err.Error(), "not a directory") && strings.Contains(err.Error(), f.Target) {
 			return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting a secret or config", "the image has a directory at %s, or one of the parent directories is a file", f.Target), "choose another target=")
 		}
+		if strings.Contains(err.Error(), "inside /proc") && strings.Contains(err.Error(), f.Target) {
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "mounting a secret or config", "a symbolic link in the image leads %s into /proc", f.Target), "choose another target=")
+		}
 	}
 	return err
 }

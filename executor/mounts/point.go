@@ -47,7 +47,9 @@ func (t *Targets) Point(f File, unlock func(dir string) error) (*os.File, error)
 			return refuse("remove the link, or choose another target=", "the symbolic link %s leads out of the mount at %s", warden.Clip(link), warden.Clip(t.taken[mount]))
 		}
 	}
-	if whose := t.collides(f, real); whose != "" {
+	if whose := t.collides(f, real); whose == warden.SecretsDir && f.IsSecret {
+		return refuse("name the resolved path instead", "the target leads into %s through a symbolic link: write target=%s", whose, warden.Clip(real))
+	} else if whose != "" {
 		return refuse("choose a target that does not lead through a symbolic link", "the target resolves to %s in the task, which collides with %s", warden.Clip(real), whose)
 	}
 	point, dir, err := t.create(real, false)
@@ -81,7 +83,7 @@ func (t *Targets) Folder(target string) error {
 	if !errors.Is(err, unix.EOVERFLOW) {
 		return err
 	}
-	real, _, err := resolveText(target)
+	real, err := Resolve(target)
 	if err != nil {
 		return err
 	}
@@ -124,8 +126,14 @@ func (t *Targets) sharedAt(real string) (mount string) {
 	return mount
 }
 
-// resolveText replaces each symlink in target by its text, even if the link leads nowhere. It also
-// returns the resolved locations of these links.
+// Resolve replaces each symlink in target by its text, even if the link leads nowhere. Unlike the
+// kernel, it never leaves the calling thread's root: not with "..", and not through /proc.
+func Resolve(target string) (string, error) {
+	real, _, err := resolveText(target)
+	return real, err
+}
+
+// resolveText is like Resolve, and also returns the resolved locations of the links.
 func resolveText(target string) (real string, links []string, err error) {
 	const linksMax = 40 // the kernel's limit
 	real = "/"
@@ -203,6 +211,10 @@ func asOwner(dir int, add func() error) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(dir, &st); err != nil {
 		return err
+	}
+	// Nobody stands for an owner that the caller cannot name, as on a network share.
+	if st.Uid == Nobody && add() == nil {
+		return nil
 	}
 	// A change of ids resets whether the whole process may dump its memory (prctl(2)).
 	dumpable, err := unix.PrctlRetInt(unix.PR_GET_DUMPABLE, 0, 0, 0, 0)

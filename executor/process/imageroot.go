@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor/mounts"
 )
 
 // scratch lists the directories that are a tmpfs under strict confinement.
@@ -52,6 +53,7 @@ func (j initJob) enterImage() error {
 		b.do("changing the root", unix.PivotRoot(".", "."))
 	}
 	b.do("entering the image", os.Chdir("/"))
+	j.Writable = b.resolve(j.Writable)
 	writable := b.subtrees(j.Writable)
 	b.folders("/proc", "/sys", "/dev", "/etc")
 	private := ""
@@ -63,6 +65,7 @@ func (j initJob) enterImage() error {
 	b.dev(0, true)
 	// While the descriptor is open, a symlink to /proc/self/fd/N leads to the host's files.
 	host.Close()
+	b.leaveHost()
 	b.mkdir("/dev/mqueue", 0o755)
 	b.mount("mqueue", "/dev/mqueue", "mqueue", hardened|unix.MS_NOEXEC, "")
 	b.attach(m.sys, "/sys")
@@ -92,7 +95,6 @@ func (j initJob) enterImage() error {
 			b.do("giving the task its volume "+path, give(path, j.User.UID, j.User.GID))
 		}
 	}
-	b.leaveHost()
 	b.mounts(j.Mounted, j.User, j.Container.IsStrict(), m.secrets != nil)
 	if m.secrets != nil {
 		b.mkdir(warden.SecretsDir, 0o755)
@@ -111,6 +113,19 @@ func (j initJob) enterImage() error {
 	}
 	b.finishImage(j.Program)
 	return b.err
+}
+
+// resolve returns the paths without the image's symlinks. The kernel must not follow these links
+// before leaveHost.
+func (b *builder) resolve(paths []string) (resolved []string) {
+	for _, path := range paths {
+		real, err := mounts.Resolve(path)
+		if err != nil && b.err == nil {
+			b.err = warden.Errorf(warden.CodeInvalid, "finding the image's volume "+warden.Clip(path), "%w", err)
+		}
+		resolved = append(resolved, real)
+	}
+	return resolved
 }
 
 // subtrees returns a detached mount for each of the image's directories in paths. These mounts stay
