@@ -16,9 +16,9 @@ const securebits = 1<<0 | 1<<1 | 1<<6 | 1<<7
 
 func lockSecurebits() error { return unix.Prctl(unix.PR_SET_SECUREBITS, securebits, 0, 0, 0) }
 
-// inits holds the capabilities that init needs to start the program as another user and to give
-// that user the terminal.
-const inits = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_KILL | 1<<unix.CAP_CHOWN
+// inits holds the capabilities that init needs to become the program's user and to signal the
+// program.
+const inits = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_KILL
 
 // dropBounding removes all capabilities except keep from the calling thread's bounding set, so that
 // no exec can regain them.

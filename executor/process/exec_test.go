@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"warden"
@@ -63,5 +64,31 @@ func TestExecOnAnOldKernel(t *testing.T) {
 		if _, err := task.(executor.Execer).Exec(t.Context(), c); warden.CodeOf(err) != warden.CodeUnsupported || warden.HintOf(err) == "" {
 			t.Errorf("Exec() without a socket = %v, want code %s and a hint", err, warden.CodeUnsupported)
 		}
+	}
+}
+
+// TestInitOutsideSetuid checks that the init of a process 1 that may use sudo can signal root, and
+// that neither the program nor a command inherits this right.
+func TestInitOutsideSetuid(t *testing.T) {
+	t.Parallel()
+	capabilities := []string{"grep", "CapPrm", "/proc/1/status", "/proc/self/status", "-h"}
+	task, err := openImages(t, helperFor(t)).Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{
+		Image: "debian", Network: taskspec.NetworkNone, Command: []string{"sleep", "1000"},
+		Container: taskspec.Container{Confinement: taskspec.ConfinementOrdinary, User: "daemon", Setuid: true, Init: taskspec.InitNever}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer task.Remove(context.Background())
+	children, err := refresh.Children(supervisorOf(t, task.ID()))
+	if err != nil || len(children) != 1 {
+		t.Fatalf("Children(the supervisor) = %v, %v", children, err)
+	}
+	if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", children[0])); !strings.Contains(string(b), "CapEff:\t0000000000000020\n") {
+		t.Errorf("init does not have exactly the capability KILL: %v\n%s", err, b)
+	}
+	var out strings.Builder
+	_, err = task.(executor.Execer).Exec(t.Context(), executor.Command{Args: capabilities, Stdout: &out})
+	if want := strings.Repeat("CapPrm:\t0000000000000000\n", 2); err != nil || out.String() != want {
+		t.Errorf("Exec(%q) printed %q, %v, want %q", capabilities, out.String(), err, want)
 	}
 }

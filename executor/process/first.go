@@ -139,6 +139,16 @@ func (j initJob) become(terminal string) error {
 	return j.refused(err)
 }
 
+// keepCapabilities lets this process keep its capabilities when it changes its user. As with
+// setCapabilities, a binary with cgo can do that only for the calling thread.
+func keepCapabilities() error {
+	_, _, errno := syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_KEEPCAPS, 1, 0)
+	if errno == 0 {
+		return nil
+	}
+	return unix.Prctl(unix.PR_SET_KEEPCAPS, 1, 0, 0, 0)
+}
+
 // takeInput makes the terminal at path this process's controlling terminal, input and output. If
 // path is "", the input is /dev/null.
 func takeInput(path string) error {

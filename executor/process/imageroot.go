@@ -62,7 +62,7 @@ func (j initJob) enterImage() error {
 	}
 	b.proc(private)
 	b.hostRoot = fmt.Sprintf("/proc/self/fd/%d", host.Fd())
-	b.dev(0, true)
+	b.dev(0)
 	// While the descriptor is open, a symlink to /proc/self/fd/N leads to the host's files.
 	host.Close()
 	b.leaveHost()

@@ -195,6 +195,14 @@ func (j initJob) retire() error {
 	if !j.privileged() {
 		return nil
 	}
+	// Through sudo, any user's program can become root, and init must still be able to stop it.
+	// Init's children lose KILL when they exec.
+	killsRoot := j.User.UID != 0 && j.RunsSetuid() && j.isFirst()
+	if killsRoot {
+		if err := keepCapabilities(); err != nil {
+			return err
+		}
+	}
 	if err := errors.Join(j.User.become(), dieWithParent()); err != nil {
 		return err
 	}
@@ -204,7 +212,10 @@ func (j initJob) retire() error {
 	if left&(1<<unix.CAP_SETUID) != 0 {
 		left |= 1 << unix.CAP_KILL
 	}
-	if j.User.UID != 0 {
+	switch {
+	case killsRoot:
+		left = 1 << unix.CAP_KILL
+	case j.User.UID != 0:
 		left = 0
 	}
 	if err := setCapabilities(left); err != nil || !j.FromImage || j.isFirst() {

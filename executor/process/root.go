@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -43,7 +42,7 @@ var (
 	hiddenKernel = []string{"/proc/kcore", "/proc/keys", "/proc/key-users", "/proc/kmsg", "/proc/latency_stats", "/proc/sched_debug", "/proc/sysrq-trigger",
 		"/proc/timer_list", "/proc/kpagecount", "/proc/kpageflags", "/proc/kpagecgroup", "/proc/acpi", "/proc/scsi", "/proc/bus", "/proc/fs",
 		"/sys/firmware", "/sys/devices/virtual/powercap"}
-	devices  = []string{"null", "zero", "full", "random", "urandom"}
+	devices  = []string{"null", "zero", "full", "random", "urandom", "tty"}
 	readOnly = []string{"/proc/sys", "/proc/irq"}
 )
 
@@ -77,7 +76,7 @@ func (j initJob) enterHost() error {
 	}
 	b.proc("hidepid=2")
 	b.cgroups(j)
-	b.dev(j.ID, true) // an operator's command may need a terminal, even if the program has none
+	b.dev(j.ID)
 	b.readOnly("/dev", unix.MS_NOEXEC)
 	b.tmpfs("/tmp", "1777", hardened, TmpBytesMax, j.ID)
 	b.tmpfs("/run", "0755", hardened, RunBytesMax, j.ID)
@@ -254,17 +253,13 @@ func (b *builder) proc(option string) {
 	}
 }
 
-// dev creates /dev. If terminals is true, it includes pseudo-terminals.
-func (b *builder) dev(owner int, terminals bool) {
+// dev creates /dev. It always includes pseudo-terminals, which an operator's command may need.
+func (b *builder) dev(owner int) {
 	b.tmpfs("/dev", "0755", hardened|unix.MS_NOEXEC, rootBytesMax, 0)
-	names := devices
-	if terminals {
-		names = append(slices.Clone(names), "tty")
-		b.mkdir("/dev/pts", 0o755)
-		b.mount("devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620")
-		b.link("pts/ptmx", "/dev/ptmx")
-	}
-	for _, name := range names {
+	b.mkdir("/dev/pts", 0o755)
+	b.mount("devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620")
+	b.link("pts/ptmx", "/dev/ptmx")
+	for _, name := range devices {
 		b.file("/dev/"+name, 0o666)
 		b.mount(b.hostRoot+"/dev/"+name, "/dev/"+name, "", unix.MS_BIND, "")
 	}
