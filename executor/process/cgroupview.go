@@ -45,8 +45,8 @@ func (b *builder) cgroups(j initJob) {
 	if b.err != nil || !seesCgroup(j.Container) || len(j.Limited) == 0 {
 		return
 	}
-	// In the new namespace, the root of each mounted hierarchy is the task's own cgroup.
-	if unix.Unshare(unix.CLONE_NEWCGROUP) != nil {
+	// Only in a namespace is the root of each mounted hierarchy the task's own cgroup.
+	if !j.HasCgroupNS {
 		return
 	}
 	memberships, _ := os.ReadFile(b.base + "/proc/self/cgroup")

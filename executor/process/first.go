@@ -86,7 +86,6 @@ func (j initJob) startForerunner() (ours *os.File, pid int, err error) {
 	if len(j.Check) > 0 {
 		unix.CloseOnExec(initChecksFD)
 	}
-	hideCgroup()
 	if err := unix.Unshare(unix.CLONE_NEWPID); err != nil {
 		return nil, 0, os.NewSyscallError("unshare", err)
 	}

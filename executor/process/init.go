@@ -75,6 +75,8 @@ func runInit() int {
 			<-noted
 		}
 	}
+	// The cgroup namespace only hides the paths of the cgroups, so the task can run without one.
+	j.HasCgroupNS = unix.Unshare(unix.CLONE_NEWCGROUP) == nil
 	if j.ProbeOnly {
 		return refuse(j.enter())
 	}
@@ -146,18 +148,11 @@ func (j initJob) enter() error {
 			return warden.Errorf(warden.CodeInvalid, "entering the working directory", "%w", err)
 		}
 	}
-	if !j.isFirst() { // a forerunner is already in init's cgroup namespace
-		hideCgroup()
-	}
 	if err := j.giveUp(); err != nil {
 		return warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
 	}
 	return nil
 }
-
-// hideCgroup gives the calling thread a cgroup namespace. That only hides the cgroup's path, so an
-// error is ignored. Kernels before 4.6 have no such namespace.
-func hideCgroup() { _ = unix.Unshare(unix.CLONE_NEWCGROUP) }
 
 // isFirst reports whether the program is process 1; see runFirst.
 func (j initJob) isFirst() bool { return j.Container.IsFirst(j.Command) }

@@ -94,6 +94,8 @@ type initJob struct {
 	Mounted      []mounted
 	Check        []string
 	Limited      []string // the controllers in which the task has a cgroup of its own
+	// HasCgroupNS is set by init, if it could make a cgroup namespace.
+	HasCgroupNS bool
 }
 
 // report is a message from init to the supervisor, or from the supervisor to the daemon. It says
