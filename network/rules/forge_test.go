@@ -52,6 +52,7 @@ func TestForgedSources(t *testing.T) {
 	const b1, b2 = "10.192.2.2:8080", "172.30.5.3:8080"
 
 	l.drops("a task claims another task's address", "10.192.3.2", "b1", b1, forge(l.at["b3"], "10.192.3.2", b1))
+	l.dropsFragment("b", "b3", "10.192.3.2", b1)
 	l.drops("a node claims the address of another node's task", "10.192.3.2", "b1", b1, forge(l.at["a"], "10.192.3.2", b1))
 	l.drops("a program of a node passes on", "198.51.100.2", "b1", b1, unwrap(pass(l.at["a"], 1, 2, "10.192.2.1", "198.51.100.2", b1)))
 

@@ -60,19 +60,23 @@ type chain struct {
 // nft.
 func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 	const (
-		raw, mangle, dstnat, filter, srcnat = -300, -150, -100, 0, 100
+		defragment, raw, mangle, dstnat, filter, srcnat = -400, -300, -150, -100, 0, 100
 	)
 	pre, in1, fwd, out, post := nftables.ChainHookPrerouting, nftables.ChainHookInput, nftables.ChainHookForward, nftables.ChainHookOutput, nftables.ChainHookPostrouting
 	chains := []chain{
 		{hook("raw", nftables.ChainTypeFilter, pre, raw), []exprs{
 			// nft: iifname "wd*" ip daddr 127.0.0.0/8 drop
 			rule(iif(ours), loopback(), drop()),
-			// nft: iifname "wdt*" iifname . ip saddr != @tasks drop
-			rule(iif(tasks), deviceAndSource(), notIn(setTasks), drop()),
 			// nft: iifname != { "wd*", "lo" } fib saddr oifname "wd*" drop
 			rule(notIif(ours), notIif("lo"), isOursBack(), drop()),
 			// nft: iifname "wdf*" udp dport 7790 notrack
 			rule(iif(tunnels), udpPort(passPort), untracked()),
+		}},
+		// This chain runs before the kernel joins fragments. Otherwise a task with a raw socket
+		// could have its own fragment joined to a datagram of another task.
+		{hook("senders", nftables.ChainTypeFilter, pre, defragment-1), []exprs{
+			// nft: iifname "wdt*" iifname . ip saddr != @tasks drop
+			rule(iif(tasks), deviceAndSource(), notIn(setTasks), drop()),
 		}},
 		// Do not track VXLAN packets. The kernel picks a source port for each encapsulated flow,
 		// and a new one when TCP retransmits. Each port would occupy a conntrack entry for 30 s. On
