@@ -67,10 +67,7 @@ func redirect(port uint16) error {
 	if err != nil {
 		return err
 	}
-	table := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "warden-names"}
-	c.AddTable(table) // deleting a table that does not exist would fail
-	c.DelTable(table)
-	c.AddTable(table)
+	table := replaceTable(c)
 	chain := c.AddChain(&nftables.Chain{
 		Name: "output", Table: table, Type: nftables.ChainTypeFilter,
 		Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityRaw,
@@ -80,24 +77,43 @@ func redirect(port uint16) error {
 		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: rewrite(protocol, sum, 16, destination, portAsked, port)})
 		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: rewrite(protocol, sum, 12, source, port, portAsked)})
 	}
-	return c.Flush()
+	if err := c.Flush(); !errors.Is(err, unix.EPERM) {
+		return err
+	}
+	return translate(port)
+}
+
+// replaceTable queues the replacement of the server's table with an empty one.
+func replaceTable(c *nftables.Conn) *nftables.Table {
+	table := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "warden-names"}
+	c.AddTable(table) // deleting a table that does not exist would fail
+	c.DelTable(table)
+	c.AddTable(table)
+	return table
 }
 
 // rewrite returns a rule that changes the port at offset portAt from the value from to the value
 // to. The rule matches packets that have the server's address at offset ipAt. sum is the offset of
 // the protocol's checksum.
 func rewrite(protocol byte, sum, ipAt, portAt uint32, from, to uint16) []expr.Any {
+	return append(match(protocol, ipAt, portAt, from),
+		&expr.Immediate{Register: 1, Data: binaryutil.BigEndian.PutUint16(to)},
+		&expr.Payload{
+			OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: portAt, Len: 2,
+			CsumType: expr.CsumTypeInet, CsumOffset: sum,
+		},
+	)
+}
+
+// match returns the part of a rule that matches packets with the server's address at offset ipAt
+// and with port at offset portAt.
+func match(protocol byte, ipAt, portAt uint32, port uint16) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: ipAt, Len: 4},
 		&expr.Cmp{Register: 1, Op: expr.CmpOpEq, Data: serverIP},
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
 		&expr.Cmp{Register: 1, Op: expr.CmpOpEq, Data: []byte{protocol}},
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: portAt, Len: 2},
-		&expr.Cmp{Register: 1, Op: expr.CmpOpEq, Data: binaryutil.BigEndian.PutUint16(from)},
-		&expr.Immediate{Register: 1, Data: binaryutil.BigEndian.PutUint16(to)},
-		&expr.Payload{
-			OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: portAt, Len: 2,
-			CsumType: expr.CsumTypeInet, CsumOffset: sum,
-		},
+		&expr.Cmp{Register: 1, Op: expr.CmpOpEq, Data: binaryutil.BigEndian.PutUint16(port)},
 	}
 }
