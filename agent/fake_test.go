@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/taskspec"
 )
 
 // fakeExecutor simulates a machine. Its tasks outlive the agents that use it.
@@ -20,15 +21,17 @@ type fakeExecutor struct {
 	started []string                     // IDs of the started tasks, in order
 	secrets map[string]map[string]string // by task ID: values by target
 	files   []executor.SecretFile        // the secret files of all started tasks
-	hold    chan struct{}                // blocks the start of the image "slow" until it is closed
-	fail    error                        // the error that Adopt returns
-	deleted []string                     // names of the deleted volumes
+	// blocks the start of the image "slow" until it is closed
+	hold       chan struct{}
+	fail       error                         // the error that Adopt returns
+	containers map[string]taskspec.Container // the settings of the started tasks, by ID
+	deleted    []string                      // names of the deleted volumes
 }
 
 var _ executor.Executor = (*fakeExecutor)(nil)
 
 func newFakeExecutor() *fakeExecutor {
-	return &fakeExecutor{tasks: map[string]*fakeTask{}, secrets: map[string]map[string]string{}, hold: make(chan struct{})}
+	return &fakeExecutor{containers: map[string]taskspec.Container{}, tasks: map[string]*fakeTask{}, secrets: map[string]map[string]string{}, hold: make(chan struct{})}
 }
 
 func (e *fakeExecutor) Name() string                                   { return "fake" }
@@ -40,7 +43,7 @@ func (e *fakeExecutor) Ability(string) (a executor.Ability, able bool) { return 
 // e.hold is closed.
 func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Task, error) {
 	e.mu.Lock()
-	e.started = append(e.started, s.TaskID)
+	e.started, e.containers[s.TaskID] = append(e.started, s.TaskID), s.Container
 	e.mu.Unlock()
 	switch s.Image {
 	case "invalid":

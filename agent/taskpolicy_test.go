@@ -1,9 +1,11 @@
 package agent_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
+	"warden"
 	"warden/api"
 	"warden/store"
 )
@@ -27,5 +29,23 @@ func TestTaskPolicy(t *testing.T) {
 		if got := c.store.View().Task(task.Id).GetStatus().GetError(); !strings.Contains(got, want) {
 			t.Errorf("the task's error is %q, want %q in it", got, want)
 		}
+	}
+}
+
+// A node gives a task the privileges that depend on its zone.
+func TestZoneGrants(t *testing.T) {
+	var task *api.Task
+	c := newCluster(t, func(c *cluster) []*api.Object {
+		c.taskPolicy = &api.TaskPolicy{SetuidAllowed: true, CapabilityDrop: []string{"SYS_CHROOT"}}
+		task = c.task("web")
+		task.Spec.Edition, task.Spec.Container = warden.EditionsVersion, &api.Container{Confinement: api.Confinement_CONFINEMENT_ORDINARY}
+		return []*api.Object{store.Wrap(task)}
+	})
+	c.run()
+	c.awaitState(task.Id, api.TaskState_TASK_RUNNING)
+	c.exec.mu.Lock()
+	defer c.exec.mu.Unlock()
+	if got := c.exec.containers[task.Id]; !got.Setuid || slices.Contains(got.Capabilities(), "SYS_CHROOT") {
+		t.Errorf("the task has Setuid %t and the capabilities %q, want true and no SYS_CHROOT", got.Setuid, got.Capabilities())
 	}
 }

@@ -136,6 +136,10 @@ func TestUpdateTaskPolicy(t *testing.T) {
 		{&api.UpdateZoneRequest{CapabilityDrop: []string{"RESET"}, ImagesRemove: []string{"host"}, Confinement: api.Confinement_CONFINEMENT_STRICT},
 			&api.TaskPolicy{Confinement: api.Confinement_CONFINEMENT_STRICT, Images: []string{"docker.io/library/nginx"}}, "shares"},
 		{&api.UpdateZoneRequest{ImagesAdd: []string{"*"}, Confinement: api.Confinement_CONFINEMENT_ORDINARY}, nil, ""},
+		{&api.UpdateZoneRequest{SetuidAllowed: new(true), Confinement: api.Confinement_CONFINEMENT_STRICT},
+			&api.TaskPolicy{SetuidAllowed: true, Confinement: api.Confinement_CONFINEMENT_STRICT}, "set-uid programs never work"},
+		{&api.UpdateZoneRequest{Confinement: api.Confinement_CONFINEMENT_ORDINARY}, &api.TaskPolicy{SetuidAllowed: true}, ""},
+		{&api.UpdateZoneRequest{SetuidAllowed: new(false)}, nil, ""},
 	} {
 		reply, err := update(c.ask)
 		if got := w.store.View().Zone("pci").TaskPolicy; err != nil || !proto.Equal(got, c.want) {
@@ -160,6 +164,14 @@ func TestUpdateTaskPolicy(t *testing.T) {
 	if got := w.store.View().Zone("edge").TaskPolicy.GetImages(); !slices.Equal(got, []string{"docker.io/library/nginx"}) {
 		t.Errorf("the new zone allows the images %q", got)
 	}
+}
+
+func TestSetuidWaitsForManagers(t *testing.T) {
+	w := newWorldOf(t, warden.PrivilegesVersion-1)
+	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", SetuidAllowed: new(true)})
+	wantError(t, "updating a zone", err, warden.CodeUnsupported, "upgrade all managers")
+	_, err = call(t.Context(), w.Server, "CreateZone", &api.CreateZoneRequest{Name: "edge", TaskPolicy: &api.TaskPolicy{SetuidAllowed: true}})
+	wantError(t, "creating a zone", err, warden.CodeUnsupported, "upgrade all managers")
 }
 
 func TestAddressPools(t *testing.T) {

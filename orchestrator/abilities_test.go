@@ -25,10 +25,11 @@ func TestPlacementAgreesWithExecutors(t *testing.T) {
 		{"stopped", node(now, &api.Ability{Executor: "docker", Trouble: "the engine is not reachable"})},
 		{"remapped", node(now, &api.Ability{Executor: "docker", IdMax: 65535, LacksFiles: true})},
 		{"old-plain", node(old, &api.Ability{Executor: "process"})},
-		{"old-engine", node(old, &api.Ability{Executor: "docker"})},
+		{"old-engine", node(old, &api.Ability{Executor: "docker", GrantsAny: true})},
 	}
 	const file = "docker-archive:/srv/app.tar"
 	none := &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE}
+	adds := func(capability string) *api.Container { return &api.Container{CapabilityAdd: []string{capability}} }
 	for _, c := range []struct {
 		spec *api.TaskSpec
 		want string
@@ -38,6 +39,12 @@ func TestPlacementAgreesWithExecutors(t *testing.T) {
 		{&api.TaskSpec{Image: "nginx", Network: none, Container: &api.Container{User: "app:65536"}}, " auto old-engine"},
 		{&api.TaskSpec{Image: "nginx", Network: none, Container: &api.Container{Groups: []string{"70000"}}}, " auto old-engine"},
 		{&api.TaskSpec{Image: "nginx", Network: none, Container: &api.Container{Init: api.Init_INIT_NEVER}}, " plain auto remapped"},
+		{&api.TaskSpec{Image: "nginx", Network: none, Edition: now, Container: &api.Container{Confinement: api.Confinement_CONFINEMENT_ORDINARY}}, " plain auto remapped old-plain old-engine"},
+		{&api.TaskSpec{Image: "nginx", Network: none, Edition: now, Container: adds("NET_RAW")}, " plain auto remapped old-engine"},
+		{&api.TaskSpec{Image: "nginx", Container: adds("NET_RAW")}, " auto old-engine"},
+		{&api.TaskSpec{Image: "nginx", Network: none, Container: adds("SYS_CHROOT")}, " plain auto remapped old-engine"},
+		{&api.TaskSpec{Image: "nginx", Network: none, Edition: now, Container: adds("SYS_CHROOT")}, " plain auto remapped"},
+		{&api.TaskSpec{Image: file, Network: none, Container: adds("NET_RAW")}, " plain auto stopped"},
 		{&api.TaskSpec{Image: "nginx"}, " auto remapped old-plain old-engine"},
 		{&api.TaskSpec{Image: "oci:1.2", Network: none}, " plain auto remapped old-plain old-engine"},
 		{&api.TaskSpec{Image: file, Network: none, Resources: &api.Resources{LimitMemoryBytes: 1 << 30}}, " plain auto stopped old-plain"},

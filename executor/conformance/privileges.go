@@ -16,8 +16,8 @@ import (
 func testPrivileges(t *testing.T, s suite) {
 	image := s.program(t, "tools").Image
 	newest := func(c *taskspec.Container) { c.Edition = warden.EditionsVersion }
-	adds := func(name string) func(*taskspec.Container) {
-		return func(c *taskspec.Container) { c.CapabilityAdd = []string{name} }
+	adds := func(names ...string) func(*taskspec.Container) {
+		return func(c *taskspec.Container) { c.CapabilityAdd = names }
 	}
 	const (
 		chroot = `chroot / true 2>/dev/null && echo chroot; `
@@ -39,12 +39,13 @@ func testPrivileges(t *testing.T, s suite) {
 		"first edition": {func(*taskspec.Container) {}, chroot + ping + rawPing + sudo, "ping"},
 		"newest edition": {newest, chroot + escape + ping + asUser + ping + rawPing + sudo + flags + calls(true),
 			"chroot inside ping ping NoNewPrivs: 1 Seccomp: 2"},
-		"SYS_CHROOT added": {adds("SYS_CHROOT"), chroot, "chroot"},
-		"all dropped":      {func(c *taskspec.Container) { newest(c); c.CapabilityDrop = []string{"ALL"} }, chroot + ping + calls(false), "ping"},
-		"NET_RAW added": {adds("NET_RAW"), ping + rawPing + `busybox ping -qc1 127.0.0.1 >/dev/null && echo busybox;
-			busybox ip address add 192.0.2.1/32 dev lo 2>/dev/null && echo address; (echo 1 >/proc/sys/net/ipv4/ip_forward) 2>/dev/null && echo forward`, "ping raw busybox"},
+		"all dropped": {func(c *taskspec.Container) { newest(c); c.CapabilityDrop = []string{"ALL"} }, chroot + ping + calls(false), "ping"},
+		"capabilities added": {adds("NET_RAW", "SYS_CHROOT"), chroot + ping + rawPing + `busybox ping -qc1 127.0.0.1 >/dev/null && echo busybox;
+			busybox ip address add 192.0.2.1/32 dev lo 2>/dev/null && echo address; (echo 1 >/proc/sys/net/ipv4/ip_forward) 2>/dev/null && echo forward`, "chroot ping raw busybox"},
 		"set-uid": {func(c *taskspec.Container) { newest(c); c.Setuid = true }, sudo + ping + rawPing + flags + calls(true),
 			"0 ping NoNewPrivs: 0 Seccomp: 2"},
+		"set-uid, as process 1": {func(c *taskspec.Container) { newest(c); c.Setuid, c.Init = true, taskspec.InitNever }, escape + sudo + flags + calls(true),
+			"inside 0 NoNewPrivs: 0 Seccomp: 2"},
 		"set-uid, read-only, as a user": {func(c *taskspec.Container) { c.Setuid, c.ReadOnly, c.User = true, true, "www-data" },
 			`sudo -n true 2>&1 | grep -c 'no new priv\|nosuid'; touch /tmp/x 2>/dev/null && echo writes; ` + ping + flags + calls(false), "0 ping NoNewPrivs: 0 Seccomp: 2"},
 		"set-uid, strict": {func(c *taskspec.Container) { newest(c); c.Setuid, c.Confinement = true, taskspec.ConfinementStrict }, chroot + ping + flags,

@@ -108,6 +108,21 @@ func TestTaskPolicyOfOlderRules(t *testing.T) {
 	}
 }
 
+// TestChrootIsStandard checks that zones allow SYS_CHROOT by default only when all managers agree,
+// and that the edition of a service plays no part in the verdict.
+func TestChrootIsStandard(t *testing.T) {
+	for version, want := range map[uint32]warden.Code{warden.PrivilegesVersion - 1: warden.CodeWrongZone, warden.PrivilegesVersion: ""} {
+		w := newWorldOf(t, version)
+		s := storetest.Service("new", "pci")
+		s.Spec.Task.Edition, s.Spec.Task.Container = warden.EditionsVersion, &api.Container{Confinement: api.Confinement_CONFINEMENT_ORDINARY}
+		w.ok(store.Put(s, 0))
+		r := w.apply(put(w.s.View().ServiceByName("new"), func(s *api.Service) { s.Spec.Task.Container.CapabilityAdd = []string{"SYS_CHROOT"} }))
+		if r.Code != string(want) {
+			t.Errorf("version %d: adding SYS_CHROOT = [%s] %s, want [%s]", version, r.Code, r.Text, want)
+		}
+	}
+}
+
 // mounting adds a bind mount of the host path source to the service, and returns s.
 func mounting(s *api.Service, source string) *api.Service {
 	s.Spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_BIND, Source: source, Target: "/data"}}

@@ -79,6 +79,9 @@ func TestUnit(t *testing.T) {
 		if err != nil || !strings.Contains(command(t, append([]string{"cat"}, limits...)...), "512") {
 			t.Errorf("the processes of %s are not limited by %v, %v", scope, limits, err)
 		}
+		if got := strings.TrimSpace(command(t, "cat", "/sys/fs/cgroup/warden.slice/"+scope+"/pids.max")); got != "max" {
+			t.Errorf("systemd limits %s to %s processes, whatever the task's limit is", scope, got)
+		}
 	}
 	pid := func() string { return command(t, "systemctl", "show", "--property=MainPID", "warden") }
 	for _, step := range []struct {
