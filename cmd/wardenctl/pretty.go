@@ -24,6 +24,8 @@ type fact struct {
 	path  string           // if empty, the value is the object itself
 	text  func(any) string // formats the value; the default is textOf
 	below []fact           // nested facts of the value, or of each element if it is a list
+	// shorten, unless it is nil, returns the elements to show in place of those of the list.
+	shorten func([]dockerview.Object) []dockerview.Object
 }
 
 // The facts of each kind use Docker's order and labels. Facts that only Warden has stand next to
@@ -54,7 +56,7 @@ var (
 		{label: "Resources", path: "Spec.TaskTemplate.Resources", below: []fact{{path: "Reservations", below: resourceFacts}, {path: "Limits", below: resourceFacts}}},
 		{label: "Networks", path: "Spec.TaskTemplate.Networks.Name"},
 		{label: "Endpoint Mode", path: "Spec.EndpointSpec.Mode"},
-		{label: "Ports", path: "Endpoint.Ports", below: []fact{{path: "PublishedPort"}, {path: "Protocol"}, {path: "TargetPort"}, {path: "PublishMode"}, {path: "Zones"}}},
+		{label: "Ports", path: "Endpoint.Ports", shorten: portRanges, below: []fact{{path: "PublishedPort"}, {path: "Protocol"}, {path: "TargetPort"}, {path: "PublishMode"}, {path: "Zones"}}},
 		{label: "Healthcheck", path: "Spec.TaskTemplate.ContainerSpec.Healthcheck", below: []fact{{path: "Interval"}, {path: "Retries", text: notZero},
 			{path: "StartPeriod"}, {path: "StartInterval"}, {path: "Timeout"}, {path: "Test", text: words}}},
 	}
@@ -155,6 +157,9 @@ func factLines(o dockerview.Object, facts []fact) (lines [][2]string) {
 		list, isList := v.([]dockerview.Object)
 		if one, ok := v.(dockerview.Object); ok {
 			list = []dockerview.Object{one}
+		}
+		if f.shorten != nil {
+			list = f.shorten(list)
 		}
 		var below [][2]string
 		for _, each := range list {
