@@ -45,7 +45,7 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 		Member{"Hostname", n.GetHostname()},
 		Member{"Description", Object{
 			{"Hostname", d.GetHostname()},
-			{"Platform", Object{{"Architecture", d.GetArch()}, {"OS", d.GetOs()}}},
+			{"Platform", nodePlatform(d)},
 			{"Resources", Object{{"NanoCPUs", d.GetNanoCpus()}, {"MemoryBytes", d.GetMemoryBytes()}, {"GenericResources", generic(d.GetGenericResources())}}},
 			{"Engine", Object{{"EngineVersion", d.GetVersion()}, {"Labels", labelsOf(d.GetEngineLabels())}}},
 			{"Executor", d.GetExecutor()},
@@ -92,6 +92,15 @@ func abilityViews(abilities []*api.Ability) []Object {
 		views = append(views, view)
 	}
 	return views
+}
+
+// nodePlatform shows a node's platform, with the level of its processor if the node reports one.
+func nodePlatform(d *api.NodeDescription) Object {
+	view := Object{{"Architecture", d.GetArch()}, {"OS", d.GetOs()}}
+	if d.GetArchVariant() != "" {
+		view = append(view, Member{"Variant", d.GetArchVariant()})
+	}
+	return view
 }
 
 func certificateView(n *api.Node) Object {

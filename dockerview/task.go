@@ -52,6 +52,9 @@ func Task(t *api.Task) Object {
 	if at := t.GetMovingSinceNs(); at != 0 {
 		view = append(view, Member{"MovingSince", Stamp(at)})
 	}
+	if n := t.GetNode(); n != nil {
+		view = append(view, Member{"TemplateNode", Object{{"Hostname", n.GetHostname()}, {"Platform", Object{{"Architecture", n.GetArch()}, {"OS", n.GetOs()}}}}})
+	}
 	if l := t.GetLogin(); l != nil {
 		view = append(view, Member{"Login", Object{{"SecretID", l.GetSecretId()}, {"SecretName", l.GetSecretName()}, {"Version", l.GetVersion()}}})
 	}
@@ -108,6 +111,9 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 	}
 	if t.GetTemplates() {
 		view = append(view, Member{"Templates", true})
+	}
+	if len(t.GetServiceLabels()) > 0 {
+		view = append(view, Member{"TemplateLabels", labelsOf(t.GetServiceLabels())})
 	}
 	return view
 }

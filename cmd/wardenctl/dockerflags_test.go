@@ -22,8 +22,8 @@ var flagsOfDocker = map[string]string{
 		publish-rm rollback! secret-add secret-rm sysctl-add sysctl-rm ulimit-add ulimit-rm`,
 	"service rollback": "detach/d! quiet/q!",
 	"service logs":     "details! follow/f! no-resolve! no-task-ids! no-trunc! raw! since tail/n timestamps/t!",
-	"secret create":    "driver/d label/l",
-	"config create":    "label/l",
+	"secret create":    "driver/d label/l template-driver",
+	"config create":    "label/l template-driver",
 	"node update":      "availability label-add label-rm role",
 	"network create": `attachable! aux-address config-from config-only! driver/d gateway ingress! internal! ip-range ipam-driver ipam-opt ipv4! ipv6!
 		label opt/o scope subnet`,
