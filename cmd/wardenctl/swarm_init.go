@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -47,6 +48,9 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
 			defer root.wipe()
 			request.LeafTtlNs = int64(expiry)
+			if len(request.AddressPools) > 0 { // As in Docker, one flag may list several pools.
+				request.AddressPools = strings.Split(strings.Join(request.AddressPools, ","), ",")
+			}
 			if err := d.knowsDataPath(ctx, request.DataPathPort); err != nil {
 				return err
 			}
@@ -84,7 +88,7 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 	flags.BoolVar(&request.Autolock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
 	flagOf(flags, &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d (default 90d)", parseDuration)
 	flagOf(flags, &request.Availability, "availability", "active|pause|drain", "whether this node runs tasks (default drain)", parseAvailability)
-	flags.StringSliceVar(&request.AddressPools, "default-addr-pool", nil, "`PREFIX` for the addresses of tasks and virtual IPs, such as 10.192.0.0/12 (repeatable; default: detected)")
+	flags.StringArrayVar(&request.AddressPools, "default-addr-pool", nil, "`PREFIX` for the addresses of tasks and virtual IPs, such as 10.192.0.0/12 (repeatable; default: detected)")
 	flags.Uint32Var(&request.AddressMaskLength, "default-addr-pool-mask-length", 0, "prefix `LENGTH` of the blocks that nodes and networks get from the pool (default 26)")
 	dataPathFlag(flags, &request.DataPathPort, " (default 51820)")
 	root.add(cmd)
