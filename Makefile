@@ -113,6 +113,8 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,rabbitmq-server,rabbitmq-server)
 	@$(call INSTALL,tini,tini)
 	@$(call INSTALL,dumb-init,dumb-init)
+	@$(call INSTALL,etcd,etcd-server)
+	@$(call INSTALL,etcdctl,etcd-client)
 	@$(call INSTALL,groff,groff-base)
 	@$(call INSTALL,linux.uml,user-mode-linux)
 	@test/e2e/firewalls.sh bin/firewalls
