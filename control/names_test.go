@@ -28,6 +28,9 @@ func TestCapitals(t *testing.T) {
 		wantError(t, method+" under older rules", err, warden.CodeUnsupported, "capitals", "wardenctl status")
 	}
 
+	_, err := call(t.Context(), w.Server, "RemoveService", &api.ReferenceRequest{Reference: "myapp"})
+	wantError(t, "RemoveService with another spelling", err, warden.CodeNotFound, `there is "MyApp"`)
+
 	do[*api.ChangeReply](t, w.Server, "CreateNetwork", &api.CreateNetworkRequest{Name: "back"})
 	do[*api.ChangeReply](t, old.Server, "CreateNetwork", &api.CreateNetworkRequest{Name: "back"})
 	alias := task(func(s *api.TaskSpec) {

@@ -39,12 +39,21 @@ func (x *tx) unique(kind api.Kind, name string) error {
 func (v *View) CheckCase(kind api.Kind, name string) error { return checkCase(v.txn(), kind, name) }
 
 func checkCase(txn *memdb.Txn, kind api.Kind, name string) error {
-	other := first[Record](txn, kind, byLowerName, strings.ToLower(name))
-	if other == nil || nameOf(other) == name {
+	other := otherSpelling(txn, kind, name)
+	if other == "" {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeExists, "", "%s %s exists, and two names must differ in more than case", Noun(kind), nameOf(other)),
+	return warden.Hint(warden.Errorf(warden.CodeExists, "", "%s %s exists, and two names must differ in more than case", Noun(kind), other),
 		"choose another name")
+}
+
+// otherSpelling returns the name of the record that differs from name only in case. It returns ""
+// if there is none, or if the kind has no index byLowerName.
+func otherSpelling(txn *memdb.Txn, kind api.Kind, name string) string {
+	if other := first[Record](txn, kind, byLowerName, strings.ToLower(name)); other != nil && nameOf(other) != name {
+		return nameOf(other)
+	}
+	return ""
 }
 
 // nameOf returns the name of a service, network, secret or config.

@@ -354,6 +354,9 @@ func (v *View) Resolve(kind api.Kind, ref string) (string, error) {
 		}
 	}
 	none := warden.Errorf(warden.CodeNotFound, op, "there is no %s %q", noun, ref)
+	if other := otherSpelling(txn, kind, ref); other != "" {
+		none = warden.Errorf(warden.CodeNotFound, op, "there is no %s %q, but there is %q", noun, ref, other)
+	}
 	ids := idsOf(txn, kind, byID+"_prefix", ref)
 	switch {
 	case len(ids) == 0:

@@ -41,7 +41,7 @@ func pageCommands(t *testing.T, heading string) (commands [][]string) {
 func TestEtcdFindsItsPeers(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
-	managers, _ := b.Cluster(1, 1)
+	managers, workers := b.Cluster(1, 1)
 	m := managers[0]
 	m.Ctl("node", "update", "--availability", "active", m.Name)
 	for _, args := range pageCommands(t, "### Programs that form a cluster") {
@@ -58,7 +58,7 @@ func TestEtcdFindsItsPeers(t *testing.T) {
 	m.Ctl("network", "create", "Extra")
 	const prelude = `export ETCDCTL_ENDPOINTS=etcd:2379; retry() { until "$@"; do sleep 0.5; done; }; `
 	m.Ctl("service", "create", "--name", "Client", "--network", "kv", "--network", "name=Extra,alias=Me", "--secret", "Last_Word", "--config", "source=Notes,target=/etc/notes",
-		"--stop-grace-period", "5m", "host", "sh", "-c", prelude+`
+		"--constraint", "node.hostname=="+workers[0].Name, "--stop-grace-period", "5m", "host", "sh", "-c", prelude+`
 		stop() {
 			retry sh -c 'etcdctl get removed | grep -q yes'
 			retry getent hosts $(hostname).extra
@@ -80,4 +80,7 @@ func TestEtcdFindsItsPeers(t *testing.T) {
 	m.Ctl("service", "create", "--detach", "--name", "reader", "--network", "kv", "--mode", "replicated-job", "host", "sh", "-c",
 		prelude+`retry etcdctl put removed yes; retry sh -c 'etcdctl get last | grep farewell'`)
 	testcluster.AwaitOutput(t, m, "farewell farewell\n", "service", "logs", "--raw", "reader")
+	if out := m.Ctl("node", "rm", "--force", "--compromised", workers[0].Name); !strings.Contains(out, "Last_Word") {
+		t.Errorf("node rm --compromised = %q, want the removed secret among those that the node had", out)
+	}
 }

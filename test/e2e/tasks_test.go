@@ -124,12 +124,7 @@ func TestTasksMove(t *testing.T) {
 		}
 		return nil
 	})
-	testcluster.Await(t, 40*time.Second, func() error { // a task has ended before its manager knows
-		if _, stderr, code := m.Try("secret", "rm", "s"); code != 0 {
-			return errors.New(stderr)
-		}
-		return nil
-	})
+	m.Ctl("secret", "rm", "s")
 
 	m.Ctl("service", "create", "--name", "crash", "host", "sh", "-c", "echo started; exit 3")
 	testcluster.Await(t, 60*time.Second, func() error {
