@@ -169,7 +169,7 @@ func TestRefusals(t *testing.T) {
 		{method: "RemoveZone", req: ref("default"), code: warden.CodeDenied},
 		{method: "RemoveZone", req: ref("pci"), code: warden.CodeInUse, text: "secret card"},
 
-		{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: "NET"}, code: warden.CodeInvalid, text: "a-z"},
+		{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: "n t"}, code: warden.CodeInvalid, text: "a-z"},
 		{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: "host"}, code: warden.CodeInvalid, text: "another name"},
 		{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: "new", Labels: labels(65)}, code: warden.CodeTooLarge},
 		{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: "new", Zones: []string{"pcl"}}, code: warden.CodeNotFound, text: "zone create"},
@@ -182,7 +182,7 @@ func TestRefusals(t *testing.T) {
 
 		{method: "CreateService", req: &api.CreateServiceRequest{}, code: warden.CodeInvalid, text: "spec"},
 		{method: "CreateService", req: &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: "new"}}, code: warden.CodeInvalid},
-		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Name = "No" }), code: warden.CodeInvalid},
+		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Name = "no!" }), code: warden.CodeInvalid},
 		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Name = "web" }), code: warden.CodeExists, text: "another name"},
 		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Replicas = warden.ReplicasMax + 1 }), code: warden.CodeTooLarge},
 		{method: "CreateService", req: task(func(s *api.TaskSpec) { s.Constraints = many(10_000, "node.labels.a%d==b") }), code: warden.CodeInvalid, text: "10000 constraints; the limit is 32"},
@@ -260,7 +260,7 @@ func TestRefusals(t *testing.T) {
 		{method: "ApproveNode", req: ref("nobody"), code: warden.CodeNotFound},
 
 		{method: "CreateSecret", req: &api.CreateSecretRequest{Name: "new"}, code: warden.CodeInvalid, text: "empty"},
-		{method: "CreateSecret", req: &api.CreateSecretRequest{Name: "NEW", Data: []byte("x")}, code: warden.CodeInvalid},
+		{method: "CreateSecret", req: &api.CreateSecretRequest{Name: "new!", Data: []byte("x")}, code: warden.CodeInvalid},
 		{method: "CreateSecret", req: &api.CreateSecretRequest{Name: "db", Data: []byte("x")}, code: warden.CodeExists, text: "another name"},
 		{method: "CreateSecret", req: &api.CreateSecretRequest{Name: "new", Data: make([]byte, warden.SecretBytesMax+1)}, code: warden.CodeTooLarge},
 		{method: "CreateSecret", req: &api.CreateSecretRequest{Name: "new", Data: []byte("x"), Zones: []string{"pcl"}}, code: warden.CodeNotFound, text: "zone create"},

@@ -262,7 +262,7 @@ func TestNetworkRules(t *testing.T) {
 		{"alias: shared with another service", "", "", aliases("shared")},
 		{"alias: another's name", warden.CodeExists, "alias shop", aliases("shop")},
 		{"alias: the name of a new service", warden.CodeExists, "service shop has the alias store", service(func(s *api.Service) { s.Spec.Name = "store" })},
-		{"alias: upper case", warden.CodeInvalid, "not a valid name", aliases("DB")},
+		{"alias: upper case", "", "", aliases("DB")},
 		{"alias: of tasks", warden.CodeInvalid, "begins with", aliases("tasks.shop")},
 
 		{"port", "", "", publish(storetest.Port(80, 8080))},
@@ -387,7 +387,7 @@ func TestChosenPorts(t *testing.T) {
 	if r := w.apply(store.Put(s, 0)); r.Code != string(warden.CodeTooLarge) {
 		t.Errorf("with all %d ports taken: [%s] %s", len(seen), r.Code, r.Text)
 	}
-	w.ok(store.Delete(w.s.View().ServiceByName("s3")))
+	w.ok(store.Delete(w.s.View().ServiceByName("s0")))
 	w.ok(store.Put(s, 0))
 }
 
