@@ -212,10 +212,6 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		// before it listens.
 		host.Sysctls[lowPorts] = "0"
 	}
-	if _, asked := host.Sysctls[pingGroups]; !asked && can.remapped && !host.NetworkMode.IsHost() {
-		// The engine allows ping without NET_RAW by itself, unless it remaps users.
-		host.Sysctls[pingGroups] = "0 65535"
-	}
 	node := executor.Loopback
 	if host.NetworkMode.IsDefault() {
 		// The engine replaces this name with the address of its bridge.
@@ -249,9 +245,6 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 
 // lowPorts is the sysctl that sets the lowest port on which an unprivileged program can listen.
 const lowPorts = "net.ipv4.ip_unprivileged_port_start"
-
-// pingGroups is the sysctl that lists the groups that can send pings without a raw socket.
-const pingGroups = "net.ipv4.ping_group_range"
 
 // ulimits converts the task's ulimits for the engine. Unless the task sets the core limit itself,
 // core dumps are disabled because they would write memory to disk.

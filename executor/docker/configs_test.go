@@ -5,6 +5,7 @@ import (
 
 	"warden/executor"
 	"warden/executor/conformance"
+	"warden/taskspec"
 )
 
 // TestConfigs checks that tasks get their configs and mounts at any target path, even if the engine
@@ -21,6 +22,11 @@ func TestConfigs(t *testing.T) {
 		conformance.Configs(t, own.executor(t, tasksDir(t)), host)
 		if options != nil { // mounts without remapping are tested on the machine's own engine
 			conformance.Mounts(t, own.executor(t, tasksDir(t)), host)
+			pings := start(t, own.executor(t, tasksDir(t)), executor.Spec{Program: taskspec.Program{Image: own.base, Network: taskspec.NetworkNone,
+				Command: script(`perl -e 'socket S, 2, 2, 1 or die $!'`)}})
+			if exit := wait(t, pings); exit.Code != 0 {
+				t.Errorf("a task with remapped users cannot open a socket for pings: %s", logs(t, pings))
+			}
 		}
 	}
 }

@@ -339,7 +339,7 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	if err := g.makeWritable(ctx, volumes, tmpfs(spec, img)); err != nil {
 		return err
 	}
-	if err := g.ignoreFileCapabilities(spec.Program); err != nil {
+	if err := g.preparePrograms(spec.Program); err != nil {
 		return err
 	}
 	if err := e.giveConfigs(g, spec); err != nil {

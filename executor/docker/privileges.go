@@ -2,6 +2,10 @@ package docker
 
 import (
 	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/executor/confine"
@@ -19,13 +23,33 @@ func securityOptions(p taskspec.Program) []string {
 	return []string{"no-new-privileges"}
 }
 
-// ignoreFileCapabilities calls confine.IgnoreFileCapabilities in the gate's mount namespace.
-func (g *gateConn) ignoreFileCapabilities(p taskspec.Program) error {
+// preparePrograms lets programs such as ping run without the capabilities that their files ask for.
+func (g *gateConn) preparePrograms(p taskspec.Program) error {
 	failed := errors.New("the gate's pidfd is closed")
 	if conn, err := g.pidfd.SyscallConn(); err == nil {
 		_ = conn.Control(func(fd uintptr) {
+			g.allowPing(int(fd), p)
 			failed = thread.Inside(int(fd), func() error { return confine.IgnoreFileCapabilities(p.Container.CapabilityMask(), p.RunsSetuid()) })
 		})
 	}
 	return warden.Recode(warden.CodeInternal, "preparing programs with file capabilities", failed)
+}
+
+// pingGroups is the sysctl that lists the groups that can send pings without a raw socket.
+const pingGroups = "net.ipv4.ping_group_range"
+
+// allowPing sets pingGroups to the groups of a container whose users are remapped. For all other
+// containers, the engine does so itself. If this fails, only ping is affected, so the task starts.
+func (g *gateConn) allowPing(pidfd int, p taskspec.Program) {
+	gids, _ := readIDMap(fmt.Sprintf("/proc/%d/gid_map", g.pid))
+	if _, asked := p.Container.Sysctls[pingGroups]; asked || p.Network == taskspec.NetworkHost || len(gids) == 0 || gids[0] == allIDs[0] {
+		return
+	}
+	first, count := gids[0][1], gids[0][2]
+	_ = thread.Run(func() error {
+		if err := unix.Setns(pidfd, unix.CLONE_NEWNET); err != nil {
+			return err
+		}
+		return os.WriteFile("/proc/sys/net/ipv4/ping_group_range", fmt.Appendf(nil, "%d %d", first, first+count-1), 0)
+	})
 }
