@@ -29,7 +29,7 @@ func (s *session) Exec(stream execStream) error {
 		return err
 	}
 	start := first.GetStart()
-	log := s.a.cfg.Logger.With(start.LogAttrs()...).With("manager_id", s.manager)
+	log := api.ExecLog(s.a.cfg.Logger).With(start.LogAttrs()...).With("manager_id", s.manager)
 	ctx, end := context.WithCancelCause(stream.Context())
 	defer end(nil)
 	t, execer, err := s.admitExec(start, end)
@@ -140,7 +140,7 @@ func (s *session) forgetExec(start *api.ExecStart) {
 func (a *Agent) ruleExecs(s *session, policy *api.TaskPolicy) {
 	s.ruled = true
 	if forbidden := policy.GetExecForbidden(); forbidden != a.taskPolicy.GetExecForbidden() {
-		a.cfg.Logger.Info("received the zone's rule for exec", "zone", s.zone, "forbidden", forbidden, "manager_id", s.manager)
+		api.ExecLog(a.cfg.Logger).Info("received the zone's rule for exec", "zone", s.zone, "forbidden", forbidden, "manager_id", s.manager)
 	}
 	if err := policy.CheckExec(s.zone); err != nil {
 		for _, end := range s.execs {

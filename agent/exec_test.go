@@ -216,11 +216,12 @@ func (b *logBuffer) Write(p []byte) (int, error) {
 	return b.text.Write(p)
 }
 
-// The node refuses by itself what a manager should have refused, and logs each use and refusal.
+// The node refuses by itself what a manager should have refused. It logs each use and refusal, even
+// if the daemon logs only errors.
 func TestNodeChecksExec(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, log := newHost(t), &logBuffer{}
-		h.Agent = agent.New(agent.Config{NodeID: self, Zone: func() string { return "default" }, Executor: h.exec, Dial: h.dial, Logger: slog.New(slog.NewTextHandler(log, nil))})
+		h.Agent = agent.New(agent.Config{NodeID: self, Zone: func() string { return "default" }, Executor: h.exec, Dial: h.dial, Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelError}))})
 		h.start()
 		client, web := <-h.clients, put("host", 'a')
 		refused := func(what string, start *api.ExecStart, want warden.Code) {

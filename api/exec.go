@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"math"
 	"strings"
 	"sync/atomic"
@@ -59,6 +60,21 @@ func (t *TerminalSize) check() error {
 	}
 	return nil
 }
+
+// ExecLog returns a logger that writes to base whatever level the daemon was started with. A
+// command changes no record, so the log is its only trace.
+func ExecLog(base *slog.Logger) *slog.Logger { return slog.New(everyLevel{base.Handler()}) }
+
+// everyLevel is a handler that drops no record.
+type everyLevel struct{ slog.Handler }
+
+func (everyLevel) Enabled(context.Context, slog.Level) bool { return true }
+
+func (h everyLevel) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return everyLevel{h.Handler.WithAttrs(attrs)}
+}
+
+func (h everyLevel) WithGroup(name string) slog.Handler { return everyLevel{h.Handler.WithGroup(name)} }
 
 // LogAttrs returns the keys and values that describe the request in a daemon's log. Arguments and
 // variables often hold passwords, so they are only counted. The program is cut at the first space

@@ -37,7 +37,7 @@ func (s *call) exec(from grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]
 	if err == nil {
 		relay, err = e.open(ctx)
 	}
-	log := s.cfg.Logger.With(start.LogAttrs()...).With("service", e.task.GetServiceName(), "node_id", e.task.GetNodeId())
+	log := api.ExecLog(s.cfg.Logger).With(start.LogAttrs()...).With("service", e.task.GetServiceName(), "node_id", e.task.GetNodeId())
 	if err != nil {
 		log.Warn("refused exec", "error", err)
 		return warden.Wrap(e.op, err)

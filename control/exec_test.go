@@ -3,6 +3,7 @@ package control_test
 import (
 	"context"
 	"io"
+	"log/slog"
 	"regexp"
 	"strings"
 	"sync"
@@ -86,7 +87,8 @@ func TestExec(t *testing.T) {
 		runs, ended, onOld, waits := storetest.Placed(storetest.Task(web, 1), w1.Id), storetest.Placed(storetest.Task(web, 2), w1.Id), storetest.Placed(storetest.Task(web, 3), old.Id), storetest.Task(web, 4)
 		ended.Status.State = api.TaskState_TASK_FAILED
 		w := newWorld(t, w1, old, web, runs, ended, onOld, waits)
-		w.config.OpenExec = openScripted
+		// Commands are logged even if the daemon logs only errors.
+		w.config.OpenExec, w.config.Logger = openScripted, slog.New(slog.NewTextHandler(w.log, &slog.HandlerOptions{Level: slog.LevelError}))
 		s := control.New(w.config)
 		in := func(task string, words ...string) *api.ExecStart {
 			return &api.ExecStart{Reference: task, Command: words}
