@@ -1,6 +1,8 @@
 package orchestrator
 
 import (
+	"slices"
+
 	"warden"
 	"warden/api"
 	"warden/scheduler"
@@ -101,8 +103,7 @@ func reach(d *api.NodeDescription) scheduler.Needs {
 		}
 		files, high := !a.GetLacksFiles(), a.GetIdMax() == 0 || a.GetIdMax() > lowIDsMax
 		if d.GetApplyVersion() < warden.ProgramsVersion {
-			engineless := a.GetExecutor() == "process"
-			files, high = engineless && a.GetTrouble() == "", !engineless
+			files, high = withoutEngine(a) && a.GetTrouble() == "", !withoutEngine(a)
 		}
 		if files {
 			can |= scheduler.RunFile
@@ -115,6 +116,20 @@ func reach(d *api.NodeDescription) scheduler.Needs {
 		}
 	}
 	return can
+}
+
+// variant returns the highest level of amd64 that a node's images may need, or "" if the level is
+// unknown. An older node reports no level, and without an engine it accepts only the baseline.
+func variant(d *api.NodeDescription) string {
+	if d.GetApplyVersion() < warden.ProgramsVersion && d.GetArch() == "amd64" && slices.ContainsFunc(d.GetAbilities(), withoutEngine) {
+		return "v1"
+	}
+	return d.GetArchVariant()
+}
+
+// withoutEngine reports whether a is the ability to run images without a Docker Engine.
+func withoutEngine(a *api.Ability) bool {
+	return a.GetKind() == warden.KindImage && a.GetExecutor() == "process"
 }
 
 // connects returns scheduler.Connect if the node can connect tasks to networks, and 0 otherwise.

@@ -64,3 +64,21 @@ func TestPlacementAgreesWithExecutors(t *testing.T) {
 		}
 	}
 }
+
+// An older node reports no level of amd64. Without an engine, it runs only images for the baseline.
+func TestLevelOfOlderNodes(t *testing.T) {
+	for _, c := range []struct {
+		version            uint32
+		executor, reported string
+		want               string
+	}{
+		{warden.GatewayVersion, "process", "", "v1"},
+		{warden.GatewayVersion, "docker", "", ""},
+		{warden.ApplyVersion, "process", "v3", "v3"},
+	} {
+		d := &api.NodeDescription{ApplyVersion: c.version, Arch: "amd64", ArchVariant: c.reported, Abilities: []*api.Ability{{Kind: warden.KindImage, Executor: c.executor}}}
+		if got := variant(d); got != c.want {
+			t.Errorf("variant(%v) = %q, want %q", d, got, c.want)
+		}
+	}
+}

@@ -134,7 +134,7 @@ func (c *cluster) host(id string) *host {
 		of: n, alive: alive,
 		Node: scheduler.Node{
 			ID: n.GetId(), Hostname: n.GetHostname(), Role: n.EffectiveRole().Word(), Zone: n.GetZone(), IP: n.GetIp(),
-			OS: d.GetOs(), Arch: d.GetArch(), Variant: d.GetArchVariant(), Labels: n.GetLabels(), EngineLabels: d.GetEngineLabels(),
+			OS: d.GetOs(), Arch: d.GetArch(), Variant: variant(d), Labels: n.GetLabels(), EngineLabels: d.GetEngineLabels(),
 			NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes(), Generic: d.GetGenericResources(),
 			Active: n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE, Moving: n.GetNextZone() != "", Ready: alive == api.Liveness_LIVENESS_READY,
 			Can: abilities(d) | reach(d) | knowledge(d) | connects(n), Trouble: trouble(d), NetworkTrouble: d.GetNetwork().GetTrouble(),
@@ -185,7 +185,7 @@ func sameNode(a, b *api.Node) bool {
 	d, e := a.GetDescription(), b.GetDescription()
 	return a.GetHostname() == b.GetHostname() && a.EffectiveRole() == b.EffectiveRole() && a.GetZone() == b.GetZone() && a.GetNextZone() == b.GetNextZone() && a.GetIp() == b.GetIp() &&
 		a.GetAvailability() == b.GetAvailability() && maps.Equal(a.GetLabels(), b.GetLabels()) &&
-		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && d.GetArchVariant() == e.GetArchVariant() && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
+		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && variant(d) == variant(e) && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
 		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() && maps.Equal(d.GetGenericResources(), e.GetGenericResources()) &&
 		abilities(d) == abilities(e) && reach(d) == reach(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble() &&
 		d.GetApplyVersion() == e.GetApplyVersion()
