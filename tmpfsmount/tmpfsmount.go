@@ -8,8 +8,8 @@
 // belongs to the caller.
 //
 // Invariants:
-//   - A mount is nosuid, nodev and read-only before anyone else sees it. The mount of
-//     a plan from NewPlan is also noexec.
+//   - A mount is nosuid, nodev and read-only before anyone else sees it. The mount of a plan from
+//     NewPlan is also noexec.
 //   - The plan limits the mount's size and inodes.
 //   - The mount is noswap if the kernel supports that (Linux 6.4).
 //   - A file gets its owner and mode before its content.

@@ -66,7 +66,7 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		{"LogLimits", testLogLimits},
 		{"LogsBounded", testLogsBounded}, {"Secrets", testSecrets}, {"SecretsNowhereElse", testSecretsNowhereElse},
 		{"SecretsOfOthers", testSecretsOfOthers}, {"Configs", testConfigs}, {"Refresh", testRefresh},
-		{"SecretPaths", testSecretPaths}, {"SecretPathsRefused", testSecretPathsRefused}, {"Shares", testShares},
+		{"SecretPaths", testSecretPaths}, {"SecretPathsRefused", testSecretPathsRefused}, {"FolderOwners", testFolderOwners}, {"Shares", testShares},
 		{"Health", testHealth}, {"HealthFails", testHealthFails}, {"HealthLeavesNothing", testHealthLeavesNothing}, {"HealthAdopt", testHealthAdopt},
 		{"Volumes", testVolumes}, {"MountOverSecrets", testMountOverSecrets}, {"VolumeFill", testVolumeFill}, {"VolumeOwners", testVolumeOwners}, {"BindMounts", testBindMounts}, {"Tmpfs", testTmpfs}, {"Isolation", testIsolation}, {"SystemCalls", testSystemCalls},
 		{"LimitsVisible", testLimitsVisible}, {"MemoryLimit", testMemoryLimit}, {"PidsLimit", testPidsLimit}, {"Adopt", testAdopt}, {"Remove", testRemove}, {"Many", testMany},

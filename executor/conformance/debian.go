@@ -223,7 +223,7 @@ func makeLayer(root string, packages []string, entrypoint string) error {
 			return err
 		}
 	}
-	return nil
+	return os.Symlink("/proc/mounts", filepath.Join(root, "etc/mtab")) // as a Docker Engine adds it
 }
 
 // layer is a directory that is being filled with files of this machine.

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/sensitive"
 )
 
 // testShares checks that the tasks of a service can read each other's private files on a file
@@ -40,6 +41,18 @@ func testShares(t *testing.T, s suite) {
 	second.Container.Edition = 0
 	s.want(t, second, "one\ntwo\n")
 	s.want(t, of("other", share, "cat /data/dir/file 2>/dev/null || echo private"), "private\n")
+
+	// The folders on the way to a config get the owner of the folder that they are made in.
+	third := of("files", share, "cat /data/dir/new/conf /data/made/conf; touch /data/dir/new/mine && echo wrote")
+	for _, target := range []string{"/data/dir/new/conf", "/data/made/conf"} {
+		third.Configs = append(third.Configs, executor.SecretFile{Target: target, Mode: 0o444, Data: sensitive.New([]byte("config\n"))})
+	}
+	s.want(t, third, "config\nconfig\nwrote\n")
+	const firstID = 1948844032 // of the service files
+	var made unix.Stat_t
+	if err := unix.Stat(filepath.Join(share, "made"), &made); err != nil || made.Uid != 0 && made.Uid != firstID {
+		t.Errorf("a folder made in root's folder on a share has the uid %d, %v, want root of the node or of the task", made.Uid, err)
+	}
 
 	again := s
 	again.e = s.Reopen(t, s.e)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"warden"
 	"warden/executor"
 	"warden/internal/sensitive"
@@ -13,10 +15,11 @@ import (
 )
 
 // testSecretPaths checks that a secret can be at any path, and that a secret or a config can be
-// inside a volume. The files are read-only, get new versions in place, and reach no disk.
+// inside a volume. The files are read-only, get new versions in place, and reach no disk. An
+// image links /var/run to /run, so one target leads into the directory of secrets.
 func testSecretPaths(t *testing.T, s suite) {
-	targets := []string{"/etc/app/key", "/key", "app/tls/key", "/run/secrets/plain", "/tmp/my key"}
-	paths := `/etc/app/key /key /run/secrets/app/tls/key /run/secrets/plain '/tmp/my key'`
+	targets := []string{"/etc/app/key", "/key", "app/tls/key", "/run/secrets/plain", "/var/run/secrets/linked/key", "/tmp/my key"}
+	paths := `/etc/app/key /key /run/secrets/app/tls/key /run/secrets/plain /var/run/secrets/linked/key '/tmp/my key'`
 	spec, name := s.spec(""), s.newVolume(t)
 	spec.Container.Edition = warden.EditionsVersion
 	hasMounts := s.e.SecretMounts() != "bind"
@@ -70,18 +73,44 @@ func testSecretPaths(t *testing.T, s suite) {
 	}
 	// Another task with the same volume finds only the empty mount points. A link that this task
 	// makes does not lead a new version to another file.
-	s.want(t, mounting(s.spec(`stat -c %s /data/tls/key /data/app.conf; perl -e 'rename("/data/tls", "/data/old") && symlink("/etc/app", "/data/tls") or die'`), volume(name, "/data")), "0\n0\n")
-	if err := task.Refresh(t.Context(), spec.Secrets, spec.Configs); warden.CodeOf(err) != warden.CodeConflict {
-		t.Errorf("Refresh(a secret whose path leads to another secret) = %v, want %s", err, warden.CodeConflict)
+	for _, step := range []struct{ script, says, leadsTo string }{
+		{`stat -c %s /data/tls/key /data/app.conf; perl -e 'rename("/data/tls", "/data/old") or die'`, "0\n0\n", "/etc/app"},
+		{"rm /data/tls", "", "/run/secrets/app/tls"},
+	} {
+		s.want(t, mounting(s.spec(step.script+`; perl -e 'symlink("`+step.leadsTo+`", "/data/tls") or die'`), volume(name, "/data")), step.says)
+		if err := task.Refresh(t.Context(), spec.Secrets, spec.Configs); warden.CodeOf(err) != warden.CodeConflict {
+			t.Errorf("Refresh(a secret whose path leads to the secret in %s) = %v, want %s", step.leadsTo, err, warden.CodeConflict)
+		}
+	}
+}
+
+// testFolderOwners checks that a folder that is made for a config belongs to the owner of its
+// parent. The user nobody, as whom many images run, is no exception.
+func testFolderOwners(t *testing.T, s suite) {
+	s.needsMounts(t)
+	const nobody = 65534
+	dir := publicDir(t)
+	if err := os.Chown(dir, nobody, nobody); err != nil {
+		t.Fatal(err)
+	}
+	spec := mounting(s.spec("cat /data/new/conf"), bind(dir, dir, "/data"))
+	if s.OwnFiles {
+		spec.Container.Confinement = taskspec.ConfinementOrdinary
+	}
+	spec.Configs = []executor.SecretFile{{Target: "/data/new/conf", Mode: 0o444, Data: sensitive.New([]byte("config\n"))}}
+	s.want(t, spec, "config\n")
+	var made unix.Stat_t
+	if err := unix.Stat(filepath.Join(dir, "new"), &made); err != nil || made.Uid != nobody {
+		t.Errorf("a folder made in a folder of nobody has the uid %d, %v, want %d", made.Uid, err, nobody)
 	}
 }
 
 // testSecretPathsRefused checks that a file that cannot be at its target is refused with the
 // reason, and that a symlink in a mount leads neither a secret nor a write out of that mount.
 func testSecretPathsRefused(t *testing.T, s suite) {
-	refused := func(want string, mounts []taskspec.Mount, targets ...string) {
+	refused := func(want string, all []taskspec.Mount, targets ...string) {
 		t.Helper()
-		spec := mounting(s.spec("true"), mounts...)
+		spec := mounting(s.spec("true"), all...)
 		for _, target := range targets {
 			file, _ := secret(target)
 			spec.Secrets = append(spec.Secrets, file)
@@ -96,20 +125,25 @@ func testSecretPathsRefused(t *testing.T, s suite) {
 	refused("/proc is not for secrets", nil, "/proc/key")
 	refused("cannot both be there", nil, "app", "app/key")
 	refused("directory", nil, "/usr/bin")
+	if s.OwnFiles {
+		refused(`two secrets have the target "key"`, nil, "key", "/var/run/secrets/key")
+		refused("/proc", nil, "/etc/mtab") // a link to /proc/all
+	}
 	if s.e.SecretMounts() == "bind" {
 		return
 	}
 	dir := publicDir(t)
-	for link, text := range map[string]string{"out": "/tmp", "same": "key"} {
+	for link, text := range map[string]string{"out": "/tmp", "same": "key", "secrets": warden.SecretsDir} {
 		if err := os.Symlink(text, filepath.Join(dir, link)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	mounts := []taskspec.Mount{bind(dir, dir, "/data")}
-	refused("/data/out leads out of the mount at /data", mounts, "/data/out/key")
-	refused("collides with the secret /data/key", mounts, "/data/key", "/data/same")
-	mounts[0].ReadOnly = true
-	refused("/data is read-only", mounts, "/data/new")
+	all := []taskspec.Mount{bind(dir, dir, "/data")}
+	refused("/data/out leads out of the mount at /data", all, "/data/out/key")
+	refused("/data/secrets leads out of the mount at /data", all, "key", "/data/secrets/other")
+	refused("collides with the secret /data/key", all, "/data/key", "/data/same")
+	all[0].ReadOnly = true
+	refused("/data is read-only", all, "/data/new")
 }
 
 // publicDir returns a temporary folder that every user can enter.

@@ -349,6 +349,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	if err := g.attach(spec, sources, places); err != nil {
 		return err
 	}
+	if spec, plan, err = g.followLinks(spec, plan); err != nil {
+		return err
+	}
 	if err := plan.inject(g); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"os"
 	"slices"
 
@@ -16,6 +17,29 @@ import (
 func hasSecretsDir(spec executor.Spec) bool {
 	together, _ := executor.SplitSecrets(spec.Secrets)
 	return len(together) > 0
+}
+
+// followLinks returns the spec and its plan after moving each secret that the image's symlinks lead
+// into warden.SecretsDir. That directory is read-only, so such a secret cannot be mounted on its
+// own there. Errors: those of check.
+func (g *gateConn) followLinks(spec executor.Spec, p plan) (executor.Spec, plan, error) {
+	together, apart := executor.SplitSecrets(spec.Secrets)
+	if len(together) == 0 || len(apart) == 0 {
+		return spec, p, nil
+	}
+	const op = "following the image's symbolic links into " + warden.SecretsDir
+	err := g.inside(func() error {
+		for i, f := range apart {
+			apart[i].Target = cmp.Or(mounts.InSecretsDir("", f.Target, mounts.TargetsOf(spec.Mounts)), f.Target)
+		}
+		return nil
+	})
+	if err != nil {
+		return spec, p, warden.Recode(warden.CodeInternal, op, err)
+	}
+	spec.Secrets = append(together, apart...)
+	p, err = check(spec)
+	return spec, p, warden.Wrap(op, err)
 }
 
 // placeFiles mounts the files that the engine cannot mount, each from a tmpfs of its own. These

@@ -262,6 +262,7 @@ var rootFiles = sync.OnceValues(func() ([]byte, error) {
 	for _, link := range []string{"bin", "lib", "lib64"} {
 		err = errors.Join(err, mkdir("usr/"+link, 0o755), w.WriteHeader(&tar.Header{Name: link, Typeflag: tar.TypeSymlink, Linkname: "usr/" + link}))
 	}
+	err = errors.Join(err, mkdir("var", 0o755), w.WriteHeader(&tar.Header{Name: "var/run", Typeflag: tar.TypeSymlink, Linkname: "/run"}))
 	err = errors.Join(err, mkdir("tmp", 0o1777), mkdir("data", 0o755), mkdir("root", 0o700),
 		add("etc/passwd", 0o644, []byte("root:x:0:0::/root:/bin/sh\napp:x:1234:1235::/data:/bin/sh\ntoor:x:0:0::/root:/bin/sh\n")),
 		add("etc/group", 0o644, []byte("root:x:0:\napp:x:1235:\n")), add("etc/shadow", 0o640, []byte("root:*:1::::::\n")))

@@ -38,7 +38,7 @@ func (t *Targets) Point(f File, unlock func(dir string) error) (*os.File, error)
 	refuse := func(hint, format string, args ...any) (*os.File, error) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, format, args...), hint)
 	}
-	real, links, err := resolveText(f.Target)
+	real, links, err := resolveText("", f.Target)
 	if err != nil {
 		return refuse("choose another target=", "%w", err)
 	}
@@ -47,9 +47,7 @@ func (t *Targets) Point(f File, unlock func(dir string) error) (*os.File, error)
 			return refuse("remove the link, or choose another target=", "the symbolic link %s leads out of the mount at %s", warden.Clip(link), warden.Clip(t.taken[mount]))
 		}
 	}
-	if whose := t.collides(f, real); whose == warden.SecretsDir && f.IsSecret {
-		return refuse("name the resolved path instead", "the target leads into %s through a symbolic link: write target=%s", whose, warden.Clip(real))
-	} else if whose != "" {
+	if whose := t.collides(f, real); whose != "" {
 		return refuse("choose a target that does not lead through a symbolic link", "the target resolves to %s in the task, which collides with %s", warden.Clip(real), whose)
 	}
 	point, dir, err := t.create(real, false)
@@ -126,36 +124,6 @@ func (t *Targets) sharedAt(real string) (mount string) {
 	return mount
 }
 
-// Resolve replaces each symlink in target by its text, even if the link leads nowhere. Unlike the
-// kernel, it never leaves the calling thread's root: not with "..", and not through /proc.
-func Resolve(target string) (string, error) {
-	real, _, err := resolveText(target)
-	return real, err
-}
-
-// resolveText is like Resolve, and also returns the resolved locations of the links.
-func resolveText(target string) (real string, links []string, err error) {
-	const linksMax = 40 // the kernel's limit
-	real = "/"
-	for rest := strings.Split(target, "/"); len(rest) > 0; {
-		next := path.Join(real, rest[0])
-		rest = rest[1:]
-		text, err := os.Readlink(next)
-		if err != nil { // create reports an error that matters
-			real = next
-			continue
-		}
-		if links = append(links, next); len(links) > linksMax {
-			return "", nil, unix.ELOOP
-		}
-		if path.IsAbs(text) {
-			real = "/"
-		}
-		rest = append(strings.Split(text, "/"), rest...)
-	}
-	return real, links, nil
-}
-
 // create opens the file or folder at the resolved path real, and creates what is missing. It
 // follows no symlink, so a link that has appeared in the meantime is an error. dir is the last
 // folder that create has reached.
@@ -212,8 +180,9 @@ func asOwner(dir int, add func() error) error {
 	if err := unix.Fstat(dir, &st); err != nil {
 		return err
 	}
-	// Nobody stands for an owner that the caller cannot name, as on a network share.
-	if st.Uid == Nobody && add() == nil {
+	// The kernel also reports Nobody for an owner that the caller cannot become, as on a network
+	// share. The entry then gets the caller's own ids, if the folder allows that.
+	if st.Uid == Nobody && !hasKnownOwner(dir) && add() == nil {
 		return nil
 	}
 	// A change of ids resets whether the whole process may dump its memory (prctl(2)).
@@ -228,4 +197,14 @@ func asOwner(dir int, add func() error) error {
 		err = add()
 	}
 	return errors.Join(err, become(unix.Geteuid(), unix.Getegid()))
+}
+
+// hasKnownOwner reports whether the owner of the open folder dir has a uid in the caller's user
+// namespace. Only then does the kernel let a privileged caller use O_NOATIME (open(2)).
+func hasKnownOwner(dir int) bool {
+	fd, err := unix.Openat(dir, ".", unix.O_RDONLY|unix.O_NOATIME|unix.O_CLOEXEC, 0)
+	if err == nil {
+		unix.Close(fd)
+	}
+	return err == nil
 }

@@ -14,6 +14,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/mounts"
+	"warden/tmpfsmount"
 )
 
 // Temporary mount points that are used while the task's root is built. configsHold holds the
@@ -29,6 +30,33 @@ func asJob(spec executor.Spec) (_ executor.Spec, secretsApart int) {
 	together, apart := executor.SplitSecrets(spec.Secrets)
 	spec.Secrets, spec.Configs = together, slices.Concat(spec.Configs, apart)
 	return spec, len(apart)
+}
+
+// followLinks moves each secret that the image's symlinks lead into warden.SecretsDir from the
+// job's configs to its secrets. That directory is read-only, so such a secret cannot be mounted on
+// its own there. files and the result are ordered and named as receive returns them.
+func (j *job) followLinks(image *os.File, files []tmpfsmount.File) []tmpfsmount.File {
+	if len(j.Secrets) == 0 || j.SecretsApart == 0 {
+		return files
+	}
+	root, covered := fmt.Sprintf("/proc/self/fd/%d", image.Fd()), mounts.TargetsOf(j.Mounts)
+	if j.Container.IsStrict() {
+		covered = append(covered, scratch...)
+	}
+	secrets, others := slices.Clone(files[:len(j.Secrets)]), files[len(j.Secrets):]
+	headers, firstSecret := j.Configs, len(j.Configs)-j.SecretsApart
+	var configs []tmpfsmount.File
+	j.Configs = nil
+	for n, f := range others {
+		if f.Name = mounts.InSecretsDir(root, headers[n].Target, covered); f.Name != "" && n >= firstSecret {
+			secrets, j.Secrets = append(secrets, f), append(j.Secrets, headers[n])
+			j.SecretsApart--
+			continue
+		}
+		f.Name = strconv.Itoa(len(configs))
+		configs, j.Configs = append(configs, f), append(j.Configs, headers[n])
+	}
+	return append(secrets, configs...)
 }
 
 // configs mounts each file from configsHold at its target. The calling process must already have

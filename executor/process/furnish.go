@@ -34,6 +34,7 @@ func (s *supervisor) furnish(ij *initJob, files []tmpfsmount.File) (m imageMount
 			return m, err
 		}
 	}
+	files = s.job.followLinks(m.root, files)
 	secrets, configs, err := s.job.plan(files, ij.User)
 	if err != nil {
 		return m, err

@@ -113,10 +113,6 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	if err := s.makeNetns(); err != nil {
 		return err
 	}
-	for _, c := range s.job.Configs {
-		ij.Configs = append(ij.Configs, c.Target)
-	}
-	ij.SecretsApart = s.job.SecretsApart
 	var secrets, configs *os.File
 	if !s.job.FromImage {
 		secretsPlan, configsPlan, err := s.job.plan(files, user{})
@@ -186,6 +182,10 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 		}
 		defer m.close()
 	}
+	for _, c := range s.job.Configs {
+		ij.Configs = append(ij.Configs, c.Target)
+	}
+	ij.SecretsApart = s.job.SecretsApart
 	restore, err := s.setLimits()
 	if err != nil {
 		return err

@@ -34,6 +34,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/mounts"
 	"warden/internal/durable"
 	"warden/internal/thread"
 	"warden/tmpfsmount"
@@ -115,8 +116,11 @@ type single struct {
 // compare finds the files whose values differ from those in the task. Each new file keeps the owner
 // and mode of the old one.
 func compare(pidfd int, secrets, configs []executor.SecretFile) (c change, err error) {
-	together, apart := executor.SplitSecrets(secrets)
 	err = thread.Inside(pidfd, func() error {
+		together, apart, err := split(secrets)
+		if err != nil {
+			return err
+		}
 		if err := c.compareFolder(together); err != nil {
 			return err
 		}
@@ -124,6 +128,27 @@ func compare(pidfd int, secrets, configs []executor.SecretFile) (c change, err e
 	})
 	c.signals = slices.DeleteFunc(c.signals, func(s string) bool { return s == "" })
 	return c, err
+}
+
+// split is like executor.SplitSecrets, but follows the task's symlinks into warden.SecretsDir, as
+// the executor did when it started the task. It must run inside the task.
+func split(secrets []executor.SecretFile) (together, apart []executor.SecretFile, err error) {
+	together, others := executor.SplitSecrets(secrets)
+	if len(together) == 0 {
+		return nil, others, nil
+	}
+	for _, s := range others {
+		switch name := mounts.InSecretsDir("", s.Target, nil); {
+		case name == "":
+			apart = append(apart, s)
+		case slices.ContainsFunc(together, func(other executor.SecretFile) bool { return other.Target == name }):
+			return nil, nil, misplaced(s.Target, errOther)
+		default:
+			s.Target = name
+			together = append(together, s)
+		}
+	}
+	return together, apart, nil
 }
 
 // compareFolder is the part of compare about the secrets below warden.SecretsDir.
@@ -213,9 +238,9 @@ func (c change) replace(pidfd int) error {
 	if err != nil {
 		return err
 	}
-	var mounts []*os.File
+	var built []*os.File
 	defer func() {
-		for _, m := range mounts {
+		for _, m := range built {
 			m.Close()
 		}
 	}()
@@ -225,14 +250,14 @@ func (c change) replace(pidfd int) error {
 		if err != nil {
 			return err
 		}
-		mounts, targets = append(mounts, m), append(targets, s.target)
+		built, targets = append(built, m), append(targets, s.target)
 	}
 	if !secrets.Empty() {
 		m, err := tmpfsmount.Build(secrets)
 		if err != nil {
 			return err
 		}
-		mounts, targets = append(mounts, m), append(targets, warden.SecretsDir)
+		built, targets = append(built, m), append(targets, warden.SecretsDir)
 	}
 	return thread.Inside(pidfd, func() error {
 		for i, target := range targets {
@@ -244,7 +269,7 @@ func (c change) replace(pidfd int) error {
 				at.close()
 				return misplaced(target, errOther)
 			}
-			err = at.put(int(mounts[i].Fd()))
+			err = at.put(int(built[i].Fd()))
 			at.close()
 			if err != nil {
 				return warden.Recode(warden.CodeInternal, "replacing "+target, err)
