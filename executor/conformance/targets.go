@@ -127,7 +127,7 @@ func testSecretPathsRefused(t *testing.T, s suite) {
 	refused("directory", nil, "/usr/bin")
 	if s.OwnFiles {
 		refused(`two secrets have the target "key"`, nil, "key", "/var/run/secrets/key")
-		refused("/proc", nil, "/etc/mtab") // a link to /proc/all
+		refused("/proc", nil, "/etc/mtab") // a link to /proc/mounts
 	}
 	if s.e.SecretMounts() == "bind" {
 		return
