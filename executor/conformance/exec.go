@@ -26,6 +26,7 @@ func RunProcesses(t *testing.T, open func(t *testing.T) executor.Executor, h Hos
 		{"ExecBesideFirst", func(t *testing.T, s suite) { testExec(t, s, taskspec.InitNever) }},
 		{"ExecAtTheLimit", testExecAtTheLimit}, {"First", testFirst}, {"FirstEnds", testFirstEnds}, {"Inits", testInits},
 		{"FirstKillsAll", testFirstKillsAll}, {"OutputOfInit", testOutputOfInit}, {"ControllingTerminal", testControllingTerminal},
+		{"StopWithSIGPIPE", testStopWithSIGPIPE},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -153,3 +153,18 @@ func testControllingTerminal(t *testing.T, s suite) {
 		}
 	}
 }
+
+// testStopWithSIGPIPE checks a stop signal that Warden's init cannot simply forward, because init
+// gets that signal whenever a command closes its input.
+func testStopWithSIGPIPE(t *testing.T, s suite) {
+	for _, init := range []string{taskspec.InitAlways, taskspec.InitNever} {
+		spec := s.under(init, `trap 'exit 7' PIPE; trap 'exit 1' TERM; echo ready; `+Idle)
+		spec.Container.StopSignal = "SIGPIPE"
+		task := s.start(t, spec)
+		line, _ := follow(t, task, -1)
+		line()
+		if err := task.Stop(t.Context(), patience); err != nil || wait(t, task).Code != 7 {
+			t.Errorf("init %s: Stop() = %v, and the program ended with %+v", init, err, wait(t, task))
+		}
+	}
+}

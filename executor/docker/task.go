@@ -379,21 +379,28 @@ func (t *task) kill() {
 	}
 }
 
-// signal sends s to the container's process 1, which is the program or forwards s to it. It does
-// nothing if that process has exited.
+// signal sends s to the container's process 1, which is the program or forwards s to it. A signal
+// that a gate does not forward goes directly to the program. signal does nothing if the task has
+// ended.
 func (t *task) signal(s unix.Signal) {
 	if t.pidfd == nil {
 		return
 	}
 	if conn, err := t.pidfd.SyscallConn(); err == nil {
-		_ = conn.Control(func(fd uintptr) { _ = unix.PidfdSendSignal(int(fd), s, nil, 0) })
+		_ = conn.Control(func(fd uintptr) {
+			if forwards(s) {
+				_ = unix.PidfdSendSignal(int(fd), s, nil, 0)
+			} else {
+				_ = refresh.Init{PID: t.record.PID, FD: int(fd), IsProgram: t.record.First}.Signal(s)
+			}
+		})
 	}
 }
 
 // stopSignal parses an image's STOPSIGNAL, which is a name or a number. It returns SIGTERM if text
-// is not a signal that the gate forwards.
+// is no signal, or is SIGCHLD or SIGURG, which programs get for other reasons.
 func stopSignal(text string) unix.Signal {
-	if s := unix.Signal(taskspec.SignalNumber(taskspec.SignalName(text))); s != 0 && forwards(s) {
+	if s := unix.Signal(taskspec.SignalNumber(taskspec.SignalName(text))); s != 0 && s != unix.SIGCHLD && s != unix.SIGURG {
 		return s
 	}
 	return unix.SIGTERM

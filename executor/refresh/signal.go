@@ -34,14 +34,20 @@ func tell(ctx context.Context, init Init, signals []string) error {
 		if n == 0 {
 			return warden.Errorf(warden.CodeInvalid, "", "there is no signal %.40q", name)
 		}
-		if err := send(ctx, init, n); err != nil {
+		if err := send(ctx, init, n, startMax); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func send(ctx context.Context, init Init, n unix.Signal) error {
+// Signal sends a signal directly to the task's program, whether or not the program handles it. It
+// does nothing if the program has exited.
+func (i Init) Signal(n unix.Signal) error { return send(context.Background(), i, n, 0) }
+
+// send sends a signal to the program as soon as the program is ready for it or has reached the age
+// ageMax.
+func send(ctx context.Context, init Init, n unix.Signal, ageMax time.Duration) error {
 	for {
 		p, err := program(init)
 		if err != nil || p.pid == 0 {
@@ -62,7 +68,7 @@ func send(ctx context.Context, init Init, n unix.Signal) error {
 			}
 			continue
 		}
-		if p.age() < startMax && !isReady(p.pid, n) {
+		if ageMax > 0 && p.age() < ageMax && !isReady(p.pid, n) {
 			unix.Close(pidfd)
 			if !warden.Sleep(ctx, startWait) {
 				return ctx.Err()
