@@ -20,14 +20,33 @@ func lockSecurebits() error { return unix.Prctl(unix.PR_SET_SECUREBITS, securebi
 // program.
 const inits = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_KILL
 
-// dropBounding removes all capabilities except keep from the calling thread's bounding set, so that
-// no exec can regain them.
-func dropBounding(keep uint64) error {
+// onThisThread calls prctl(2) for the calling thread.
+func onThisThread(option int, arg uintptr) error { return unix.Prctl(option, arg, 0, 0, 0) }
+
+// onAllThreads calls prctl(2) for every thread of this process, and waits until each has had its
+// turn on a processor. As with setCapabilities, a binary with cgo reaches only the calling thread.
+func onAllThreads(option int, arg uintptr) error {
+	switch _, _, errno := syscall.AllThreadsSyscall(unix.SYS_PRCTL, uintptr(option), arg, 0); errno {
+	case 0:
+		return nil
+	case syscall.ENOTSUP:
+		return onThisThread(option, arg)
+	default:
+		return errno
+	}
+}
+
+// keepCapabilities lets this process keep its capabilities when it changes its user.
+func keepCapabilities() error { return onAllThreads(unix.PR_SET_KEEPCAPS, 1) }
+
+// dropBounding removes all capabilities except keep from the bounding set, so that no exec can
+// regain them. prctl is onThisThread or onAllThreads.
+func dropBounding(keep uint64, prctl func(option int, arg uintptr) error) error {
 	for c := uintptr(0); c < 64; c++ {
 		if keep&(1<<c) != 0 {
 			continue
 		}
-		if err := unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0); errors.Is(err, unix.EINVAL) {
+		if err := prctl(unix.PR_CAPBSET_DROP, c); errors.Is(err, unix.EINVAL) {
 			return nil // c is beyond the kernel's last capability
 		} else if err != nil {
 			return err

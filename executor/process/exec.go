@@ -54,8 +54,9 @@ func runLimited(args []string) int {
 }
 
 // forgetMounts gives up every descriptor of this process that refers to a directory or a mount. A
-// working directory such as /proc/self/fd/5 could otherwise lead a command out of the task's root.
-// The descriptors are replaced and not closed, because an os.File may still own their numbers.
+// working directory such as /proc/self/fd/5 could otherwise lead the program or a command out of
+// the task's root. The descriptors are replaced and not closed, because an os.File may still own
+// their numbers.
 func (j initJob) forgetMounts() error {
 	null, err := unix.Open(os.DevNull, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -92,3 +92,41 @@ func TestInitOutsideSetuid(t *testing.T) {
 		t.Errorf("Exec(%q) printed %q, %v, want %q", capabilities, out.String(), err, want)
 	}
 }
+
+// TestWorkdirStaysInside checks that the task's own working directory cannot name a directory of
+// the node that init has opened. On an old kernel, init opens one to mount the secrets.
+func TestWorkdirStaysInside(t *testing.T) {
+	t.Parallel()
+	e := openWith(t, helperFor(t), filepath.Join(t.TempDir(), "tasks"), process.WithBindMounts)
+	// Init inherits the descriptors up to 8, and opens a few files before that directory.
+	for fd := 9; fd <= 16; fd++ {
+		dir := fmt.Sprint("/proc/self/fd/", fd)
+		task, err := e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Secrets: []executor.SecretFile{{Target: "key", Mode: 0o400, Data: sensitive.New([]byte("x"))}},
+			Program: taskspec.Program{Image: process.Image, Command: []string{"/bin/true"}, Container: taskspec.Container{Workdir: dir}}})
+		if err == nil {
+			defer task.Remove(context.Background())
+		}
+		if warden.CodeOf(err) != warden.CodeInvalid {
+			t.Errorf("Start(working directory %s) = %v, want code %s", dir, err, warden.CodeInvalid)
+		}
+	}
+}
+
+// TestThreadsOfInitSetuid checks that every thread of init has the program's bounding set if the
+// task may run set-uid programs. Init is open to the task's user, and nothing else limits what such
+// a program gains.
+func TestThreadsOfInitSetuid(t *testing.T) {
+	t.Parallel()
+	task, err := openImages(t, helperFor(t)).Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{
+		Image: "debian", Network: taskspec.NetworkNone, Command: []string{"sleep", "1000"},
+		Container: taskspec.Container{Confinement: taskspec.ConfinementOrdinary, Setuid: true}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer task.Remove(context.Background())
+	var out strings.Builder
+	c := executor.Command{Args: []string{"sh", "-c", "grep -h CapBnd /proc/[0-9]*/task/*/status | sort -u"}, Stdout: &out}
+	if _, err := task.(executor.Execer).Exec(t.Context(), c); err != nil || strings.Count(out.String(), "CapBnd") != 1 {
+		t.Errorf("Exec(%q) printed %q, %v, want one bounding set", c.Args, out.String(), err)
+	}
+}

@@ -53,7 +53,7 @@ func (j initJob) runFirst(filled func()) (pid int, drained func(), err error) {
 	filled()
 	// The two processes share a mount namespace, so the forerunner has changed the root of both.
 	_ = unix.Umask(0o022)
-	for _, step := range []func() error{func() error { return os.Chdir(e.Workdir) }, j.giveUp, j.retire} {
+	for _, step := range []func() error{j.forgetMounts, func() error { return os.Chdir(e.Workdir) }, j.giveUp, j.retire} {
 		if err := step(); err != nil {
 			return 0, nil, warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
 		}
@@ -136,16 +136,6 @@ func (j initJob) become(terminal string) error {
 		err = syscall.Exec(path, j.Command, j.environment())
 	}
 	return j.refused(err)
-}
-
-// keepCapabilities lets this process keep its capabilities when it changes its user. As with
-// setCapabilities, a binary with cgo can do that only for the calling thread.
-func keepCapabilities() error {
-	_, _, errno := syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_KEEPCAPS, 1, 0)
-	if errno == 0 {
-		return nil
-	}
-	return unix.Prctl(unix.PR_SET_KEEPCAPS, 1, 0, 0, 0)
 }
 
 // takeInput makes the terminal at path this process's controlling terminal, input and output. If

@@ -143,6 +143,9 @@ func (j initJob) enter() error {
 		return err
 	}
 	_ = unix.Umask(0o022)
+	if err := j.forgetMounts(); err != nil {
+		return warden.Recode(warden.CodeInternal, "closing the node's directories", err)
+	}
 	if dir := j.Container.Workdir; dir != "" {
 		if err := os.Chdir(dir); err != nil {
 			return warden.Errorf(warden.CodeInvalid, "entering the working directory", "%w", err)
@@ -160,11 +163,11 @@ func (j initJob) isFirst() bool { return j.Container.IsFirst(j.Command) }
 // giveUp drops the privileges that the program must not have. If init has to become another user,
 // it keeps a few more until retire is called.
 func (j initJob) giveUp() error {
-	steps := []func() error{func() error { return dropBounding(0) }, lockSecurebits, j.changeID, func() error { return setCapabilities(0) }}
+	steps := []func() error{func() error { return dropBounding(0, onThisThread) }, lockSecurebits, j.changeID, func() error { return setCapabilities(0) }}
 	if keep := j.capabilities(); j.privileged() {
-		steps = []func() error{func() error { return dropBounding(keep) }, j.keepSetuid, func() error { return setCapabilities(keep | inits) }}
+		steps = []func() error{func() error { return dropBounding(keep, onThisThread) }, j.keepSetuid, func() error { return setCapabilities(keep | inits) }}
 	}
-	for _, step := range append(steps, j.forgetMounts, undumpable, j.noCore, dieWithParent, confine.Apply, closeOnExec) {
+	for _, step := range append(steps, undumpable, j.noCore, dieWithParent, confine.Apply, closeOnExec) {
 		if err := step(); err != nil {
 			return err
 		}

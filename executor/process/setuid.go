@@ -30,11 +30,16 @@ func (b *builder) finishImage(p taskspec.Program) {
 }
 
 // keepSetuid installs the seccomp filter without no_new_privs if the task may run set-uid programs.
-// A later confine.Apply then changes nothing. The caller must have reduced its bounding set, and
-// must still have the capability SYS_ADMIN.
+// A later confine.Apply then changes nothing. The caller must still have the capabilities SYS_ADMIN
+// and SETPCAP.
 func (j initJob) keepSetuid() error {
 	if !j.RunsSetuid() {
 		return nil
+	}
+	// Without no_new_privs, only the bounding set limits what an exec gains. The task's user can
+	// write to init's memory, so no thread of init may keep a larger set.
+	if err := dropBounding(j.capabilities(), onAllThreads); err != nil {
+		return err
 	}
 	return confine.ApplyForSetuid()
 }
