@@ -22,7 +22,7 @@ import (
 func (t *task) Exec(ctx context.Context, c executor.Command) (executor.Exit, error) {
 	exit, err := runner.Exec(ctx, t.e.taskDir(t.id), c)
 	if errors.Is(err, runner.ErrGone) && t.record.First && t.pidfd != nil && !hasEnded(t.pidfd) {
-		err = warden.Hint(warden.Errorf(warden.CodeConflict, "running a command", "the task is ending, or has killed %s", runnerName),
+		err = warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task is ending, or has killed %s", runnerName),
 			"if the task keeps running, replace it: wardenctl service update --force SERVICE")
 	}
 	return exit, warden.Wrap("task "+t.id, err)

@@ -31,14 +31,13 @@ var (
 // Exec implements executor.Execer for the task whose directory is dir. An error with CodeConflict
 // wraps ErrGone.
 func Exec(ctx context.Context, dir string, c executor.Command) (executor.Exit, error) {
-	const op = "running a command"
 	asked, err := requestOf(c)
 	if err != nil {
-		return executor.Exit{}, warden.Wrap(op, err)
+		return executor.Exit{}, err
 	}
 	l, err := dial(dir)
 	if err != nil {
-		return executor.Exit{}, warden.Wrap(op, err)
+		return executor.Exit{}, err
 	}
 	defer l.Close() // closing the connection also kills the command
 	within, cancel := context.WithCancel(ctx)
@@ -54,18 +53,18 @@ func Exec(ctx context.Context, dir string, c executor.Command) (executor.Exit, e
 	case err == nil:
 		return r.exit(), nil
 	case ctx.Err() != nil:
-		return executor.Exit{}, warden.Wrap(op, ctx.Err())
+		return executor.Exit{}, warden.Wrap("waiting for the command", ctx.Err())
 	case s.unwritten:
 		return executor.Exit{}, warden.Wrap("writing the command's output", err)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return executor.Exit{}, warden.Hint(warden.Errorf(warden.CodeTimeout, op, "the task did not start the command within %s", startTime),
+		return executor.Exit{}, warden.Hint(warden.Errorf(warden.CodeTimeout, "", "the task did not start the command within %s", startTime),
 			"the task may be paused, or get no processor time")
 	case errors.Is(err, errMalformed):
-		return executor.Exit{}, warden.Recode(warden.CodeInternal, op, err)
+		return executor.Exit{}, warden.Recode(warden.CodeInternal, "", err)
 	case s.started:
 		return result{Signal: int(unix.SIGKILL), Problem: "the task ended while the command ran"}.exit(), nil
 	}
-	return executor.Exit{}, warden.Recode(warden.CodeConflict, op, ErrGone)
+	return executor.Exit{}, warden.Recode(warden.CodeConflict, "", ErrGone)
 }
 
 // requestOf checks a command and encodes it. Errors: CodeInvalid, CodeTooLarge.
