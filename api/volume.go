@@ -33,7 +33,8 @@ func (t *Task) VolumeName(m *Mount) string {
 	switch {
 	case m.GetType() != MountType_MOUNT_TYPE_VOLUME || m.GetSource() == "":
 		return ""
-	case !t.GetSpec().GetTemplates():
+	// Managers of every version must give the same name to a source that all of them accept.
+	case !t.GetSpec().GetTemplates() || taskspec.CheckVolumeSource(m.GetSource()) == nil:
 		return taskspec.VolumeName(m.GetSource(), t.GetServiceName(), t.GetSlot())
 	}
 	facts := t.Facts()

@@ -19,7 +19,7 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	task, was := spec.GetTask(), old.GetSpec().GetTask()
 	zone := first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, task.GetZone())
-	if shares := task.SharesHostNetwork(); shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(old, next)) {
+	if shares := task.SharesHostNetwork(); shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
 		return errHostForbidden(zone)
 	}
 	endpoint := spec.Endpoint()

@@ -13,8 +13,8 @@ import (
 // outlive their secret, so they still name the task's node.
 //
 // The orchestrator may not have told the tasks of a removed service to stop yet, so release tells
-// them. Otherwise a manager would withdraw a task whose secret is missing from its node, instead of
-// ordering a stop.
+// them. Otherwise the dispatcher would find a running task without its secret, and would take the
+// task out of the node's assignment instead of ordering a stop.
 func release(x *tx, services []*api.Service, tasks []*api.Task) error {
 	var users []string
 	for _, s := range services {

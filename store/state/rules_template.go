@@ -21,7 +21,8 @@ func ruleTemplateDriver(x *tx, old, next *api.Secret) error {
 }
 
 // checkTemplates checks the parts of a task's spec that managers fill in for placeholders. A node
-// expands a file only if its reference says so, and must not find placeholders in any other value.
+// expands a secret or config only if the reference says so. The reference must therefore agree with
+// the template driver.
 func checkTemplates(x *tx, spec *api.TaskSpec) error {
 	if x.version() < warden.ProgramsVersion {
 		return nil

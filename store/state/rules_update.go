@@ -82,7 +82,7 @@ func mayFallBack(x *tx, old, next *api.Service) bool {
 		return false
 	}
 	spec := api.Resolve(old.GetSpec().GetTask(), x.currentVersion)
-	changed, troubled := api.Changes(spec), false
+	changed, troubled := x.changes(spec), false
 	for _, t := range list[*api.Task](x.txn, api.Kind_KIND_TASK, byPresent, old.GetId()) {
 		switch {
 		case t.GetDesiredState() != api.TaskState_TASK_RUNNING || changed(t.GetSpec()):

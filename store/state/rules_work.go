@@ -32,7 +32,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	}
 	if x.version() >= warden.ContainersVersion {
 		var had *api.TaskSpec
-		if !starts(old, next) {
+		if !starts(x, old, next) {
 			had = old.GetSpec().GetTask()
 		}
 		if err := taskPolicy(x, zone).Check(spec.GetTask(), had); err != nil {
@@ -67,8 +67,25 @@ func ruleService(x *tx, old, next *api.Service) error {
 // starts reports whether the change of a service needs new tasks. old is nil for a new service. New
 // tasks must satisfy the current policy of their zone, even if older tasks that violate it are
 // still running. Other changes, such as fewer replicas, are always allowed.
-func starts(old, next *api.Service) bool {
-	return old == nil || next.GetSpec().GetReplicas() > old.GetSpec().GetReplicas() || api.Changed(next.GetSpec().GetTask(), old.GetSpec().GetTask())
+func starts(x *tx, old, next *api.Service) bool {
+	return old == nil || next.GetSpec().GetReplicas() > old.GetSpec().GetReplicas() || x.changes(next.GetSpec().GetTask())(old.GetSpec().GetTask())
+}
+
+// changes is api.Changes under the rules in force. An older manager stores the fields that it does
+// not know, but does not compare them.
+func (x *tx) changes(want *api.TaskSpec) func(has *api.TaskSpec) bool {
+	if x.version() >= warden.ProgramsVersion {
+		return api.Changes(want)
+	}
+	known := func(s *api.TaskSpec) *api.TaskSpec {
+		if s.GetEdition() != 0 || s.GetTemplates() || s.GetLogs() != nil || len(s.GetServiceLabels()) > 0 {
+			s = api.Shallow(s)
+			s.Edition, s.Templates, s.Logs, s.ServiceLabels = 0, false, nil, nil
+		}
+		return s
+	}
+	changed := api.Changes(known(want))
+	return func(has *api.TaskSpec) bool { return changed(known(has)) }
 }
 
 func ruleTask(x *tx, old, next *api.Task) error {

@@ -50,3 +50,32 @@ func TestRulesOfPlaceholders(t *testing.T) {
 	wrong(warden.CodeInvalid, "never changes", put(w.s.View().Secret(secret.Id), func(s *api.Secret) { s.TemplateDriver = "" }))
 	wrong(warden.CodeInvalid, "does not match", store.Put(storetest.Service("web", "default", storetest.Reference(secret)), 0))
 }
+
+// An older manager passes on the fields that it does not know. They must not change the verdict or
+// the result of a newer replica.
+func TestOlderRulesIgnoreNewFields(t *testing.T) {
+	const older = warden.ProgramsVersion - 1
+	for version, want := range map[uint32]warden.Code{older: "", warden.ProgramsVersion: warden.CodeWrongZone} {
+		w := newWorldOf(t, version)
+		w.ok(store.Put(storetest.Service("db", "pci"), 0))
+		w.ok(put(w.s.View().Zone("pci"), func(z *api.Zone) { z.TaskPolicy = &api.TaskPolicy{Images: []string{"docker.io/*"}} }))
+		for field, set := range map[string]func(*api.TaskSpec){
+			"edition":   func(s *api.TaskSpec) { s.Edition = warden.EditionsVersion },
+			"templates": func(s *api.TaskSpec) { s.Templates = true },
+			"logs":      func(s *api.TaskSpec) { s.Logs = &api.LogLimits{Files: 3} },
+		} {
+			// The zone refuses the change if it needs new tasks.
+			if r := w.apply(put(w.s.View().ServiceByName("db"), func(s *api.Service) { set(s.Spec.Task) })); r.Code != string(want) {
+				t.Errorf("version %d: setting %s = %q [%s], want [%s]", version, field, r.Text, r.Code, want)
+			}
+		}
+	}
+
+	w := newWorldOf(t, older)
+	db := storetest.Mount(storetest.Service("db", "default"), "{{.Task.Slot}}")
+	db.Spec.Task.Templates = true
+	w.ok(store.Put(db, 0), store.Put(storetest.Placed(storetest.Task(db, 1), w.worker.Id), 0))
+	if got := w.s.View().Volumes(); len(got) != 1 || got[0].Name != "1" {
+		t.Errorf("the volumes are %v, want the volume 1", got)
+	}
+}
