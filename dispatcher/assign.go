@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/policy"
+	"warden/taskspec"
 )
 
 // setBytesMax limits the bytes of tasks and secrets in one assignment set. The last item may exceed
@@ -125,8 +126,8 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 	if d := policy.TaskMayRun(task.GetSpec().GetZone(), node.GetZone(), known); !d.Allow {
 		return nil, d.Reason
 	}
-	if node.GetDescription().GetApplyVersion() < warden.CapitalsVersion && task.NeedsCapitals() {
-		return nil, "the node's daemon is too old for capitals in the name or the aliases of a service"
+	if setting := tooNew(node, task); setting != "" {
+		return nil, "the node's daemon is too old for " + setting
 	}
 	if task.GetDesiredState() != api.TaskState_TASK_RUNNING {
 		return nil, "" // A task that must stop needs no secrets.
@@ -156,6 +157,19 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 		}
 	}
 	return needs, ""
+}
+
+// tooNew names a setting of the task that would make the node refuse its whole assignment, or
+// returns "". A node has such a task, running or ended, after it has gone back to an older release.
+func tooNew(node *api.Node, task *api.Task) string {
+	version, spec := node.GetDescription().GetApplyVersion(), task.GetSpec()
+	switch {
+	case version < warden.CapitalsVersion && task.NeedsCapitals():
+		return "capitals in the name or the aliases of a service"
+	case version < warden.ProgramsVersion && spec.NewSetting() != "" && taskspec.Check(spec.Values(warden.ProgramsVersion-1)) != nil:
+		return spec.NewSetting()
+	}
+	return ""
 }
 
 // pulls reports whether the task's node may still need the registry login. Until the task's program
