@@ -61,8 +61,9 @@ func settingsOf(t *api.TaskSpec) (all []setting) {
 	return all
 }
 
-// completeTemplates sets t.Templates if and only if a placeholder needs it, because the field keeps
-// a service off older nodes.
+// completeTemplates sets t.Templates only if a placeholder needs it, because the field keeps a
+// service off older nodes. An update that changes none of the settings keeps the field even without
+// a placeholder, because clearing the field would replace the tasks.
 //
 // The current spec may have placeholders that its tasks get as plain text, because it is older than
 // Templates. They stay plain text until an update changes their own setting. If the update needs
@@ -105,7 +106,7 @@ func completeTemplates(t *api.TaskSpec, opt Options) (warnings []warden.Reason, 
 		}
 		return warnings, nil
 	}
-	t.Templates = len(asked) > 0
+	t.Templates = len(asked) > 0 || current.GetTemplates() && slices.EqualFunc(had, settingsOf(t), setting.equal)
 	for _, s := range plain {
 		if t.Templates {
 			s.set(taskspec.Escape(s.text))

@@ -41,6 +41,7 @@ func TestTemplatesOnlyWhereNeeded(t *testing.T) {
 		{name: "an older service gets a placeholder", version: now, current: node, spec: node + `env:"S={{.Task.Slot}}"`, want: true,
 			env: []string{`N={{"{{"}}.Node.ID}}`, "S={{.Task.Slot}}"}, warning: `"N" keeps its braces`},
 		{name: "a repeated request", version: now, current: node + `templates:true`, spec: node, want: true},
+		{name: "an older client removed the last placeholder", version: now, current: `templates:true`, spec: `templates:true`, want: true},
 		{name: "the last placeholder goes", version: now, current: node + `templates:true`, spec: `templates:true`},
 	} {
 		spec, opt := parse(t, `task{image:"host" `+c.spec+`}`), servicespec.Options{ApplyVersion: c.version}
