@@ -127,7 +127,8 @@ func (t Template) mistake(p piece) error {
 		return warden.Hint(invalid("%s: the service has no %s with this target", line, p.name),
 			fmt.Sprintf("a template can insert only the service's own %[1]ss: give the service --%[1]s source=NAME,target=TARGET", p.name))
 	case labelOrError:
-		return warden.Hint(invalid("%s: the service does not have this label", line), missingLabelHint)
+		return warden.Hint(invalid("%s: the service does not have this label", line),
+			missingLabelHint+". Running tasks get a new label with `wardenctl service update --force SERVICE`")
 	}
 	return warden.Hint(invalid("%s: these braces are not a placeholder", line), templateHint)
 }
