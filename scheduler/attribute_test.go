@@ -2,6 +2,7 @@ package scheduler_test
 
 import (
 	"maps"
+	"slices"
 	"testing"
 
 	"warden/scheduler"
@@ -25,5 +26,36 @@ func TestSpreadOverAttributes(t *testing.T) {
 		if want := map[string]int{"a": 2, "b": 2}; !maps.Equal(got, want) {
 			t.Errorf("Place(spread=%s) = %v, want %v", key, got, want)
 		}
+	}
+}
+
+// TestSpreadOverManyValues checks that a task goes to one of the values with the fewest tasks,
+// wherever that value is among many.
+func TestSpreadOverManyValues(t *testing.T) {
+	var nodes []scheduler.Node
+	for _, id := range ids("n", 200) {
+		nodes = append(nodes, node(id))
+	}
+	for _, tasks := range []int{199, 399} {
+		placed, _ := scheduler.Place(nodes, []scheduler.Group{{ServiceID: "s", Zone: "default", TaskIDs: ids("t", tasks), Spreads: []string{"node.id"}, Strategy: scheduler.Binpack}})
+		got := map[string]int{}
+		for _, p := range placed {
+			got[p.NodeID]++
+		}
+		if most, want := slices.Max(slices.Collect(maps.Values(got))), tasks/len(nodes)+1; len(placed) != tasks || most != want {
+			t.Errorf("Place(%d tasks) = %d tasks, up to %d on a node; want up to %d", tasks, len(placed), most, want)
+		}
+	}
+}
+
+// BenchmarkSpreadOverIDs places one task less than there are nodes, so that none is placed in bulk.
+func BenchmarkSpreadOverIDs(b *testing.B) {
+	var nodes []scheduler.Node
+	for _, id := range ids("n", 10_000) {
+		nodes = append(nodes, node(id))
+	}
+	groups := []scheduler.Group{{ServiceID: "s", Zone: "default", TaskIDs: ids("t", len(nodes)-1), Spreads: []string{"node.id"}}}
+	for b.Loop() {
+		scheduler.Place(nodes, groups)
 	}
 }

@@ -2,6 +2,8 @@ package scheduler
 
 import (
 	"cmp"
+	"math"
+	"math/bits"
 	"slices"
 	"strings"
 
@@ -141,6 +143,10 @@ func (p *partition) fewest(s, free set) {
 	if len(p.used) == 0 {
 		return
 	}
+	if len(p.used) > manyBranches {
+		p.fewestByNode(s)
+		return
+	}
 	copy(free, s)
 	for _, at := range p.used {
 		free.without(p.all[at].nodes)
@@ -160,6 +166,29 @@ func (p *partition) fewest(s, free set) {
 			s.without(b.nodes)
 		}
 	}
+}
+
+// manyBranches is the number of branches beyond which a pass over the nodes costs less than a pass
+// over the bitmap of each branch. With spread=node.id, each node is a branch.
+const manyBranches = 64
+
+// fewestByNode has the same result as fewest, at a cost that does not depend on the number of
+// branches.
+func (p *partition) fewestByNode(s set) {
+	least, from := math.MaxInt, 0 // from is the first node with least tasks
+	for w, word := range s {
+		for ; word != 0; word &= word - 1 {
+			i := w<<6 | bits.TrailingZeros64(word)
+			if tasks := p.all[p.of[i]].tasks; tasks > least {
+				s.drop(i)
+			} else if tasks < least {
+				least, from = tasks, i
+			}
+		}
+	}
+	// All nodes before from have more tasks.
+	clear(s[:from>>6])
+	s[from>>6] &^= 1<<(from&63) - 1
 }
 
 // level places tasks in bulk, so that each label value with room gets the same number of tasks, as
