@@ -1,11 +1,13 @@
 package plane
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -175,9 +177,27 @@ func (p *ports) refusal(published []*api.PortConfig) error {
 	return nil
 }
 
+// findings returns one finding for each service with ports that other programs use. A finding for
+// each port of a range would push the node's other findings out of its answer.
 func (p *ports) findings() (all []*api.NetworkFinding) {
-	for _, at := range slices.SortedFunc(maps.Keys(p.taken), func(a, b port) int { return int(a.number) - int(b.number) }) {
-		all = append(all, &api.NetworkFinding{Class: "port", Text: fmt.Sprintf("another program on this host uses port %s, so service %s does not answer there", at, p.names[p.taken[at]]),
+	const shown = 8
+	taken := map[string][]string{} // by the ID of the service
+	for _, at := range slices.SortedFunc(maps.Keys(p.taken), func(a, b port) int {
+		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.protocol, b.protocol))
+	}) {
+		taken[p.taken[at]] = append(taken[p.taken[at]], at.String())
+	}
+	for _, id := range slices.Sorted(maps.Keys(taken)) {
+		n := len(taken[id])
+		which := strings.Join(taken[id][:min(n, shown)], ", ")
+		if n > shown {
+			which += fmt.Sprintf(" and %d more", n-shown)
+		}
+		noun := "ports"
+		if n == 1 {
+			noun = "port"
+		}
+		all = append(all, &api.NetworkFinding{Class: "port", Text: fmt.Sprintf("another program on this host uses %s %s, so service %s does not answer there", noun, which, p.names[id]),
 			Hint: "publish another port, or end the program"})
 	}
 	return all

@@ -107,6 +107,17 @@ func TestRangeLeavesRoomForOtherPorts(t *testing.T) {
 	}
 }
 
+func TestTakenRangeIsOneFinding(t *testing.T) {
+	p := ports{taken: map[port]string{}, names: map[string]string{web: "web"}}
+	for i := range uint32(1000) {
+		p.taken[port{api.Protocol_PROTOCOL_UDP, 10000 + i}] = web
+	}
+	const want = "10007/udp and 992 more, so service web does not answer"
+	if found := p.findings(); len(found) != 1 || !strings.Contains(found[0].GetText(), want) {
+		t.Errorf("findings() = %d findings, first %v; want one with %q", len(found), found[:min(len(found), 1)], want)
+	}
+}
+
 type writer func(p []byte)
 
 func (w writer) Write(p []byte) (int, error) { w(p); return len(p), nil }
