@@ -192,7 +192,7 @@ func (d *Daemon) load() error {
 	if err != nil {
 		return d.dir.advise(err)
 	}
-	d.addresses.restore(readKept(d.cfg.StateDir))
+	d.addresses.restore(d.cfg.StateDir)
 	if kf.Role == ca.RoleManager {
 		// A locked manager reports a missing log before anyone fetches the unlock key.
 		if err := d.dir.checkLog(); err != nil {

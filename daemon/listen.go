@@ -65,11 +65,22 @@ func listenAddress(h advertise.Host, asked string) (string, error) {
 	return "", refuse("this host has no such address or interface")
 }
 
-// restore brings back the listen address that the node's init or join chose, unless the daemon's
-// flag has changed since.
-func (a addresses) restore(k advertise.Kept) {
-	if k.ListenChosen && k.ListenFlag == a.listenFlag {
+// restore brings back the listen address that the node's init or join chose. If the daemon's flag
+// has changed since, restore removes the choice from the state directory dir, so that it does not
+// return with the flag's earlier value.
+func (a addresses) restore(dir string) {
+	k := readKept(dir)
+	switch {
+	case !k.ListenChosen:
+	case k.ListenFlag == a.listenFlag:
 		a.chosen.Store(&k.Listen)
+		a.logger.Info("the address from --listen-addr takes the place of --listen", "address", k.Listen,
+			"hint", "to use another address, start the daemon with a --listen other than "+a.listenFlag)
+	default:
+		k.ListenChosen, k.ListenFlag = false, ""
+		if err := writeKept(dir, k); err != nil {
+			a.logger.Warn("failed to forget the address from --listen-addr", "error", err)
+		}
 	}
 }
 

@@ -1,8 +1,11 @@
 package daemon
 
 import (
+	"errors"
+	"log/slog"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 
 	"warden"
@@ -19,6 +22,26 @@ func TestListenAddress(t *testing.T) {
 	} {
 		if got, err := listenAddress(h, asked); got != want || (want == "") != (warden.CodeOf(err) == warden.CodeInvalid) {
 			t.Errorf("listenAddress(%q) = %q, %v, want %q", asked, got, err, want)
+		}
+	}
+}
+
+// TestReplacedListenAddressStaysAway covers a worker, which unlike a manager does not store its
+// address again while it runs.
+func TestReplacedListenAddressStaysAway(t *testing.T) {
+	const flag, other, chosen = "0.0.0.0:2377", "127.0.0.1:2377", "127.0.0.2:4000"
+	dir := t.TempDir()
+	with := func(flag string) addresses {
+		return addresses{listenFlag: flag, chosen: new(atomic.Pointer[string]), logger: slog.New(slog.DiscardHandler)}
+	}
+	joined := with(flag)
+	if err := errors.Join(joined.choose(chosen), joined.keep(dir)); err != nil {
+		t.Fatal(err)
+	}
+	for i, c := range []struct{ flag, want string }{{flag, chosen}, {other, other}, {flag, flag}} {
+		a := with(c.flag)
+		if a.restore(dir); a.listen() != c.want {
+			t.Errorf("restart %d with --listen %s: listen() = %s, want %s", i+1, c.flag, a.listen(), c.want)
 		}
 	}
 }
