@@ -11,7 +11,7 @@ import (
 
 // listenFlag adds --listen-addr.
 func listenFlag(flags *pflag.FlagSet, address *string) {
-	flags.StringVar(address, "listen-addr", "", "`ADDRESS` where this node listens as a manager: an interface or IP address, with an optional :PORT; it holds until the daemon's --listen changes (default: the daemon's --listen)")
+	flags.StringVar(address, "listen-addr", "", "`ADDRESS` where this node listens as a manager: an interface or IP address, with an optional :PORT; the node keeps the address until the daemon's --listen changes (default: the daemon's --listen)")
 }
 
 // knowsListen refuses a listen address that the daemon would ignore. Errors: CodeUnsupported.

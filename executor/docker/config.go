@@ -196,8 +196,6 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		Mounts: append(e.configMounts(spec),
 			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.dir, gateFile), Target: gatePath, ReadOnly: true},
 			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), socketFile), Target: gateSocket, ReadOnly: true}),
-		// The log is kept in two files of half the limit each. They are not compressed, because
-		// compressed files would expand beyond the limit when they are read.
 		LogConfig: logConfig(spec.Logs),
 		Resources: container.Resources{
 			NanoCPUs: can.nanoCPUs(spec.LimitNanoCPUs), Memory: spec.LimitMemoryBytes, MemorySwap: can.swapLimit(spec.LimitMemoryBytes), PidsLimit: &pids,

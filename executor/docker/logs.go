@@ -31,7 +31,8 @@ const (
 	followTime = 24 * time.Hour // maximum duration of one stream
 )
 
-// logConfig returns the engine's settings for a log with these limits.
+// logConfig returns the engine's settings for a log with these limits. The files are not
+// compressed, because they would expand beyond the limits when they are read.
 func logConfig(limits taskspec.LogLimits) container.LogConfig {
 	limits = limits.OrDefaults()
 	return container.LogConfig{Type: "local", Config: map[string]string{"max-size": fmt.Sprint(limits.FileBytes), "max-file": fmt.Sprint(limits.Files), "compress": "false"}}
