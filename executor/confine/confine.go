@@ -1,12 +1,14 @@
-// Package confine holds the isolation code that all executors share: the seccomp filter, the choice
-// of uids that belong to one task only, and the reaping of children by a task's process 1.
+// Package confine holds the isolation code that all executors share: the seccomp filter, the mounts
+// that disable file capabilities, the choice of uids that belong to one task only, and the reaping
+// of children by a task's process 1.
 //
 // The package creates no namespaces, users or cgroups and does not know about tasks. The executors
 // do that work.
 //
 // Invariants:
 //   - The filter cannot be removed, and every child process inherits it.
-//   - Filters stack, so the filter of a container engine still applies.
+//   - Filters stack, so the filter of a container engine still applies. Only SetuidProfile
+//     replaces it, and denies what Docker's default profile denies.
 //   - A system call that is newer than this package fails with ENOSYS.
 //   - DrawIDs never returns a uid that belongs to a user of the host.
 //

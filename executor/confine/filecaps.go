@@ -18,11 +18,12 @@ var programDirs = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/u
 // has the flag nosuid. Most of these programs work without the capability.
 //
 // If setuid is false, the whole root gets the flag. Otherwise each such program in the usual
-// directories is mounted on itself with the flag. The calling thread must be in the task's mount
-// namespace, before the task's program starts.
+// directories is mounted on itself, read-only and with the flag. The calling thread must be in the
+// task's mount namespace. The task must have neither a running program nor its volumes yet, so that
+// nobody can change the files in the meantime.
 func IgnoreFileCapabilities(capabilities uint64, setuid bool) error {
 	if !setuid {
-		return nosuid("/")
+		return restrict("/", unix.MS_NOSUID)
 	}
 	for _, dir := range programDirs {
 		if resolved, _ := filepath.EvalSymlinks(dir); resolved != dir {
@@ -37,7 +38,7 @@ func IgnoreFileCapabilities(capabilities uint64, setuid bool) error {
 			if err := unix.Mount(path, path, "", unix.MS_BIND, ""); err != nil {
 				return fmt.Errorf("mounting %q: %w", path, err)
 			}
-			if err := nosuid(path); err != nil {
+			if err := restrict(path, unix.MS_NOSUID|unix.MS_RDONLY); err != nil {
 				return err
 			}
 		}
@@ -57,15 +58,15 @@ func demanded(path string) uint64 {
 	return uint64(binary.LittleEndian.Uint32(data[4:])) | uint64(binary.LittleEndian.Uint32(data[12:]))<<32
 }
 
-// nosuid adds the flag nosuid to the mount at path, and keeps its other flags.
-func nosuid(path string) error {
-	err := unix.MountSetattr(unix.AT_FDCWD, path, 0, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSUID})
+// restrict adds flags to the mount at path, and keeps its other flags. statfs(2), mount(2) and
+// mount_setattr(2) use the same bits for read-only, nosuid, nodev and noexec.
+func restrict(path string, flags uintptr) error {
+	err := unix.MountSetattr(unix.AT_FDCWD, path, 0, &unix.MountAttr{Attr_set: uint64(flags)})
 	if errors.Is(err, unix.ENOSYS) { // before Linux 5.12
 		var fs unix.Statfs_t
 		if err = unix.Statfs(path, &fs); err == nil {
-			// statfs(2) and mount(2) use the same bits for these flags.
 			kept := uintptr(fs.Flags) & (unix.MS_RDONLY | unix.MS_NODEV | unix.MS_NOEXEC)
-			err = unix.Mount("", path, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_NOSUID|kept, "")
+			err = unix.Mount("", path, "", unix.MS_REMOUNT|unix.MS_BIND|flags|kept, "")
 		}
 	}
 	if err != nil {

@@ -22,9 +22,13 @@ const (
 	removexattrat open_tree_attr file_getattr file_setattr`
 )
 
-// engineDenied lists system calls that the filter leaves to the kernel, but that Docker's own
-// profile denies. SetuidProfile replaces that profile, and therefore denies them too.
-var engineDenied = []string{"sysfs", "ustat", "lsm_get_self_attr", "lsm_set_self_attr", "lsm_list_modules"}
+// The filter leaves these system calls and socket families to the kernel, but Docker's own profile
+// (seccomp/default.json in moby/profiles) denies them. SetuidProfile replaces that profile, and
+// therefore denies them too.
+var (
+	engineDenied         = []string{"sysfs", "ustat", "lsm_get_self_attr", "lsm_set_self_attr", "lsm_list_modules", "file_getattr", "file_setattr"}
+	engineDeniedFamilies = []uint32{unix.AF_DECnet, unix.AF_ECONET, unix.AF_ATMSVC, unix.AF_IRDA, unix.AF_WANPIPE, unix.AF_ISDN, unix.AF_CAIF}
+)
 
 // profileRule is an entry of "syscalls" in a seccomp profile of the Docker Engine.
 type profileRule struct {
@@ -50,6 +54,9 @@ type profileArgument struct {
 func SetuidProfile(capabilities uint64) string {
 	const allow, refuse = "SCMP_ACT_ALLOW", "SCMP_ACT_ERRNO"
 	all, entries := rules(capabilities, true), []profileRule{{Action: allow}}
+	for _, family := range engineDeniedFamilies {
+		all = append(all, rule{unix.SYS_SOCKET, arguments{is(family)}, unix.EPERM})
+	}
 	for call, name := range callNames() {
 		if name == "" || name == "-" || slices.Contains(engineDenied, name) {
 			continue

@@ -53,7 +53,7 @@ func TestProfileEqualsFilter(t *testing.T) {
 	if err := json.Unmarshal([]byte(SetuidProfile(capabilities)), &profile); err != nil {
 		t.Fatal(err)
 	}
-	ordered, notable := rules(capabilities, true), []uint32{unix.CLONE_NEWUSER}
+	ordered, notable := rules(capabilities, true), []uint32{unix.CLONE_NEWUSER, unix.AF_ISDN, unix.AF_CAIF}
 	for _, r := range ordered {
 		notable = append(notable, r.args[0].value, r.args[1].value, r.args[2].value)
 	}
@@ -71,7 +71,7 @@ func TestProfileEqualsFilter(t *testing.T) {
 			got = []unix.Errno{unix.EPERM}
 		}
 		want := verdict(ordered, uint32(call), values)
-		if slices.Contains(engineDenied, name) {
+		if slices.Contains(engineDenied, name) || name == "socket" && slices.Contains(engineDeniedFamilies, values[0]) {
 			want = unix.EPERM
 		}
 		if len(got) != 1 || got[0] != want {

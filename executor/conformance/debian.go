@@ -223,8 +223,23 @@ func makeLayer(root string, packages []string, entrypoint string) error {
 			return err
 		}
 	}
+	for path, content := range settings[entrypoint] {
+		// The file may be a hard link to this machine's file, which must not change.
+		path = filepath.Join(root, path)
+		if err := errors.Join(os.RemoveAll(path), os.WriteFile(path, []byte(content), 0o644)); err != nil {
+			return err
+		}
+	}
 	return os.Symlink("/proc/mounts", filepath.Join(root, "etc/mtab")) // as a Docker Engine adds it
 }
+
+// settings holds the files that each image has in place of those of this machine.
+var settings = map[string]map[string]string{"tools": {
+	// Without a PAM session, sudo replaces itself with the command, as a set-uid gosu does.
+	"/etc/sudoers":     "Defaults !pam_session, !pam_setcred\nwww-data ALL=NOPASSWD: ALL\n",
+	"/etc/pam.d/sudo":  "auth required pam_permit.so\naccount required pam_permit.so\nsession required pam_permit.so\n",
+	"/etc/pam.d/other": "",
+}}
 
 // layer is a directory that is being filled with files of this machine.
 type layer struct {

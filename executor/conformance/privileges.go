@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -28,9 +29,8 @@ func testPrivileges(t *testing.T, s suite) {
 		ping    = `ping -qc1 127.0.0.1 >/dev/null && echo ping; `
 		rawPing = `perl -e 'socket S, 2, 3, 1 and print "raw\n"'; `
 		asUser  = `setpriv --reuid=33 --regid=33 --clear-groups `
-		sudo    = `echo 'www-data ALL=NOPASSWD: ALL' >/etc/sudoers; printf '%s required pam_permit.so\n' auth account session >/etc/pam.d/sudo; : >/etc/pam.d/other; ` +
-			asUser + `sudo -n id -u 2>&1 | grep -x '0\|.*audit.*'; `
-		flags = `echo $(grep -E '^(NoNewPrivs|Seccomp):' /proc/self/status); `
+		sudo    = asUser + `sudo -n id -u 2>&1 | grep -x '0\|.*audit.*'; `
+		flags   = `echo $(grep -E '^(NoNewPrivs|Seccomp):' /proc/self/status); `
 	)
 	for name, c := range map[string]struct {
 		change       func(*taskspec.Container)
@@ -47,7 +47,7 @@ func testPrivileges(t *testing.T, s suite) {
 		"set-uid, as process 1": {func(c *taskspec.Container) { newest(c); c.Setuid, c.Init = true, taskspec.InitNever }, escape + sudo + flags + calls(true),
 			"inside 0 NoNewPrivs: 0 Seccomp: 2"},
 		"set-uid, read-only, as a user": {func(c *taskspec.Container) { c.Setuid, c.ReadOnly, c.User = true, true, "www-data" },
-			`sudo -n true 2>&1 | grep -c 'no new priv\|nosuid'; touch /tmp/x 2>/dev/null && echo writes; ` + ping + flags + calls(false), "0 ping NoNewPrivs: 0 Seccomp: 2"},
+			`sudo -n id -u; for f in /tmp/x /usr/bin/ping; do sudo -n touch $f && echo writes $f; done; ` + ping + flags + calls(false), "0 ping NoNewPrivs: 0 Seccomp: 2"},
 		"set-uid, strict": {func(c *taskspec.Container) { newest(c); c.Setuid, c.Confinement = true, taskspec.ConfinementStrict }, chroot + ping + flags,
 			"ping NoNewPrivs: 1 Seccomp: 2"},
 	} {
@@ -61,6 +61,21 @@ func testPrivileges(t *testing.T, s suite) {
 			}
 		})
 	}
+	t.Run("stop signal for sudo", func(t *testing.T) {
+		spec := s.ordinary(image, "sh", "-c", `exec sudo -n sh -c "$0" 2>/dev/null`, "trap 'exit 7' USR1; echo ready; "+Idle)
+		spec.Container.Setuid, spec.Container.User, spec.Container.StopSignal = true, "www-data", "SIGUSR1"
+		task := s.start(t, spec)
+		line, _ := follow(t, task, -1)
+		if got := line(); got != "ready" {
+			t.Fatalf("first line = %q", got)
+		}
+		if err := task.Stop(t.Context(), time.Minute); err != nil {
+			t.Fatalf("Stop() = %v", err)
+		}
+		if exit := wait(t, task); exit.Code != 7 {
+			t.Errorf("ended with %+v, want code 7", exit)
+		}
+	})
 	t.Run("NET_RAW in a network", func(t *testing.T) {
 		spec := s.ordinary(image, "busybox", "ping", "-qc1", NeighbourAddress)
 		spec.Network, spec.Connect, spec.Container.CapabilityAdd = taskspec.NetworkOwn, NewNeighbour(t).Connect, []string{"NET_RAW"}

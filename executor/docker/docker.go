@@ -22,7 +22,8 @@
 // Invariants:
 //   - No secret reaches the engine, a file, an argument or an environment variable.
 //   - No program runs before its secrets are in place.
-//   - Every task has no_new_privs, and Warden's seccomp filter on top of the engine's.
+//   - Every task has Warden's seccomp filter. It lies on top of the engine's, with no_new_privs,
+//     unless the task may run set-uid programs. Then it replaces the engine's (privileges.go).
 //   - Every call to the engine has a timeout.
 //   - The executor does not guess at the state of a container. A task has ended when the kernel
 //     reports that its process has exited.
@@ -323,7 +324,7 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the image's user %.100q is root on the host", img.user),
 			"give the image a user other than root, or none: then the task gets a user of its own")
 	}
-	t.record = record{Container: id, Service: spec.ServiceName, PID: g.pid, Boot: bootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty, StopGrace: spec.StopGrace}
+	t.record = record{Container: id, Service: spec.ServiceName, PID: g.pid, Boot: bootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty, Setuid: spec.RunsSetuid(), StopGrace: spec.StopGrace}
 	if t.record.Ticks, err = startTicks(g.pid); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}

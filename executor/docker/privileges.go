@@ -1,7 +1,6 @@
 package docker
 
 import (
-	"errors"
 	"fmt"
 	"os"
 
@@ -25,14 +24,11 @@ func securityOptions(p taskspec.Program) []string {
 
 // preparePrograms lets programs such as ping run without the capabilities that their files ask for.
 func (g *gateConn) preparePrograms(p taskspec.Program) error {
-	failed := errors.New("the gate's pidfd is closed")
 	if conn, err := g.pidfd.SyscallConn(); err == nil {
-		_ = conn.Control(func(fd uintptr) {
-			g.allowPing(int(fd), p)
-			failed = thread.Inside(int(fd), func() error { return confine.IgnoreFileCapabilities(p.Container.CapabilityMask(), p.RunsSetuid()) })
-		})
+		_ = conn.Control(func(fd uintptr) { g.allowPing(int(fd), p) })
 	}
-	return warden.Recode(warden.CodeInternal, "preparing programs with file capabilities", failed)
+	err := g.inside(func() error { return confine.IgnoreFileCapabilities(p.Container.CapabilityMask(), p.RunsSetuid()) })
+	return warden.Recode(warden.CodeInternal, "preparing programs with file capabilities", err)
 }
 
 // pingGroups is the sysctl that lists the groups that can send pings without a raw socket.

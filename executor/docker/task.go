@@ -52,6 +52,7 @@ type record struct {
 	HostNetwork bool          `json:",omitempty"` // whether the task uses the host's network
 	TTY         bool          `json:",omitempty"` // whether the task has a terminal
 	First       bool          `json:",omitempty"` // whether the program is process 1
+	Setuid      bool          `json:",omitempty"` // whether set-uid programs gain their privileges
 	StopSignal  string        // the container's stop signal, or ""
 	StopGrace   time.Duration `json:",omitempty"` // for executor.OwnGrace; 0 means the default
 	StopBy      time.Time
@@ -309,7 +310,7 @@ func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFi
 }
 
 // Stop sends the stop signal to the program and kills the whole task after grace. Both signals go
-// directly to the container's process 1, so Stop works without the engine. The deadline is saved in
+// directly to the container's processes, so Stop works without the engine. The deadline is saved in
 // the record, so that a restarted daemon continues the stop.
 func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	select {
@@ -380,15 +381,16 @@ func (t *task) kill() {
 }
 
 // signal sends s to the container's process 1, which is the program or forwards s to it. A signal
-// that a gate does not forward goes directly to the program. signal does nothing if the task has
-// ended.
+// that a gate does not forward goes directly to the program. So does the stop signal of a task with
+// set-uid programs, because a gate of another user may not signal a program that has become root.
+// signal does nothing if the task has ended.
 func (t *task) signal(s unix.Signal) {
 	if t.pidfd == nil {
 		return
 	}
 	if conn, err := t.pidfd.SyscallConn(); err == nil {
 		_ = conn.Control(func(fd uintptr) {
-			if forwards(s) {
+			if s == unix.SIGKILL || forwards(s) && !t.record.Setuid {
 				_ = unix.PidfdSendSignal(int(fd), s, nil, 0)
 			} else {
 				_ = refresh.Init{PID: t.record.PID, FD: int(fd), IsProgram: t.record.First}.Signal(s)

@@ -79,6 +79,7 @@ func (j initJob) enterImage() error {
 		// Deleting the source files does not affect the masks that are already mounted.
 		b.do("removing temporary files from /dev", errors.Join(os.Remove(b.masked), os.Remove(b.masked+".d")))
 	}
+	b.preparePrograms(j.Program)
 	b.write("/etc/resolv.conf", names)
 	b.write("/etc/hosts", hosts)
 	b.write("/etc/hostname", []byte(j.Hostname+"\n"))

@@ -19,7 +19,6 @@ import (
 	"warden/executor/health"
 	"warden/executor/internal/runner"
 	"warden/internal/drain"
-	"warden/taskspec"
 )
 
 // File descriptors that init inherits, in addition to 0, 1 and 2.
@@ -89,7 +88,7 @@ func runInit() int {
 	if err != nil {
 		return refuse(err)
 	}
-	stop := syscall.Signal(taskspec.SignalNumber(taskspec.SignalName(j.Container.StopSignal)))
+	stop := stopSignal(j.Container)
 	go func() { // ends with the process
 		for s := range signals {
 			n, ok := s.(syscall.Signal)
@@ -164,7 +163,7 @@ func (j initJob) isFirst() bool { return j.Container.IsFirst(j.Command) }
 // it keeps a few more until retire is called.
 func (j initJob) giveUp() error {
 	steps := []func() error{func() error { return dropBounding(0, onThisThread) }, lockSecurebits, j.changeID, func() error { return setCapabilities(0) }}
-	if keep := j.capabilities(); j.privileged() {
+	if keep := j.Container.CapabilityMask(); j.privileged() {
 		steps = []func() error{func() error { return dropBounding(keep, onThisThread) }, j.keepSetuid, func() error { return setCapabilities(keep | inits) }}
 	}
 	for _, step := range append(steps, undumpable, j.noCore, dieWithParent, confine.Apply, closeOnExec) {
@@ -175,16 +174,10 @@ func (j initJob) giveUp() error {
 	return nil
 }
 
-// capabilities returns the capabilities that the program may have, as a bit mask.
-func (j initJob) capabilities() (bits uint64) {
-	for _, name := range j.Container.Capabilities() {
-		bits |= 1 << taskspec.CapabilityNumber(name)
-	}
-	return bits
-}
-
 // privileged reports whether init keeps more privileges than the program until retire is called.
-func (j initJob) privileged() bool { return j.capabilities() != 0 || !j.Container.IsStrict() }
+func (j initJob) privileged() bool {
+	return j.Container.CapabilityMask() != 0 || !j.Container.IsStrict()
+}
 
 // retire makes init the program's user, with the program's capabilities, so that all its children
 // have the same rights. In a task that runs an image, process 1 also becomes dumpable, because
@@ -206,7 +199,7 @@ func (j initJob) retire() error {
 	}
 	// Init needs KILL only for a program that can change its user. No other capability may differ,
 	// because a process cannot open the files in /proc of a process with more capabilities.
-	left := j.capabilities()
+	left := j.Container.CapabilityMask()
 	if left&(1<<unix.CAP_SETUID) != 0 {
 		left |= 1 << unix.CAP_KILL
 	}

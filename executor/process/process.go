@@ -10,8 +10,9 @@
 //
 // A task has its own mount, PID, IPC, UTS, cgroup and user namespaces. Its user namespace maps to
 // 65536 uids of the host that no other task of this daemon has. Without user namespaces, the task
-// runs directly as one of those uids. A task has no capabilities, runs with no_new_privs and a
-// seccomp filter, and sees only the parts of the host that enterHost mounts.
+// runs directly as one of those uids. A task has a seccomp filter, and has capabilities only in its
+// user namespace. It runs with no_new_privs unless it may run set-uid programs (setuid.go). A task
+// with the image "host" sees only the parts of the host that enterHost mounts.
 //
 // A task that runs an image has the image as its root (overlay.go, imageroot.go). With ordinary
 // confinement, the image's root user can write to the image and has a few capabilities over the

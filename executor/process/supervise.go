@@ -301,7 +301,7 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 			o := stopOrder{Grace: warden.StopGraceDefault}
 			_ = readJSON(s.job.Dir, stopFile, &o)
 			if o.Grace > 0 && !asked {
-				_ = s.init.Process.Signal(unix.SIGTERM)
+				s.askToStop()
 				asked = true
 			}
 			if at := time.Now().Add(o.Grace); kill == nil || at.Before(killAt) {
