@@ -57,7 +57,9 @@ func TestUpgradeWithNetworks(t *testing.T) {
 	})
 	unchanged(m[0], "with all managers new")
 	c.allAnswer() // the old worker works under the new rules
+	upgraded := c.mixServices(w)
 	c.upgrade(w)
+	upgraded()
 	unchanged(m[1], "with all nodes new")
 	for _, end := range held {
 		if err := end(); err != nil {
@@ -65,10 +67,11 @@ func TestUpgradeWithNetworks(t *testing.T) {
 		}
 	}
 
-	// The next task of db finds the old task's data and the secret, and new nodes join the same
-	// root.
+	// The next task of db finds the old task's data and the secret, and keeps the braces in its
+	// environment. New nodes join the same root.
 	m[0].Ctl("service", "update", "--force", "db")
 	testcluster.AwaitOutput(c.t, m[0], `starts: first first, password: hunter2`, "service", "logs", "--raw", "db")
+	testcluster.AwaitOutput(c.t, m[0], `^\{\{\.Node\.Hostname\}\}\n$`, "service", "exec", "db", "printenv", "NODE")
 	if now := m[0].Ctl("swarm", "ca"); now != root {
 		t.Errorf("swarm ca =\n%s\nwant the root from before the upgrade:\n%s", now, root)
 	}
@@ -102,7 +105,7 @@ func newNetworked(t *testing.T) *networked {
 	m.Ctl("network", "create", "front")
 	m.Ctl("network", "create", "--internal", "back")
 	m.Ctl("service", "create", "--name", "db", "--network", "back", "--secret", "password", "--mount", "source=data,target=/data",
-		"--constraint", "node.hostname==w1", "host", "sh", "-c",
+		"--constraint", "node.hostname==w1", "--env", "NODE={{.Node.Hostname}}", "host", "sh", "-c",
 		`echo first >>/data/starts; echo starts: $(cat /data/starts), password: $(cat /run/secrets/password); exec `+bed.EchoPath+` serve db 80`)
 	m.Ctl("service", "create", "--detach=false", "--name", "web", "--mode", "global", "--network", "front", "--network", "back",
 		"-p", "80:80", "-p", "80:80/udp", "--env", "ECHO_TIMEOUT="+patience.String(), "host", bed.EchoPath, "serve", "web", "80")
