@@ -144,7 +144,7 @@ func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 	flagOf(flags, &u.restart, "restart-condition", "any|on-failure|none", "when to replace a task that has ended"+byDefault("any"), parseRestart)
 	flagOf(flags, &u.restartDelay, "restart-delay", "duration", "wait this long before replacing a task that has ended; repeated failures lengthen the wait"+byDefault(warden.RestartDelayMin.String()), zeroOr(parseDuration))
 	flags.Uint32Var(&u.restartAttempts, "restart-max-attempts", 0, "stop replacing a task after `N` consecutive failures (0: never stop)")
-	flagOf(flags, &u.stopGrace, "stop-grace-period", "duration", "time that a task gets to stop before it is killed"+byDefault(warden.StopGraceDefault.String()), parseDuration)
+	flagOf(flags, &u.stopGrace, "stop-grace-period", "duration", "time that a task gets to stop before it is killed"+byDefault(warden.StopGraceDefault.String()), zeroOr(parseDuration))
 	flagOf(flags, &u.restartWindow, "restart-window", "duration", "count the restarts of this much time against --restart-max-attempts, not those in a row", zeroOr(parseDuration))
 	u.update.add(flags, "update", "updated, or a secret or config is rotated", u.create)
 	u.rollback.add(flags, "rollback", "rolled back", u.create)
@@ -220,7 +220,8 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secrets, configs map[string
 	set(u, "restart-delay", &t.RestartDelayNs, int64(u.restartDelay))
 	set(u, "restart-max-attempts", &t.RestartAttemptsMax, u.restartAttempts)
 	set(u, "restart-window", &t.RestartWindowNs, int64(u.restartWindow))
-	set(u, "stop-grace-period", &t.StopGraceNs, int64(u.stopGrace))
+	// In a spec, 0 stands for the default. A nanosecond has the effect of Docker's 0s.
+	set(u, "stop-grace-period", &t.StopGraceNs, max(1, int64(u.stopGrace)))
 	if u.command != nil {
 		t.Command = u.command
 	}
