@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -59,7 +60,7 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 	if open[o.executor] == nil && !auto {
 		return nil, warden.Errorf(warden.CodeUsage, "reading --executor", "%q is not auto, docker or process", o.executor)
 	}
-	all := both{chosen: o.executor}
+	all := both{chosen: o.executor, triedFiles: new(atomic.Bool)}
 	for _, x := range []struct {
 		name, dir string
 		opened    *executor.Executor
@@ -115,6 +116,7 @@ func hasTasks(dir string) bool {
 type both struct {
 	chosen          string
 	process, docker executor.Executor
+	triedFiles      *atomic.Bool // whether a task with an image from a file has come to this node
 }
 
 // starter returns the executor that starts tasks of this kind of image.
@@ -149,8 +151,12 @@ func (b both) SecretMounts() string { return b.starter(warden.KindHost).SecretMo
 func (b both) Ability(kind string) (executor.Ability, bool) {
 	a, able := b.starter(kind).Ability(kind)
 	if b.chosen == "auto" && b.starter(kind) == b.docker {
-		own, runs := b.process.Ability(kind)
-		a.LacksFiles = !runs || own.LacksFiles
+		// Finding out takes a trial task, and most nodes with an engine never get an image from a
+		// file. The first such task therefore serves as the trial.
+		if a.LacksFiles = false; b.triedFiles.Load() {
+			own, runs := b.process.Ability(kind)
+			a.LacksFiles = !runs || own.LacksFiles
+		}
 	}
 	return a, able
 }
@@ -158,6 +164,7 @@ func (b both) Ability(kind string) (executor.Ability, bool) {
 // Start starts the task on the executor that runs its image.
 func (b both) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
 	if b.chosen == "auto" && taskspec.IsFile(spec.Image) {
+		defer b.triedFiles.Store(true)
 		return b.process.Start(ctx, spec)
 	}
 	return b.starter(warden.KindOf(spec.Image)).Start(ctx, spec)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 
 	"warden"
@@ -29,12 +30,13 @@ func TestImagesFromFilesBesideAnEngine(t *testing.T) {
 	const file = "docker-archive:/srv/app.tar"
 	for _, c := range []struct {
 		chosen, image, want string
+		kernelFails         bool // whether the process executor cannot run images
 		lacksFiles          bool
 	}{
-		{"auto", file, "process", false}, {"auto", "oci:/srv/app", "process", false}, {"auto", "oci:1.2", "docker", false},
-		{"docker", file, "docker", true}, {"process", "nginx", "process", false},
+		{"auto", file, "process", false, false}, {"auto", "oci:/srv/app", "process", true, true}, {"auto", "oci:1.2", "docker", true, false},
+		{"docker", file, "docker", false, true}, {"process", "nginx", "process", false, false},
 	} {
-		b := both{c.chosen, named{ability: executor.Ability{Executor: "process"}}, named{ability: executor.Ability{Executor: "docker", LacksFiles: true}}}
+		b := both{c.chosen, named{ability: executor.Ability{Executor: "process", LacksFiles: c.kernelFails}}, named{ability: executor.Ability{Executor: "docker", LacksFiles: true}}, new(atomic.Bool)}
 		if _, got := b.Start(t.Context(), executor.Spec{Program: taskspec.Program{Image: c.image}}); got.Error() != c.want {
 			t.Errorf("--executor %s starts %s on %v, want %s", c.chosen, c.image, got, c.want)
 		}
