@@ -20,13 +20,6 @@ import (
 	"warden"
 )
 
-// owned is a file of a user and group.
-func owned(name string, uid, gid int) tar.Header {
-	h := file(name, "")
-	h.Uid, h.Gid = uid, gid
-	return h
-}
-
 // terabyte is the start of a layer that has a file of one.
 func terabyte(t *testing.T) []byte {
 	var b bytes.Buffer
