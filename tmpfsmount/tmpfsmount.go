@@ -24,6 +24,7 @@ import (
 	"os"
 	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -91,7 +92,10 @@ func Build(p Plan) (*os.File, error) {
 		mount.Close()
 		return nil, fail(op, err)
 	}
-	if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}); err != nil {
+	err = afterWriters(func() error {
+		return unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+	})
+	if err != nil {
 		mount.Close()
 		return nil, fail(op, err)
 	}
@@ -163,7 +167,7 @@ func Fill(p Plan, dir string) error {
 		unix.Close(fd)
 	}
 	if err == nil {
-		err = unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|flags, "")
+		err = afterWriters(func() error { return unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|flags, "") })
 	}
 	if err != nil {
 		_ = unix.Unmount(dir, unix.MNT_DETACH)
@@ -204,6 +208,18 @@ func replace(pidfd, fd int, target string) error {
 		return unix.Unmount(target, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 	}
 	return unix.MoveMount(fd, "", dir, "", here)
+}
+
+// afterWriters calls readOnly, which makes a mount read-only, and repeats the call for up to ten
+// seconds while a file of the mount is still open for writing. The lock in write does not rule that
+// out: Go forks once without the lock to test for pidfds, and a process that reads /proc/PID/fd
+// holds each file for a moment.
+func afterWriters(readOnly func() error) error {
+	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
+		if err := readOnly(); !errors.Is(err, unix.EBUSY) || time.Now().After(deadline) {
+			return err
+		}
+	}
 }
 
 // write creates the files of p in the directory fd, which no other process can see yet.
