@@ -32,9 +32,10 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if spec.GetContainer() != nil || spec.GetHealth() != nil || spec.GetResources().GetLimitPids() != 0 || len(spec.GetConfigs())+len(spec.GetMounts()) > 0 {
 		all |= scheduler.Contain
 	}
-	container := spec.Values(0).Container
+	values := spec.Values(0)
+	container := values.Container
 	switch {
-	case container.EngineCapability(spec.Values(0).Network) != "":
+	case container.EngineCapability(values.Network) != "":
 		all |= scheduler.Grant
 	case container.NodeCapability() == "":
 	case all&scheduler.RunImage != 0:
