@@ -33,8 +33,8 @@ func (s setting) String() string {
 	return fmt.Sprintf("%s %q", s.kind, warden.Clip(s.text))
 }
 
-// needsTemplates reports whether the setting has a placeholder that a node replaces only if
-// TaskSpec.Templates is set. Every node knows the slot and the service's name in a volume's name.
+// needsTemplates reports whether the setting's placeholders need TaskSpec.Templates. In a volume's
+// name, nodes replace {{.Task.Slot}} and {{.Service.Name}} even without that field.
 func (s setting) needsTemplates() bool {
 	return taskspec.HasPlaceholder(s.text) && (s.kind != inVolume || taskspec.CheckVolumeSource(s.text) != nil)
 }

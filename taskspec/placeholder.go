@@ -233,7 +233,8 @@ func HasNearPlaceholder(text string) bool {
 	return false
 }
 
-// Escape returns a text that gives the argument when its placeholders are replaced. Pure.
+// Escape quotes the opening braces in text, so that a node does not take them for placeholders. The
+// task then gets the original text. Pure.
 func Escape(text string) string {
 	var b strings.Builder
 	for {

@@ -39,8 +39,9 @@ const (
 	filesMax    = 64 << 10 // inodes in each tmpfs above
 	imageRefMax = 512      // length of an image name, in bytes
 	// placeholder holds the options of the tmpfs that occupies /run/secrets until the secrets are
-	// mounted. It has inodes for the mount points of files that a symlink leads there, so that
-	// Warden, and not the engine, refuses these files.
+	// mounted. A symlink in the image can lead a file into that directory, and the engine then
+	// creates a mount point there. Without spare inodes, the engine would fail before Warden could
+	// explain the conflict.
 	placeholder = "size=4k,mode=0755,nr_inodes=1024"
 )
 

@@ -289,8 +289,8 @@ func (t *task) run(ctx context.Context, g *gateConn, p taskspec.Program, command
 	return nil
 }
 
-// ask sends a word to the gate, and returns the gate's refusal unless it answers with want. If want
-// is "", the gate must close the connection.
+// ask sends a word to the gate, and expects the answer want. If want is "", ask expects the gate to
+// close the connection. If the gate refuses, ask returns the refusal as an error.
 func (g *gateConn) ask(ctx context.Context, word, want string) error {
 	const op = "starting the command"
 	stop := context.AfterFunc(ctx, func() { _ = g.SetDeadline(time.Now()) })
