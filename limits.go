@@ -34,6 +34,8 @@ const (
 	SecretsMax        = 10_000    // secrets of a cluster; configs have the same limit
 	NodesMax          = 10_000    // nodes of a cluster
 	TokensMax         = 1_000     // outstanding join tokens
+	OperatorsMax      = 10_000    // operators of a cluster
+	OperatorKeysMax   = 8         // keys of an operator, one for each login
 	TokenTextMax      = 256       // bytes of a join token's text
 	UnlockKeyTextMax  = 128       // bytes
 	CSRBytesMax       = 8 << 10   // bytes of a CSR in DER
@@ -79,9 +81,15 @@ const (
 	TokenTTLMax     = 30 * 24 * time.Hour
 	// TokenKept is how long a token is remembered after it has ended, so that an attempt to use it
 	// gets a precise error.
-	TokenKept      = 24 * time.Hour
-	LeafTTLDefault = 90 * 24 * time.Hour
-	LeafTTLMax     = 397 * 24 * time.Hour
+	TokenKept = 24 * time.Hour
+	// OperatorKeyTTL is how long an operator's key lives after the login or its last renewal.
+	OperatorKeyTTL = 30 * 24 * time.Hour
+	// OperatorKeyRenew is the age from which wardenctl replaces a key.
+	OperatorKeyRenew = 24 * time.Hour
+	StaticKeyDefault = 90 * 24 * time.Hour // lifetime of a key that is never replaced
+	StaticKeyMax     = 397 * 24 * time.Hour
+	LeafTTLDefault   = 90 * 24 * time.Hour
+	LeafTTLMax       = 397 * 24 * time.Hour
 	// IssuedMax is how many of a node's newest certificates are remembered for revocation. A node
 	// normally has two or three unexpired ones, and more only if it keeps renewing.
 	IssuedMax    = 32

@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 6
+const ApplyVersion = 7
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -92,4 +92,9 @@ const (
 	// HabitsVersion adds what users of Docker's command line expect: attachable networks, long
 	// ranges of ports, spreading over nodes, and removing a secret while its last tasks stop.
 	HabitsVersion = 6
+
+	// OperatorsVersion adds operators, their invitations and their roles.
+	OperatorsVersion = 7
+	// AuditVersion adds the audit log.
+	AuditVersion = 7
 )

@@ -31,7 +31,15 @@ type Actor struct {
 	// that acted on its own.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The node ID of the manager that received the call.
-	Via           string `protobuf:"bytes,3,opt,name=via,proto3" json:"via,omitempty"`
+	Via string `protobuf:"bytes,3,opt,name=via,proto3" json:"via,omitempty"`
+	// For an operator, the ID of the operator's record. This field and the following ones require
+	// apply version 7.
+	Id string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	// For an operator, the ID and the hash of the key that authenticated the connection.
+	KeyId   string `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	KeyHash []byte `protobuf:"bytes,6,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"`
+	// The IP address of a caller that came over the network.
+	Address       string `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -87,6 +95,34 @@ func (x *Actor) GetVia() string {
 	return ""
 }
 
+func (x *Actor) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Actor) GetKeyId() string {
+	if x != nil {
+		return x.KeyId
+	}
+	return ""
+}
+
+func (x *Actor) GetKeyHash() []byte {
+	if x != nil {
+		return x.KeyHash
+	}
+	return nil
+}
+
+func (x *Actor) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // Command is one entry in the raft log. Its operations are applied atomically: either all of them
 // take effect, or none.
 type Command struct {
@@ -95,8 +131,10 @@ type Command struct {
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// The command time. The leader proposes its current time, or the time of the last committed
 	// command if that is later.
-	TimeNs        int64        `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
-	Operations    []*Operation `protobuf:"bytes,4,rep,name=operations,proto3" json:"operations,omitempty"`
+	TimeNs     int64        `protobuf:"varint,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Operations []*Operation `protobuf:"bytes,4,rep,name=operations,proto3" json:"operations,omitempty"`
+	// What the command does, in the words of the audit log, such as "update service".
+	Action        string `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,6 +197,13 @@ func (x *Command) GetOperations() []*Operation {
 	return nil
 }
 
+func (x *Command) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
 type Operation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Of:
@@ -174,6 +219,9 @@ type Operation struct {
 	//	*Operation_Rebalance
 	//	*Operation_WithdrawJoin
 	//	*Operation_ResetTime
+	//	*Operation_AcceptInvitation
+	//	*Operation_RenewKey
+	//	*Operation_Note
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -315,6 +363,33 @@ func (x *Operation) GetResetTime() *ResetTime {
 	return nil
 }
 
+func (x *Operation) GetAcceptInvitation() *AcceptInvitation {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_AcceptInvitation); ok {
+			return x.AcceptInvitation
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetRenewKey() *RenewKey {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_RenewKey); ok {
+			return x.RenewKey
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetNote() *AuditNote {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_Note); ok {
+			return x.Note
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -366,6 +441,19 @@ type Operation_ResetTime struct {
 	ResetTime *ResetTime `protobuf:"bytes,21,opt,name=reset_time,json=resetTime,proto3,oneof"`
 }
 
+type Operation_AcceptInvitation struct {
+	// These operations require apply version 7.
+	AcceptInvitation *AcceptInvitation `protobuf:"bytes,30,opt,name=accept_invitation,json=acceptInvitation,proto3,oneof"`
+}
+
+type Operation_RenewKey struct {
+	RenewKey *RenewKey `protobuf:"bytes,31,opt,name=renew_key,json=renewKey,proto3,oneof"`
+}
+
+type Operation_Note struct {
+	Note *AuditNote `protobuf:"bytes,32,opt,name=note,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -388,6 +476,112 @@ func (*Operation_WithdrawJoin) isOperation_Of() {}
 
 func (*Operation_ResetTime) isOperation_Of() {}
 
+func (*Operation_AcceptInvitation) isOperation_Of() {}
+
+func (*Operation_RenewKey) isOperation_Of() {}
+
+func (*Operation_Note) isOperation_Of() {}
+
+// AcceptInvitation uses up an invitation and adds a key to the invited operator, who must be the
+// actor. The key gets the ID of the invitation.
+type AcceptInvitation struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TokenId string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	// The SHA-256 sum of the public key (SPKI).
+	KeyHash       []byte `protobuf:"bytes,2,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptInvitation) Reset() {
+	*x = AcceptInvitation{}
+	mi := &file_command_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptInvitation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptInvitation) ProtoMessage() {}
+
+func (x *AcceptInvitation) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptInvitation.ProtoReflect.Descriptor instead.
+func (*AcceptInvitation) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AcceptInvitation) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
+}
+
+func (x *AcceptInvitation) GetKeyHash() []byte {
+	if x != nil {
+		return x.KeyHash
+	}
+	return nil
+}
+
+// RenewKey is a step of the renewal of the actor's own key. See RenewKeyRequest.
+type RenewKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NextHash      []byte                 `protobuf:"bytes,1,opt,name=next_hash,json=nextHash,proto3" json:"next_hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewKey) Reset() {
+	*x = RenewKey{}
+	mi := &file_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewKey) ProtoMessage() {}
+
+func (x *RenewKey) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewKey.ProtoReflect.Descriptor instead.
+func (*RenewKey) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RenewKey) GetNextHash() []byte {
+	if x != nil {
+		return x.NextHash
+	}
+	return nil
+}
+
 // Put writes one object. expect must equal the object's current version, or be 0 if the object must
 // not exist yet.
 type Put struct {
@@ -400,7 +594,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_command_proto_msgTypes[3]
+	mi := &file_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -412,7 +606,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[3]
+	mi := &file_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -425,7 +619,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{3}
+	return file_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Put) GetObject() *Object {
@@ -454,7 +648,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_command_proto_msgTypes[4]
+	mi := &file_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -466,7 +660,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[4]
+	mi := &file_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -479,7 +673,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{4}
+	return file_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Delete) GetKind() Kind {
@@ -515,7 +709,7 @@ type UseToken struct {
 
 func (x *UseToken) Reset() {
 	*x = UseToken{}
-	mi := &file_command_proto_msgTypes[5]
+	mi := &file_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -527,7 +721,7 @@ func (x *UseToken) String() string {
 func (*UseToken) ProtoMessage() {}
 
 func (x *UseToken) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[5]
+	mi := &file_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -540,7 +734,7 @@ func (x *UseToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseToken.ProtoReflect.Descriptor instead.
 func (*UseToken) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{5}
+	return file_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *UseToken) GetTokenId() string {
@@ -564,7 +758,7 @@ type ReportTask struct {
 
 func (x *ReportTask) Reset() {
 	*x = ReportTask{}
-	mi := &file_command_proto_msgTypes[6]
+	mi := &file_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -576,7 +770,7 @@ func (x *ReportTask) String() string {
 func (*ReportTask) ProtoMessage() {}
 
 func (x *ReportTask) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[6]
+	mi := &file_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -589,7 +783,7 @@ func (x *ReportTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTask.ProtoReflect.Descriptor instead.
 func (*ReportTask) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{6}
+	return file_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReportTask) GetTaskId() string {
@@ -627,7 +821,7 @@ type DescribeNode struct {
 
 func (x *DescribeNode) Reset() {
 	*x = DescribeNode{}
-	mi := &file_command_proto_msgTypes[7]
+	mi := &file_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +833,7 @@ func (x *DescribeNode) String() string {
 func (*DescribeNode) ProtoMessage() {}
 
 func (x *DescribeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[7]
+	mi := &file_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +846,7 @@ func (x *DescribeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeNode.ProtoReflect.Descriptor instead.
 func (*DescribeNode) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{7}
+	return file_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DescribeNode) GetNodeId() string {
@@ -692,7 +886,7 @@ type AdvanceUpdate struct {
 
 func (x *AdvanceUpdate) Reset() {
 	*x = AdvanceUpdate{}
-	mi := &file_command_proto_msgTypes[8]
+	mi := &file_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +898,7 @@ func (x *AdvanceUpdate) String() string {
 func (*AdvanceUpdate) ProtoMessage() {}
 
 func (x *AdvanceUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[8]
+	mi := &file_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +911,7 @@ func (x *AdvanceUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceUpdate.ProtoReflect.Descriptor instead.
 func (*AdvanceUpdate) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{8}
+	return file_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AdvanceUpdate) GetServiceId() string {
@@ -770,7 +964,7 @@ type RollBack struct {
 
 func (x *RollBack) Reset() {
 	*x = RollBack{}
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -782,7 +976,7 @@ func (x *RollBack) String() string {
 func (*RollBack) ProtoMessage() {}
 
 func (x *RollBack) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -795,7 +989,7 @@ func (x *RollBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollBack.ProtoReflect.Descriptor instead.
 func (*RollBack) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{9}
+	return file_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RollBack) GetServiceId() string {
@@ -831,7 +1025,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +1037,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +1050,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{10}
+	return file_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Rebalance) GetServiceId() string {
@@ -885,7 +1079,7 @@ type CountNodes struct {
 
 func (x *CountNodes) Reset() {
 	*x = CountNodes{}
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +1091,7 @@ func (x *CountNodes) String() string {
 func (*CountNodes) ProtoMessage() {}
 
 func (x *CountNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +1104,7 @@ func (x *CountNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
 func (*CountNodes) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{11}
+	return file_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CountNodes) GetServiceId() string {
@@ -939,7 +1133,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -951,7 +1145,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -964,7 +1158,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{12}
+	return file_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -985,7 +1179,7 @@ type ResetTime struct {
 
 func (x *ResetTime) Reset() {
 	*x = ResetTime{}
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1191,7 @@ func (x *ResetTime) String() string {
 func (*ResetTime) ProtoMessage() {}
 
 func (x *ResetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1204,7 @@ func (x *ResetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
 func (*ResetTime) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{13}
+	return file_command_proto_rawDescGZIP(), []int{15}
 }
 
 // Result is the outcome of applying a command. The store keeps the results of recent commands, so
@@ -1031,7 +1225,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1043,7 +1237,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1056,7 +1250,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{14}
+	return file_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -1110,13 +1304,15 @@ type SnapshotHeader struct {
 	NextBlock      uint32 `protobuf:"varint,6,opt,name=next_block,json=nextBlock,proto3" json:"next_block,omitempty"`
 	NextNodeNumber uint32 `protobuf:"varint,7,opt,name=next_node_number,json=nextNodeNumber,proto3" json:"next_node_number,omitempty"`
 	NextPort       uint32 `protobuf:"varint,8,opt,name=next_port,json=nextPort,proto3" json:"next_port,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Absent while the audit log is empty. Requires apply version 7.
+	Audit         *AuditTree `protobuf:"bytes,9,opt,name=audit,proto3" json:"audit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1324,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1337,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{15}
+	return file_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -1200,6 +1396,13 @@ func (x *SnapshotHeader) GetNextPort() uint32 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetAudit() *AuditTree {
+	if x != nil {
+		return x.Audit
+	}
+	return nil
+}
+
 type StoredResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1210,7 +1413,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1425,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1438,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{16}
+	return file_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -1256,11 +1459,15 @@ var File_command_proto protoreflect.FileDescriptor
 
 const file_command_proto_rawDesc = "" +
 	"\n" +
-	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\"A\n" +
+	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\x1a\vaudit.proto\"\x9d\x01\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
-	"\x03via\x18\x03 \x01(\tR\x03via\"\x9f\x01\n" +
+	"\x03via\x18\x03 \x01(\tR\x03via\x12\x0e\n" +
+	"\x02id\x18\x04 \x01(\tR\x02id\x12\x15\n" +
+	"\x06key_id\x18\x05 \x01(\tR\x05keyId\x12\x19\n" +
+	"\bkey_hash\x18\x06 \x01(\fR\akeyHash\x12\x18\n" +
+	"\aaddress\x18\a \x01(\tR\aaddress\"\xb7\x01\n" +
 	"\aCommand\x12&\n" +
 	"\x05actor\x18\x01 \x01(\v2\x10.warden.v1.ActorR\x05actor\x12\x1d\n" +
 	"\n" +
@@ -1268,7 +1475,8 @@ const file_command_proto_rawDesc = "" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x124\n" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
-	"operations\"\xee\x04\n" +
+	"operations\x12\x16\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\x9a\x06\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -1283,8 +1491,16 @@ const file_command_proto_rawDesc = "" +
 	"\trebalance\x18\t \x01(\v2\x14.warden.v1.RebalanceH\x00R\trebalance\x12>\n" +
 	"\rwithdraw_join\x18\x14 \x01(\v2\x17.warden.v1.WithdrawJoinH\x00R\fwithdrawJoin\x125\n" +
 	"\n" +
-	"reset_time\x18\x15 \x01(\v2\x14.warden.v1.ResetTimeH\x00R\tresetTimeB\x04\n" +
+	"reset_time\x18\x15 \x01(\v2\x14.warden.v1.ResetTimeH\x00R\tresetTime\x12J\n" +
+	"\x11accept_invitation\x18\x1e \x01(\v2\x1b.warden.v1.AcceptInvitationH\x00R\x10acceptInvitation\x122\n" +
+	"\trenew_key\x18\x1f \x01(\v2\x13.warden.v1.RenewKeyH\x00R\brenewKey\x12*\n" +
+	"\x04note\x18  \x01(\v2\x14.warden.v1.AuditNoteH\x00R\x04noteB\x04\n" +
 	"\x02of\"H\n" +
+	"\x10AcceptInvitation\x12\x19\n" +
+	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x19\n" +
+	"\bkey_hash\x18\x02 \x01(\fR\akeyHash\"'\n" +
+	"\bRenewKey\x12\x1b\n" +
+	"\tnext_hash\x18\x01 \x01(\fR\bnextHash\"H\n" +
 	"\x03Put\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\x04R\x06expect\"U\n" +
@@ -1332,7 +1548,7 @@ const file_command_proto_rawDesc = "" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x1a\n" +
-	"\bversions\x18\x05 \x03(\x04R\bversions\"\xf1\x01\n" +
+	"\bversions\x18\x05 \x03(\x04R\bversions\"\x9d\x02\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x17\n" +
@@ -1342,7 +1558,8 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"next_block\x18\x06 \x01(\rR\tnextBlock\x12(\n" +
 	"\x10next_node_number\x18\a \x01(\rR\x0enextNodeNumber\x12\x1b\n" +
-	"\tnext_port\x18\b \x01(\rR\bnextPort\"X\n" +
+	"\tnext_port\x18\b \x01(\rR\bnextPort\x12*\n" +
+	"\x05audit\x18\t \x01(\v2\x14.warden.v1.AuditTreeR\x05audit\"X\n" +
 	"\fStoredResult\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12)\n" +
@@ -1361,56 +1578,64 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_command_proto_goTypes = []any{
-	(*Actor)(nil),           // 0: warden.v1.Actor
-	(*Command)(nil),         // 1: warden.v1.Command
-	(*Operation)(nil),       // 2: warden.v1.Operation
-	(*Put)(nil),             // 3: warden.v1.Put
-	(*Delete)(nil),          // 4: warden.v1.Delete
-	(*UseToken)(nil),        // 5: warden.v1.UseToken
-	(*ReportTask)(nil),      // 6: warden.v1.ReportTask
-	(*DescribeNode)(nil),    // 7: warden.v1.DescribeNode
-	(*AdvanceUpdate)(nil),   // 8: warden.v1.AdvanceUpdate
-	(*RollBack)(nil),        // 9: warden.v1.RollBack
-	(*Rebalance)(nil),       // 10: warden.v1.Rebalance
-	(*CountNodes)(nil),      // 11: warden.v1.CountNodes
-	(*WithdrawJoin)(nil),    // 12: warden.v1.WithdrawJoin
-	(*ResetTime)(nil),       // 13: warden.v1.ResetTime
-	(*Result)(nil),          // 14: warden.v1.Result
-	(*SnapshotHeader)(nil),  // 15: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),    // 16: warden.v1.StoredResult
-	(*Object)(nil),          // 17: warden.v1.Object
-	(Kind)(0),               // 18: warden.v1.Kind
-	(*TaskStatus)(nil),      // 19: warden.v1.TaskStatus
-	(*NodeDescription)(nil), // 20: warden.v1.NodeDescription
-	(UpdateState)(0),        // 21: warden.v1.UpdateState
+	(*Actor)(nil),            // 0: warden.v1.Actor
+	(*Command)(nil),          // 1: warden.v1.Command
+	(*Operation)(nil),        // 2: warden.v1.Operation
+	(*AcceptInvitation)(nil), // 3: warden.v1.AcceptInvitation
+	(*RenewKey)(nil),         // 4: warden.v1.RenewKey
+	(*Put)(nil),              // 5: warden.v1.Put
+	(*Delete)(nil),           // 6: warden.v1.Delete
+	(*UseToken)(nil),         // 7: warden.v1.UseToken
+	(*ReportTask)(nil),       // 8: warden.v1.ReportTask
+	(*DescribeNode)(nil),     // 9: warden.v1.DescribeNode
+	(*AdvanceUpdate)(nil),    // 10: warden.v1.AdvanceUpdate
+	(*RollBack)(nil),         // 11: warden.v1.RollBack
+	(*Rebalance)(nil),        // 12: warden.v1.Rebalance
+	(*CountNodes)(nil),       // 13: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),     // 14: warden.v1.WithdrawJoin
+	(*ResetTime)(nil),        // 15: warden.v1.ResetTime
+	(*Result)(nil),           // 16: warden.v1.Result
+	(*SnapshotHeader)(nil),   // 17: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),     // 18: warden.v1.StoredResult
+	(*AuditNote)(nil),        // 19: warden.v1.AuditNote
+	(*Object)(nil),           // 20: warden.v1.Object
+	(Kind)(0),                // 21: warden.v1.Kind
+	(*TaskStatus)(nil),       // 22: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 23: warden.v1.NodeDescription
+	(UpdateState)(0),         // 24: warden.v1.UpdateState
+	(*AuditTree)(nil),        // 25: warden.v1.AuditTree
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
 	2,  // 1: warden.v1.Command.operations:type_name -> warden.v1.Operation
-	3,  // 2: warden.v1.Operation.put:type_name -> warden.v1.Put
-	4,  // 3: warden.v1.Operation.delete:type_name -> warden.v1.Delete
-	5,  // 4: warden.v1.Operation.use_token:type_name -> warden.v1.UseToken
-	6,  // 5: warden.v1.Operation.report_task:type_name -> warden.v1.ReportTask
-	7,  // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
-	8,  // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
-	9,  // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
-	11, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
-	10, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
-	12, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	13, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
-	17, // 13: warden.v1.Put.object:type_name -> warden.v1.Object
-	18, // 14: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	19, // 15: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	20, // 16: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	21, // 17: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	14, // 18: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	5,  // 2: warden.v1.Operation.put:type_name -> warden.v1.Put
+	6,  // 3: warden.v1.Operation.delete:type_name -> warden.v1.Delete
+	7,  // 4: warden.v1.Operation.use_token:type_name -> warden.v1.UseToken
+	8,  // 5: warden.v1.Operation.report_task:type_name -> warden.v1.ReportTask
+	9,  // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
+	10, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
+	11, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
+	13, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	12, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
+	14, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	15, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	3,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
+	4,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
+	19, // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
+	20, // 16: warden.v1.Put.object:type_name -> warden.v1.Object
+	21, // 17: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	22, // 18: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	23, // 19: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	24, // 20: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	25, // 21: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	16, // 22: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -1419,6 +1644,7 @@ func file_command_proto_init() {
 		return
 	}
 	file_objects_proto_init()
+	file_audit_proto_init()
 	file_command_proto_msgTypes[2].OneofWrappers = []any{
 		(*Operation_Put)(nil),
 		(*Operation_Delete)(nil),
@@ -1431,6 +1657,9 @@ func file_command_proto_init() {
 		(*Operation_Rebalance)(nil),
 		(*Operation_WithdrawJoin)(nil),
 		(*Operation_ResetTime)(nil),
+		(*Operation_AcceptInvitation)(nil),
+		(*Operation_RenewKey)(nil),
+		(*Operation_Note)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1438,7 +1667,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1259,9 +1259,11 @@ type UpdateClusterRequest struct {
 	// If unspecified, the strategy is unchanged.
 	PlacementStrategy PlacementStrategy `protobuf:"varint,5,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"`
 	// The first of the two UDP ports that the tunnels use. 0 keeps the current ports.
-	DataPathPort  uint32 `protobuf:"varint,6,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DataPathPort uint32 `protobuf:"varint,6,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
+	// How long audit records are kept. 0 keeps the current value.
+	AuditRetentionNs int64 `protobuf:"varint,7,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *UpdateClusterRequest) Reset() {
@@ -1332,6 +1334,13 @@ func (x *UpdateClusterRequest) GetPlacementStrategy() PlacementStrategy {
 func (x *UpdateClusterRequest) GetDataPathPort() uint32 {
 	if x != nil {
 		return x.DataPathPort
+	}
+	return 0
+}
+
+func (x *UpdateClusterRequest) GetAuditRetentionNs() int64 {
+	if x != nil {
+		return x.AuditRetentionNs
 	}
 	return 0
 }
@@ -5391,8 +5400,14 @@ func (x *ControlLogsRequest) GetSinceNs() int64 {
 type EventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If empty, events of all kinds are sent.
-	Kinds         []Kind `protobuf:"varint,1,rep,packed,name=kinds,proto3,enum=warden.v1.Kind" json:"kinds,omitempty"`
-	SinceIndex    uint64 `protobuf:"varint,2,opt,name=since_index,json=sinceIndex,proto3" json:"since_index,omitempty"`
+	Kinds []Kind `protobuf:"varint,1,rep,packed,name=kinds,proto3,enum=warden.v1.Kind" json:"kinds,omitempty"`
+	// If not 0, the stream begins with the past events after this raft index. Past events come from
+	// the audit log, so they require apply version 7 and include no tasks.
+	SinceIndex uint64 `protobuf:"varint,2,opt,name=since_index,json=sinceIndex,proto3" json:"since_index,omitempty"`
+	// Like since_index, but a time.
+	SinceNs int64 `protobuf:"varint,3,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
+	// If not 0, the stream ends at this time.
+	UntilNs       int64 `protobuf:"varint,4,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5437,6 +5452,20 @@ func (x *EventsRequest) GetKinds() []Kind {
 func (x *EventsRequest) GetSinceIndex() uint64 {
 	if x != nil {
 		return x.SinceIndex
+	}
+	return 0
+}
+
+func (x *EventsRequest) GetSinceNs() int64 {
+	if x != nil {
+		return x.SinceNs
+	}
+	return 0
+}
+
+func (x *EventsRequest) GetUntilNs() int64 {
+	if x != nil {
+		return x.UntilNs
 	}
 	return 0
 }
@@ -5631,8 +5660,8 @@ var File_control_proto protoreflect.FileDescriptor
 
 const file_control_proto_rawDesc = "" +
 	"\n" +
-	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"exec.proto\x1a\n" +
+	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\n" +
+	"exec.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\x80\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
@@ -5730,14 +5759,15 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xae\x02\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xdc\x02\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
 	"\x10unlock_recipient\x18\x03 \x01(\fR\x0funlockRecipient\x12*\n" +
 	"\x11address_pools_add\x18\x04 \x03(\tR\x0faddressPoolsAdd\x12K\n" +
 	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12$\n" +
-	"\x0edata_path_port\x18\x06 \x01(\rR\fdataPathPortB\v\n" +
+	"\x0edata_path_port\x18\x06 \x01(\rR\fdataPathPort\x12,\n" +
+	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNsB\v\n" +
 	"\t_autolock\"C\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
 	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\"\x12\n" +
@@ -6100,11 +6130,13 @@ const file_control_proto_rawDesc = "" +
 	"references\x12\x16\n" +
 	"\x06follow\x18\x02 \x01(\bR\x06follow\x12\x12\n" +
 	"\x04tail\x18\x03 \x01(\x03R\x04tail\x12\x19\n" +
-	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\"W\n" +
+	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\"\x8d\x01\n" +
 	"\rEventsRequest\x12%\n" +
 	"\x05kinds\x18\x01 \x03(\x0e2\x0f.warden.v1.KindR\x05kinds\x12\x1f\n" +
 	"\vsince_index\x18\x02 \x01(\x04R\n" +
-	"sinceIndex\"\xaf\x01\n" +
+	"sinceIndex\x12\x19\n" +
+	"\bsince_ns\x18\x03 \x01(\x03R\asinceNs\x12\x19\n" +
+	"\buntil_ns\x18\x04 \x01(\x03R\auntilNs\"\xaf\x01\n" +
 	"\x05Event\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12#\n" +
@@ -6125,7 +6157,7 @@ const file_control_proto_rawDesc = "" +
 	"\x15ZONE_STEP_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fZONE_STEP_DRAIN\x10\x01\x12\x12\n" +
 	"\x0eZONE_STEP_WIPE\x10\x02\x12\x15\n" +
-	"\x11ZONE_STEP_REISSUE\x10\x032\xae\x18\n" +
+	"\x11ZONE_STEP_REISSUE\x10\x032\xef\x1c\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -6175,7 +6207,16 @@ const file_control_proto_rawDesc = "" +
 	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart0\x01\x12<\n" +
 	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x127\n" +
 	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x126\n" +
-	"\x06Events\x12\x18.warden.v1.EventsRequest\x1a\x10.warden.v1.Event0\x01B\fZ\n" +
+	"\x06Events\x12\x18.warden.v1.EventsRequest\x1a\x10.warden.v1.Event0\x01\x12R\n" +
+	"\x0eInviteOperator\x12 .warden.v1.InviteOperatorRequest\x1a\x1e.warden.v1.InviteOperatorReply\x12J\n" +
+	"\x0eUpdateOperator\x12 .warden.v1.UpdateOperatorRequest\x1a\x16.warden.v1.ChangeReply\x12E\n" +
+	"\x0eRemoveOperator\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12:\n" +
+	"\x06WhoAmI\x12\x18.warden.v1.WhoAmIRequest\x1a\x16.warden.v1.WhoAmIReply\x12@\n" +
+	"\bRenewKey\x12\x1a.warden.v1.RenewKeyRequest\x1a\x18.warden.v1.RenewKeyReply\x12K\n" +
+	"\vSearchAudit\x12\x1d.warden.v1.SearchAuditRequest\x1a\x1b.warden.v1.SearchAuditReply0\x01\x12E\n" +
+	"\vExportAudit\x12\x1d.warden.v1.ExportAuditRequest\x1a\x15.warden.v1.AuditLines0\x01\x12F\n" +
+	"\n" +
+	"CheckAudit\x12\x1c.warden.v1.CheckAuditRequest\x1a\x1a.warden.v1.CheckAuditReplyB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -6283,9 +6324,22 @@ var file_control_proto_goTypes = []any{
 	(*NetworkFinding)(nil),          // 87: warden.v1.NetworkFinding
 	(*ServiceSpec)(nil),             // 88: warden.v1.ServiceSpec
 	(*ExecInput)(nil),               // 89: warden.v1.ExecInput
-	(*ImagesReply)(nil),             // 90: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 91: warden.v1.LogChunk
-	(*ExecOutput)(nil),              // 92: warden.v1.ExecOutput
+	(*InviteOperatorRequest)(nil),   // 90: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),   // 91: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),           // 92: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),         // 93: warden.v1.RenewKeyRequest
+	(*SearchAuditRequest)(nil),      // 94: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),      // 95: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),       // 96: warden.v1.CheckAuditRequest
+	(*ImagesReply)(nil),             // 97: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 98: warden.v1.LogChunk
+	(*ExecOutput)(nil),              // 99: warden.v1.ExecOutput
+	(*InviteOperatorReply)(nil),     // 100: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),             // 101: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),           // 102: warden.v1.RenewKeyReply
+	(*SearchAuditReply)(nil),        // 103: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),              // 104: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),         // 105: warden.v1.CheckAuditReply
 }
 var file_control_proto_depIdxs = []int32{
 	75,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -6394,52 +6448,68 @@ var file_control_proto_depIdxs = []int32{
 	66,  // 103: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
 	89,  // 104: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
 	67,  // 105: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	3,   // 106: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	9,   // 107: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	14,  // 108: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	14,  // 109: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	14,  // 110: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	14,  // 111: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 112: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 113: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	14,  // 114: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	24,  // 115: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	26,  // 116: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	14,  // 117: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	14,  // 118: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	14,  // 119: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	29,  // 120: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	14,  // 121: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	14,  // 122: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	14,  // 123: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	14,  // 124: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	14,  // 125: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	34,  // 126: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	14,  // 127: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	14,  // 128: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	14,  // 129: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	14,  // 130: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	14,  // 131: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	14,  // 132: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	41,  // 133: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	43,  // 134: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	90,  // 135: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	14,  // 136: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	48,  // 137: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	14,  // 138: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	14,  // 139: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	14,  // 140: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	48,  // 141: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	14,  // 142: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	14,  // 143: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	14,  // 144: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	53,  // 145: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	70,  // 146: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	91,  // 147: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	92,  // 148: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	68,  // 149: warden.v1.Control.Events:output_type -> warden.v1.Event
-	106, // [106:150] is the sub-list for method output_type
-	62,  // [62:106] is the sub-list for method input_type
+	90,  // 106: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	91,  // 107: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	15,  // 108: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	92,  // 109: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	93,  // 110: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	94,  // 111: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	95,  // 112: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	96,  // 113: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	3,   // 114: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	9,   // 115: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	14,  // 116: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	14,  // 117: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	14,  // 118: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	14,  // 119: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 120: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 121: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	14,  // 122: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	24,  // 123: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	26,  // 124: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	14,  // 125: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	14,  // 126: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	14,  // 127: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	29,  // 128: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	14,  // 129: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	14,  // 130: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	14,  // 131: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	14,  // 132: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	14,  // 133: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	34,  // 134: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	14,  // 135: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	14,  // 136: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	14,  // 137: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	14,  // 138: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	14,  // 139: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	14,  // 140: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	41,  // 141: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	43,  // 142: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	97,  // 143: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	14,  // 144: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	48,  // 145: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	14,  // 146: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	14,  // 147: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	14,  // 148: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	48,  // 149: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	14,  // 150: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	14,  // 151: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	14,  // 152: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	53,  // 153: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	70,  // 154: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	98,  // 155: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	99,  // 156: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	68,  // 157: warden.v1.Control.Events:output_type -> warden.v1.Event
+	100, // 158: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	14,  // 159: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	14,  // 160: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	101, // 161: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	102, // 162: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	103, // 163: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	104, // 164: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	105, // 165: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	114, // [114:166] is the sub-list for method output_type
+	62,  // [62:114] is the sub-list for method input_type
 	62,  // [62:62] is the sub-list for extension type_name
 	62,  // [62:62] is the sub-list for extension extendee
 	0,   // [0:62] is the sub-list for field type_name
@@ -6451,7 +6521,10 @@ func file_control_proto_init() {
 		return
 	}
 	file_objects_proto_init()
+	file_audit_export_proto_init()
+	file_audit_search_proto_init()
 	file_exec_proto_init()
+	file_operator_proto_init()
 	file_node_proto_init()
 	file_control_proto_msgTypes[8].OneofWrappers = []any{}
 	file_control_proto_msgTypes[14].OneofWrappers = []any{}

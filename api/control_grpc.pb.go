@@ -63,6 +63,14 @@ const (
 	Control_Logs_FullMethodName             = "/warden.v1.Control/Logs"
 	Control_Exec_FullMethodName             = "/warden.v1.Control/Exec"
 	Control_Events_FullMethodName           = "/warden.v1.Control/Events"
+	Control_InviteOperator_FullMethodName   = "/warden.v1.Control/InviteOperator"
+	Control_UpdateOperator_FullMethodName   = "/warden.v1.Control/UpdateOperator"
+	Control_RemoveOperator_FullMethodName   = "/warden.v1.Control/RemoveOperator"
+	Control_WhoAmI_FullMethodName           = "/warden.v1.Control/WhoAmI"
+	Control_RenewKey_FullMethodName         = "/warden.v1.Control/RenewKey"
+	Control_SearchAudit_FullMethodName      = "/warden.v1.Control/SearchAudit"
+	Control_ExportAudit_FullMethodName      = "/warden.v1.Control/ExportAudit"
+	Control_CheckAudit_FullMethodName       = "/warden.v1.Control/CheckAudit"
 )
 
 // ControlClient is the client API for Control service.
@@ -176,6 +184,22 @@ type ControlClient interface {
 	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// Events streams committed changes as this manager applies them.
 	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error)
+	// InviteOperator creates an invitation, with which an operator logs in once at the join door.
+	// This call and all that follow require apply version 7.
+	InviteOperator(ctx context.Context, in *InviteOperatorRequest, opts ...grpc.CallOption) (*InviteOperatorReply, error)
+	// UpdateOperator and RemoveOperator return once every manager has closed the connections that
+	// the change affects, or has lost its lease.
+	UpdateOperator(ctx context.Context, in *UpdateOperatorRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	RemoveOperator(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// WhoAmI describes the caller. The manager that receives the call answers from its own replica.
+	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIReply, error)
+	RenewKey(ctx context.Context, in *RenewKeyRequest, opts ...grpc.CallOption) (*RenewKeyReply, error)
+	// SearchAudit streams the audit records that meet conditions, oldest first.
+	SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error)
+	// ExportAudit streams the audit log as JSON lines, with signed checkpoints.
+	ExportAudit(ctx context.Context, in *ExportAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditLines], error)
+	// CheckAudit makes every manager check its copy of the audit log.
+	CheckAudit(ctx context.Context, in *CheckAuditRequest, opts ...grpc.CallOption) (*CheckAuditReply, error)
 }
 
 type controlClient struct {
@@ -665,6 +689,104 @@ func (c *controlClient) Events(ctx context.Context, in *EventsRequest, opts ...g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_EventsClient = grpc.ServerStreamingClient[Event]
 
+func (c *controlClient) InviteOperator(ctx context.Context, in *InviteOperatorRequest, opts ...grpc.CallOption) (*InviteOperatorReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(InviteOperatorReply)
+	err := c.cc.Invoke(ctx, Control_InviteOperator_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) UpdateOperator(ctx context.Context, in *UpdateOperatorRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_UpdateOperator_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RemoveOperator(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RemoveOperator_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WhoAmIReply)
+	err := c.cc.Invoke(ctx, Control_WhoAmI_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RenewKey(ctx context.Context, in *RenewKeyRequest, opts ...grpc.CallOption) (*RenewKeyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RenewKeyReply)
+	err := c.cc.Invoke(ctx, Control_RenewKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_SearchAudit_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[SearchAuditRequest, SearchAuditReply]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_SearchAuditClient = grpc.ServerStreamingClient[SearchAuditReply]
+
+func (c *controlClient) ExportAudit(ctx context.Context, in *ExportAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditLines], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_ExportAudit_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExportAuditRequest, AuditLines]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_ExportAuditClient = grpc.ServerStreamingClient[AuditLines]
+
+func (c *controlClient) CheckAudit(ctx context.Context, in *CheckAuditRequest, opts ...grpc.CallOption) (*CheckAuditReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckAuditReply)
+	err := c.cc.Invoke(ctx, Control_CheckAudit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ControlServer is the server API for Control service.
 // All implementations must embed UnimplementedControlServer
 // for forward compatibility.
@@ -776,6 +898,22 @@ type ControlServer interface {
 	Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// Events streams committed changes as this manager applies them.
 	Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error
+	// InviteOperator creates an invitation, with which an operator logs in once at the join door.
+	// This call and all that follow require apply version 7.
+	InviteOperator(context.Context, *InviteOperatorRequest) (*InviteOperatorReply, error)
+	// UpdateOperator and RemoveOperator return once every manager has closed the connections that
+	// the change affects, or has lost its lease.
+	UpdateOperator(context.Context, *UpdateOperatorRequest) (*ChangeReply, error)
+	RemoveOperator(context.Context, *ReferenceRequest) (*ChangeReply, error)
+	// WhoAmI describes the caller. The manager that receives the call answers from its own replica.
+	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIReply, error)
+	RenewKey(context.Context, *RenewKeyRequest) (*RenewKeyReply, error)
+	// SearchAudit streams the audit records that meet conditions, oldest first.
+	SearchAudit(*SearchAuditRequest, grpc.ServerStreamingServer[SearchAuditReply]) error
+	// ExportAudit streams the audit log as JSON lines, with signed checkpoints.
+	ExportAudit(*ExportAuditRequest, grpc.ServerStreamingServer[AuditLines]) error
+	// CheckAudit makes every manager check its copy of the audit log.
+	CheckAudit(context.Context, *CheckAuditRequest) (*CheckAuditReply, error)
 	mustEmbedUnimplementedControlServer()
 }
 
@@ -917,6 +1055,30 @@ func (UnimplementedControlServer) Exec(grpc.BidiStreamingServer[ExecInput, ExecO
 }
 func (UnimplementedControlServer) Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error {
 	return status.Error(codes.Unimplemented, "method Events not implemented")
+}
+func (UnimplementedControlServer) InviteOperator(context.Context, *InviteOperatorRequest) (*InviteOperatorReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method InviteOperator not implemented")
+}
+func (UnimplementedControlServer) UpdateOperator(context.Context, *UpdateOperatorRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateOperator not implemented")
+}
+func (UnimplementedControlServer) RemoveOperator(context.Context, *ReferenceRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveOperator not implemented")
+}
+func (UnimplementedControlServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method WhoAmI not implemented")
+}
+func (UnimplementedControlServer) RenewKey(context.Context, *RenewKeyRequest) (*RenewKeyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RenewKey not implemented")
+}
+func (UnimplementedControlServer) SearchAudit(*SearchAuditRequest, grpc.ServerStreamingServer[SearchAuditReply]) error {
+	return status.Error(codes.Unimplemented, "method SearchAudit not implemented")
+}
+func (UnimplementedControlServer) ExportAudit(*ExportAuditRequest, grpc.ServerStreamingServer[AuditLines]) error {
+	return status.Error(codes.Unimplemented, "method ExportAudit not implemented")
+}
+func (UnimplementedControlServer) CheckAudit(context.Context, *CheckAuditRequest) (*CheckAuditReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckAudit not implemented")
 }
 func (UnimplementedControlServer) mustEmbedUnimplementedControlServer() {}
 func (UnimplementedControlServer) testEmbeddedByValue()                 {}
@@ -1692,6 +1854,136 @@ func _Control_Events_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_EventsServer = grpc.ServerStreamingServer[Event]
 
+func _Control_InviteOperator_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InviteOperatorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).InviteOperator(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_InviteOperator_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).InviteOperator(ctx, req.(*InviteOperatorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_UpdateOperator_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateOperatorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).UpdateOperator(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_UpdateOperator_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).UpdateOperator(ctx, req.(*UpdateOperatorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RemoveOperator_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RemoveOperator(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RemoveOperator_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RemoveOperator(ctx, req.(*ReferenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_WhoAmI_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WhoAmIRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).WhoAmI(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_WhoAmI_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).WhoAmI(ctx, req.(*WhoAmIRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RenewKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RenewKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RenewKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RenewKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RenewKey(ctx, req.(*RenewKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_SearchAudit_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(SearchAuditRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).SearchAudit(m, &grpc.GenericServerStream[SearchAuditRequest, SearchAuditReply]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_SearchAuditServer = grpc.ServerStreamingServer[SearchAuditReply]
+
+func _Control_ExportAudit_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ExportAuditRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).ExportAudit(m, &grpc.GenericServerStream[ExportAuditRequest, AuditLines]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_ExportAuditServer = grpc.ServerStreamingServer[AuditLines]
+
+func _Control_CheckAudit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckAuditRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).CheckAudit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_CheckAudit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).CheckAudit(ctx, req.(*CheckAuditRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Control_ServiceDesc is the grpc.ServiceDesc for Control service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1855,6 +2147,30 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Status",
 			Handler:    _Control_Status_Handler,
 		},
+		{
+			MethodName: "InviteOperator",
+			Handler:    _Control_InviteOperator_Handler,
+		},
+		{
+			MethodName: "UpdateOperator",
+			Handler:    _Control_UpdateOperator_Handler,
+		},
+		{
+			MethodName: "RemoveOperator",
+			Handler:    _Control_RemoveOperator_Handler,
+		},
+		{
+			MethodName: "WhoAmI",
+			Handler:    _Control_WhoAmI_Handler,
+		},
+		{
+			MethodName: "RenewKey",
+			Handler:    _Control_RenewKey_Handler,
+		},
+		{
+			MethodName: "CheckAudit",
+			Handler:    _Control_CheckAudit_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -1881,6 +2197,16 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Events",
 			Handler:       _Control_Events_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "SearchAudit",
+			Handler:       _Control_SearchAudit_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ExportAudit",
+			Handler:       _Control_ExportAudit_Handler,
 			ServerStreams: true,
 		},
 	},

@@ -47,7 +47,9 @@ type JoinRequest struct {
 	Withdraw bool `protobuf:"varint,21,opt,name=withdraw,proto3" json:"withdraw,omitempty"`
 	// If true, the request uses the token to approve the renewal of an existing node. The CSR
 	// contains the key of that node.
-	Approve       bool `protobuf:"varint,22,opt,name=approve,proto3" json:"approve,omitempty"`
+	Approve bool `protobuf:"varint,22,opt,name=approve,proto3" json:"approve,omitempty"`
+	// If true, the token is an invitation, and the CSR contains the key of an operator.
+	Login         bool `protobuf:"varint,23,opt,name=login,proto3" json:"login,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -166,6 +168,13 @@ func (x *JoinRequest) GetApprove() bool {
 	return false
 }
 
+func (x *JoinRequest) GetLogin() bool {
+	if x != nil {
+		return x.Login
+	}
+	return false
+}
+
 // JoinReply carries a grant and its MAC, or an error.
 type JoinReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -242,7 +251,10 @@ type JoinGrant struct {
 	// Confirms JoinRequest.withdraw. All other fields are then empty.
 	Withdrawn bool `protobuf:"varint,20,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`
 	// Confirms JoinRequest.approve. The grant then has no chain.
-	Approved      bool `protobuf:"varint,21,opt,name=approved,proto3" json:"approved,omitempty"`
+	Approved bool `protobuf:"varint,21,opt,name=approved,proto3" json:"approved,omitempty"`
+	// Confirms JoinRequest.login. The operator's record has only the new key, and the chain has only
+	// the root.
+	Operator      *Operator `protobuf:"bytes,22,opt,name=operator,proto3" json:"operator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -340,6 +352,13 @@ func (x *JoinGrant) GetApproved() bool {
 	return false
 }
 
+func (x *JoinGrant) GetOperator() *Operator {
+	if x != nil {
+		return x.Operator
+	}
+	return nil
+}
+
 // ErrorDetail is the wire format of an error.
 type ErrorDetail struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -416,7 +435,7 @@ const file_join_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"join.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"node.proto\"\xef\x02\n" +
+	"node.proto\"\x85\x03\n" +
 	"\vJoinRequest\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x10\n" +
 	"\x03csr\x18\x02 \x01(\fR\x03csr\x12\x14\n" +
@@ -429,11 +448,12 @@ const file_join_proto_rawDesc = "" +
 	"\rapply_version\x18\t \x01(\rR\fapplyVersion\x12\x18\n" +
 	"\aanswers\x18\x14 \x01(\bR\aanswers\x12\x1a\n" +
 	"\bwithdraw\x18\x15 \x01(\bR\bwithdraw\x12\x18\n" +
-	"\aapprove\x18\x16 \x01(\bR\aapprove\"a\n" +
+	"\aapprove\x18\x16 \x01(\bR\aapprove\x12\x14\n" +
+	"\x05login\x18\x17 \x01(\bR\x05login\"a\n" +
 	"\tJoinReply\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\fR\x05grant\x12\x10\n" +
 	"\x03mac\x18\x02 \x01(\fR\x03mac\x12,\n" +
-	"\x05error\x18\x03 \x01(\v2\x16.warden.v1.ErrorDetailR\x05error\"\xaa\x02\n" +
+	"\x05error\x18\x03 \x01(\v2\x16.warden.v1.ErrorDetailR\x05error\"\xdb\x02\n" +
 	"\tJoinGrant\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -444,7 +464,8 @@ const file_join_proto_rawDesc = "" +
 	"\x04lock\x18\x06 \x01(\v2\x14.warden.v1.LockStateR\x04lock\x122\n" +
 	"\bmanagers\x18\a \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\x12\x1c\n" +
 	"\twithdrawn\x18\x14 \x01(\bR\twithdrawn\x12\x1a\n" +
-	"\bapproved\x18\x15 \x01(\bR\bapproved\"b\n" +
+	"\bapproved\x18\x15 \x01(\bR\bapproved\x12/\n" +
+	"\boperator\x18\x16 \x01(\v2\x13.warden.v1.OperatorR\boperator\"b\n" +
 	"\vErrorDetail\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
@@ -474,6 +495,7 @@ var file_join_proto_goTypes = []any{
 	(Role)(0),           // 5: warden.v1.Role
 	(*LockState)(nil),   // 6: warden.v1.LockState
 	(*ManagerList)(nil), // 7: warden.v1.ManagerList
+	(*Operator)(nil),    // 8: warden.v1.Operator
 }
 var file_join_proto_depIdxs = []int32{
 	4, // 0: warden.v1.JoinRequest.availability:type_name -> warden.v1.Availability
@@ -481,11 +503,12 @@ var file_join_proto_depIdxs = []int32{
 	5, // 2: warden.v1.JoinGrant.role:type_name -> warden.v1.Role
 	6, // 3: warden.v1.JoinGrant.lock:type_name -> warden.v1.LockState
 	7, // 4: warden.v1.JoinGrant.managers:type_name -> warden.v1.ManagerList
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	8, // 5: warden.v1.JoinGrant.operator:type_name -> warden.v1.Operator
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_join_proto_init() }

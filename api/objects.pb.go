@@ -49,6 +49,8 @@ const (
 	Kind_KIND_CONFIG         Kind = 13
 	Kind_KIND_CONFIG_VERSION Kind = 14
 	Kind_KIND_VOLUME         Kind = 15
+	// Requires apply version 7.
+	Kind_KIND_OPERATOR Kind = 16
 )
 
 // Enum value maps for Kind.
@@ -70,6 +72,7 @@ var (
 		13: "KIND_CONFIG",
 		14: "KIND_CONFIG_VERSION",
 		15: "KIND_VOLUME",
+		16: "KIND_OPERATOR",
 	}
 	Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -88,6 +91,7 @@ var (
 		"KIND_CONFIG":         13,
 		"KIND_CONFIG_VERSION": 14,
 		"KIND_VOLUME":         15,
+		"KIND_OPERATOR":       16,
 	}
 )
 
@@ -1399,7 +1403,17 @@ type Cluster struct {
 	// The revocation list that wardenctl signed with an offline root key, in DER.
 	RootCrl []byte `protobuf:"bytes,61,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
 	// The last revocation list of the root that signed cross_cert, in DER.
-	CrossCrl      []byte `protobuf:"bytes,62,opt,name=cross_crl,json=crossCrl,proto3" json:"cross_crl,omitempty"`
+	CrossCrl []byte `protobuf:"bytes,62,opt,name=cross_crl,json=crossCrl,proto3" json:"cross_crl,omitempty"`
+	// How long audit records are kept, or 0 for the default. This field and the next three require
+	// apply version 7.
+	AuditRetentionNs int64 `protobuf:"varint,80,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
+	// The seed of the Ed25519 key that signs checkpoints of the audit log, sealed with the keyset and
+	// bound to (cluster, "audit-key").
+	SealedAuditKey []byte `protobuf:"bytes,81,opt,name=sealed_audit_key,json=sealedAuditKey,proto3" json:"sealed_audit_key,omitempty"`
+	// The public keys that verify checkpoints, oldest first. The last key is the current one.
+	AuditKeys []*AuditKey `protobuf:"bytes,82,rep,name=audit_keys,json=auditKeys,proto3" json:"audit_keys,omitempty"`
+	// Increases with each recovery of the cluster, because a recovery can lose signed records.
+	AuditEpoch    uint64 `protobuf:"varint,83,opt,name=audit_epoch,json=auditEpoch,proto3" json:"audit_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1721,6 +1735,316 @@ func (x *Cluster) GetCrossCrl() []byte {
 	return nil
 }
 
+func (x *Cluster) GetAuditRetentionNs() int64 {
+	if x != nil {
+		return x.AuditRetentionNs
+	}
+	return 0
+}
+
+func (x *Cluster) GetSealedAuditKey() []byte {
+	if x != nil {
+		return x.SealedAuditKey
+	}
+	return nil
+}
+
+func (x *Cluster) GetAuditKeys() []*AuditKey {
+	if x != nil {
+		return x.AuditKeys
+	}
+	return nil
+}
+
+func (x *Cluster) GetAuditEpoch() uint64 {
+	if x != nil {
+		return x.AuditEpoch
+	}
+	return 0
+}
+
+// AuditKey is a public key that verifies checkpoints of the audit log.
+type AuditKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key in the text form of a signed note's verifier.
+	Verifier      string `protobuf:"bytes,1,opt,name=verifier,proto3" json:"verifier,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditKey) Reset() {
+	*x = AuditKey{}
+	mi := &file_objects_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditKey) ProtoMessage() {}
+
+func (x *AuditKey) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditKey.ProtoReflect.Descriptor instead.
+func (*AuditKey) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *AuditKey) GetVerifier() string {
+	if x != nil {
+		return x.Verifier
+	}
+	return ""
+}
+
+// Operator is a person or a program that uses the cluster from another machine. No CA signs for
+// operators: the record holds the hashes of their keys.
+type Operator struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta  *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Name  string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// Sorted by role, with at most one grant for each role.
+	Grants []*Grant `protobuf:"bytes,4,rep,name=grants,proto3" json:"grants,omitempty"`
+	// One key for each login, oldest first.
+	Keys          []*OperatorKey `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Operator) Reset() {
+	*x = Operator{}
+	mi := &file_objects_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Operator) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Operator) ProtoMessage() {}
+
+func (x *Operator) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Operator.ProtoReflect.Descriptor instead.
+func (*Operator) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Operator) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Operator) GetMeta() *Meta {
+	if x != nil {
+		return x.Meta
+	}
+	return nil
+}
+
+func (x *Operator) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Operator) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *Operator) GetKeys() []*OperatorKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// Grant gives an operator a role. Package policy says what each role may do.
+type Grant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "viewer", "deployer", "maintainer", "auditor" or "admin".
+	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
+	// The names of the zones in which the role applies, sorted. Empty for the roles that apply to the
+	// whole cluster.
+	Zones         []string `protobuf:"bytes,2,rep,name=zones,proto3" json:"zones,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_objects_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Grant) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *Grant) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+// OperatorKey is the key of one login. A renewal replaces the hash and keeps the ID.
+type OperatorKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the invitation with which the operator logged in.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The SHA-256 sum of the public key (SPKI).
+	Hash []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	// Like hash, but for the key that is being installed. Empty if no renewal is in progress.
+	NextHash []byte `protobuf:"bytes,3,opt,name=next_hash,json=nextHash,proto3" json:"next_hash,omitempty"`
+	// The hashes of the last few keys that renewals have replaced, oldest first. Whoever still
+	// presents such a key has a copy of the operator's context.
+	Replaced [][]byte `protobuf:"bytes,4,rep,name=replaced,proto3" json:"replaced,omitempty"`
+	// The time of the login or of the last renewal.
+	IssuedNs  int64 `protobuf:"varint,5,opt,name=issued_ns,json=issuedNs,proto3" json:"issued_ns,omitempty"`
+	ExpiresNs int64 `protobuf:"varint,6,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
+	// True if the key cannot be renewed.
+	Static        bool `protobuf:"varint,7,opt,name=static,proto3" json:"static,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OperatorKey) Reset() {
+	*x = OperatorKey{}
+	mi := &file_objects_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OperatorKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OperatorKey) ProtoMessage() {}
+
+func (x *OperatorKey) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OperatorKey.ProtoReflect.Descriptor instead.
+func (*OperatorKey) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *OperatorKey) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *OperatorKey) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *OperatorKey) GetNextHash() []byte {
+	if x != nil {
+		return x.NextHash
+	}
+	return nil
+}
+
+func (x *OperatorKey) GetReplaced() [][]byte {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
+func (x *OperatorKey) GetIssuedNs() int64 {
+	if x != nil {
+		return x.IssuedNs
+	}
+	return 0
+}
+
+func (x *OperatorKey) GetExpiresNs() int64 {
+	if x != nil {
+		return x.ExpiresNs
+	}
+	return 0
+}
+
+func (x *OperatorKey) GetStatic() bool {
+	if x != nil {
+		return x.Static
+	}
+	return false
+}
+
 // RootChain lists the CAs above the cluster's root if that root is itself an intermediate CA. The
 // cluster does not trust these CAs.
 type RootChain struct {
@@ -1734,7 +2058,7 @@ type RootChain struct {
 
 func (x *RootChain) Reset() {
 	*x = RootChain{}
-	mi := &file_objects_proto_msgTypes[2]
+	mi := &file_objects_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +2070,7 @@ func (x *RootChain) String() string {
 func (*RootChain) ProtoMessage() {}
 
 func (x *RootChain) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[2]
+	mi := &file_objects_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +2083,7 @@ func (x *RootChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootChain.ProtoReflect.Descriptor instead.
 func (*RootChain) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{2}
+	return file_objects_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RootChain) GetCerts() [][]byte {
@@ -1785,7 +2109,7 @@ type OldRoot struct {
 
 func (x *OldRoot) Reset() {
 	*x = OldRoot{}
-	mi := &file_objects_proto_msgTypes[3]
+	mi := &file_objects_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +2121,7 @@ func (x *OldRoot) String() string {
 func (*OldRoot) ProtoMessage() {}
 
 func (x *OldRoot) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[3]
+	mi := &file_objects_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +2134,7 @@ func (x *OldRoot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldRoot.ProtoReflect.Descriptor instead.
 func (*OldRoot) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{3}
+	return file_objects_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *OldRoot) GetCert() []byte {
@@ -1868,7 +2192,7 @@ type RootRotation struct {
 
 func (x *RootRotation) Reset() {
 	*x = RootRotation{}
-	mi := &file_objects_proto_msgTypes[4]
+	mi := &file_objects_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +2204,7 @@ func (x *RootRotation) String() string {
 func (*RootRotation) ProtoMessage() {}
 
 func (x *RootRotation) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[4]
+	mi := &file_objects_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +2217,7 @@ func (x *RootRotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootRotation.ProtoReflect.Descriptor instead.
 func (*RootRotation) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{4}
+	return file_objects_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RootRotation) GetGeneration() uint64 {
@@ -1992,7 +2316,7 @@ type NodeDescription struct {
 
 func (x *NodeDescription) Reset() {
 	*x = NodeDescription{}
-	mi := &file_objects_proto_msgTypes[5]
+	mi := &file_objects_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2328,7 @@ func (x *NodeDescription) String() string {
 func (*NodeDescription) ProtoMessage() {}
 
 func (x *NodeDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[5]
+	mi := &file_objects_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2341,7 @@ func (x *NodeDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDescription.ProtoReflect.Descriptor instead.
 func (*NodeDescription) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{5}
+	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NodeDescription) GetHostname() string {
@@ -2143,7 +2467,7 @@ type NetworkReport struct {
 
 func (x *NetworkReport) Reset() {
 	*x = NetworkReport{}
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2155,7 +2479,7 @@ func (x *NetworkReport) String() string {
 func (*NetworkReport) ProtoMessage() {}
 
 func (x *NetworkReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2168,7 +2492,7 @@ func (x *NetworkReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkReport.ProtoReflect.Descriptor instead.
 func (*NetworkReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NetworkReport) GetKeys() []*TunnelKey {
@@ -2214,7 +2538,7 @@ type TunnelKey struct {
 
 func (x *TunnelKey) Reset() {
 	*x = TunnelKey{}
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2550,7 @@ func (x *TunnelKey) String() string {
 func (*TunnelKey) ProtoMessage() {}
 
 func (x *TunnelKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2563,7 @@ func (x *TunnelKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelKey.ProtoReflect.Descriptor instead.
 func (*TunnelKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TunnelKey) GetEpoch() uint64 {
@@ -2279,7 +2603,7 @@ type NodeNetwork struct {
 
 func (x *NodeNetwork) Reset() {
 	*x = NodeNetwork{}
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2291,7 +2615,7 @@ func (x *NodeNetwork) String() string {
 func (*NodeNetwork) ProtoMessage() {}
 
 func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2304,7 +2628,7 @@ func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeNetwork.ProtoReflect.Descriptor instead.
 func (*NodeNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NodeNetwork) GetNumber() uint32 {
@@ -2361,7 +2685,7 @@ type Ability struct {
 
 func (x *Ability) Reset() {
 	*x = Ability{}
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2373,7 +2697,7 @@ func (x *Ability) String() string {
 func (*Ability) ProtoMessage() {}
 
 func (x *Ability) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2386,7 +2710,7 @@ func (x *Ability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ability.ProtoReflect.Descriptor instead.
 func (*Ability) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Ability) GetKind() string {
@@ -2532,7 +2856,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2544,7 +2868,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2557,7 +2881,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Node) GetId() string {
@@ -2773,7 +3097,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +3109,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +3122,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *IssuedCertificate) GetSerial() []byte {
@@ -2857,7 +3181,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +3193,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +3206,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Tombstone) GetId() string {
@@ -2983,7 +3307,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2995,7 +3319,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3008,7 +3332,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Zone) GetId() string {
@@ -3088,7 +3412,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3100,7 +3424,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3113,7 +3437,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -3176,7 +3500,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3188,7 +3512,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3201,7 +3525,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -3243,7 +3567,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3579,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3592,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Network) GetId() string {
@@ -3346,7 +3670,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3358,7 +3682,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3371,7 +3695,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -3437,14 +3761,19 @@ type Token struct {
 	// The time when the token was revoked, or 0 if it was not revoked.
 	RevokedNs int64 `protobuf:"varint,11,opt,name=revoked_ns,json=revokedNs,proto3" json:"revoked_ns,omitempty"`
 	// The SHA-256 sum of the root certificate that the token pins.
-	RootHash      []byte `protobuf:"bytes,12,opt,name=root_hash,json=rootHash,proto3" json:"root_hash,omitempty"`
+	RootHash []byte `protobuf:"bytes,12,opt,name=root_hash,json=rootHash,proto3" json:"root_hash,omitempty"`
+	// If not empty, the token is an invitation for this operator. An invitation has no role and
+	// admits no node. This field and the next require apply version 7.
+	OperatorId string `protobuf:"bytes,13,opt,name=operator_id,json=operatorId,proto3" json:"operator_id,omitempty"`
+	// For an invitation, the lifetime of a key that is never replaced, or 0 for a key that renews.
+	StaticNs      int64 `protobuf:"varint,14,opt,name=static_ns,json=staticNs,proto3" json:"static_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3456,7 +3785,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3469,7 +3798,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Token) GetId() string {
@@ -3556,6 +3885,20 @@ func (x *Token) GetRootHash() []byte {
 	return nil
 }
 
+func (x *Token) GetOperatorId() string {
+	if x != nil {
+		return x.OperatorId
+	}
+	return ""
+}
+
+func (x *Token) GetStaticNs() int64 {
+	if x != nil {
+		return x.StaticNs
+	}
+	return 0
+}
+
 // SecretReference says which secret or config a task gets as a file, and how.
 type SecretReference struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -3583,7 +3926,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3595,7 +3938,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3608,7 +3951,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -3697,7 +4040,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +4052,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +4065,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -3822,7 +4165,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3834,7 +4177,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3847,7 +4190,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -4031,7 +4374,7 @@ type LogLimits struct {
 
 func (x *LogLimits) Reset() {
 	*x = LogLimits{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4043,7 +4386,7 @@ func (x *LogLimits) String() string {
 func (*LogLimits) ProtoMessage() {}
 
 func (x *LogLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4056,7 +4399,7 @@ func (x *LogLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
 func (*LogLimits) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LogLimits) GetFileBytes() int64 {
@@ -4089,7 +4432,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4101,7 +4444,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4114,7 +4457,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -4155,7 +4498,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4167,7 +4510,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4180,7 +4523,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -4259,7 +4602,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4271,7 +4614,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4284,7 +4627,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Mount) GetType() MountType {
@@ -4411,7 +4754,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4423,7 +4766,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4436,7 +4779,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -4578,7 +4921,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4590,7 +4933,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4603,7 +4946,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Ulimit) GetName() string {
@@ -4637,7 +4980,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4649,7 +4992,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4662,7 +5005,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HostEntry) GetName() string {
@@ -4692,7 +5035,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4704,7 +5047,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4717,7 +5060,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -4746,7 +5089,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +5101,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +5114,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -4813,7 +5156,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4825,7 +5168,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4838,7 +5181,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -4898,7 +5241,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4910,7 +5253,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4923,7 +5266,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -4991,7 +5334,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5003,7 +5346,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5016,7 +5359,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -5118,7 +5461,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5130,7 +5473,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5143,7 +5486,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -5206,7 +5549,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5218,7 +5561,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5231,7 +5574,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Service) GetId() string {
@@ -5307,7 +5650,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5319,7 +5662,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5332,7 +5675,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -5374,7 +5717,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5386,7 +5729,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5399,7 +5742,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -5465,7 +5808,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5477,7 +5820,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5490,7 +5833,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -5543,7 +5886,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5555,7 +5898,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5568,7 +5911,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -5692,7 +6035,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5704,7 +6047,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5717,7 +6060,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Task) GetId() string {
@@ -5887,7 +6230,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5899,7 +6242,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5912,7 +6255,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -5948,7 +6291,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5960,7 +6303,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5973,7 +6316,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -6016,7 +6359,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6028,7 +6371,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6041,7 +6384,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Secret) GetId() string {
@@ -6120,7 +6463,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6132,7 +6475,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6488,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -6187,7 +6530,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6199,7 +6542,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6212,7 +6555,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -6310,7 +6653,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6322,7 +6665,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6335,7 +6678,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Exposure) GetId() string {
@@ -6444,7 +6787,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6456,7 +6799,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6469,7 +6812,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Volume) GetId() string {
@@ -6555,6 +6898,7 @@ type Object struct {
 	//	*Object_Config
 	//	*Object_ConfigVersion
 	//	*Object_Volume
+	//	*Object_Operator
 	Of            isObject_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6562,7 +6906,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,7 +6918,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6587,7 +6931,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -6732,6 +7076,15 @@ func (x *Object) GetVolume() *Volume {
 	return nil
 }
 
+func (x *Object) GetOperator() *Operator {
+	if x != nil {
+		if x, ok := x.Of.(*Object_Operator); ok {
+			return x.Operator
+		}
+	}
+	return nil
+}
+
 type isObject_Of interface {
 	isObject_Of()
 }
@@ -6796,6 +7149,10 @@ type Object_Volume struct {
 	Volume *Volume `protobuf:"bytes,15,opt,name=volume,proto3,oneof"`
 }
 
+type Object_Operator struct {
+	Operator *Operator `protobuf:"bytes,16,opt,name=operator,proto3,oneof"`
+}
+
 func (*Object_Cluster) isObject_Of() {}
 
 func (*Object_Node) isObject_Of() {}
@@ -6826,6 +7183,8 @@ func (*Object_ConfigVersion) isObject_Of() {}
 
 func (*Object_Volume) isObject_Of() {}
 
+func (*Object_Operator) isObject_Of() {}
+
 var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
@@ -6837,7 +7196,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\x80\r\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xad\x0e\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -6885,7 +7244,33 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"root_chain\x18< \x01(\v2\x14.warden.v1.RootChainR\trootChain\x12\x19\n" +
 	"\broot_crl\x18= \x01(\fR\arootCrl\x12\x1b\n" +
-	"\tcross_crl\x18> \x01(\fR\bcrossCrl\"!\n" +
+	"\tcross_crl\x18> \x01(\fR\bcrossCrl\x12,\n" +
+	"\x12audit_retention_ns\x18P \x01(\x03R\x10auditRetentionNs\x12(\n" +
+	"\x10sealed_audit_key\x18Q \x01(\fR\x0esealedAuditKey\x122\n" +
+	"\n" +
+	"audit_keys\x18R \x03(\v2\x13.warden.v1.AuditKeyR\tauditKeys\x12\x1f\n" +
+	"\vaudit_epoch\x18S \x01(\x04R\n" +
+	"auditEpoch\"&\n" +
+	"\bAuditKey\x12\x1a\n" +
+	"\bverifier\x18\x01 \x01(\tR\bverifier\"\xa9\x01\n" +
+	"\bOperator\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
+	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12(\n" +
+	"\x06grants\x18\x04 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12*\n" +
+	"\x04keys\x18\x05 \x03(\v2\x16.warden.v1.OperatorKeyR\x04keys\"1\n" +
+	"\x05Grant\x12\x12\n" +
+	"\x04role\x18\x01 \x01(\tR\x04role\x12\x14\n" +
+	"\x05zones\x18\x02 \x03(\tR\x05zones\"\xbe\x01\n" +
+	"\vOperatorKey\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1b\n" +
+	"\tnext_hash\x18\x03 \x01(\fR\bnextHash\x12\x1a\n" +
+	"\breplaced\x18\x04 \x03(\fR\breplaced\x12\x1b\n" +
+	"\tissued_ns\x18\x05 \x01(\x03R\bissuedNs\x12\x1d\n" +
+	"\n" +
+	"expires_ns\x18\x06 \x01(\x03R\texpiresNs\x12\x16\n" +
+	"\x06static\x18\a \x01(\bR\x06static\"!\n" +
 	"\tRootChain\x12\x14\n" +
 	"\x05certs\x18\x01 \x03(\fR\x05certs\"u\n" +
 	"\aOldRoot\x12\x12\n" +
@@ -7068,7 +7453,7 @@ const file_objects_proto_rawDesc = "" +
 	"\anode_id\x18\x04 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x05 \x01(\tR\tnetworkId\x12\x12\n" +
-	"\x04next\x18\x06 \x01(\rR\x04next\"\xc1\x02\n" +
+	"\x04next\x18\x06 \x01(\rR\x04next\"\xff\x02\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12#\n" +
@@ -7084,7 +7469,10 @@ const file_objects_proto_rawDesc = "" +
 	" \x01(\fR\x03key\x12\x1d\n" +
 	"\n" +
 	"revoked_ns\x18\v \x01(\x03R\trevokedNs\x12\x1b\n" +
-	"\troot_hash\x18\f \x01(\fR\brootHash\"\xa1\x02\n" +
+	"\troot_hash\x18\f \x01(\fR\brootHash\x12\x1f\n" +
+	"\voperator_id\x18\r \x01(\tR\n" +
+	"operatorId\x12\x1b\n" +
+	"\tstatic_ns\x18\x0e \x01(\x03R\bstaticNs\"\xa1\x02\n" +
 	"\x0fSecretReference\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x1f\n" +
 	"\vsecret_name\x18\x02 \x01(\tR\n" +
@@ -7391,7 +7779,7 @@ const file_objects_proto_rawDesc = "" +
 	"\bremoving\x18\b \x01(\bR\bremoving\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x06\n" +
 	"\x06Object\x12.\n" +
 	"\acluster\x18\x01 \x01(\v2\x12.warden.v1.ClusterH\x00R\acluster\x12%\n" +
 	"\x04node\x18\x02 \x01(\v2\x0f.warden.v1.NodeH\x00R\x04node\x124\n" +
@@ -7408,8 +7796,9 @@ const file_objects_proto_rawDesc = "" +
 	"\raddress_block\x18\f \x01(\v2\x17.warden.v1.AddressBlockH\x00R\faddressBlock\x12+\n" +
 	"\x06config\x18\r \x01(\v2\x11.warden.v1.SecretH\x00R\x06config\x12A\n" +
 	"\x0econfig_version\x18\x0e \x01(\v2\x18.warden.v1.SecretVersionH\x00R\rconfigVersion\x12+\n" +
-	"\x06volume\x18\x0f \x01(\v2\x11.warden.v1.VolumeH\x00R\x06volumeB\x04\n" +
-	"\x02of*\xb3\x02\n" +
+	"\x06volume\x18\x0f \x01(\v2\x11.warden.v1.VolumeH\x00R\x06volume\x121\n" +
+	"\boperator\x18\x10 \x01(\v2\x13.warden.v1.OperatorH\x00R\boperatorB\x04\n" +
+	"\x02of*\xc6\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_CLUSTER\x10\x01\x12\r\n" +
@@ -7428,7 +7817,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x12KIND_ADDRESS_BLOCK\x10\f\x12\x0f\n" +
 	"\vKIND_CONFIG\x10\r\x12\x17\n" +
 	"\x13KIND_CONFIG_VERSION\x10\x0e\x12\x0f\n" +
-	"\vKIND_VOLUME\x10\x0f*?\n" +
+	"\vKIND_VOLUME\x10\x0f\x12\x11\n" +
+	"\rKIND_OPERATOR\x10\x10*?\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_WORKER\x10\x01\x12\x10\n" +
@@ -7552,7 +7942,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -7577,185 +7967,194 @@ var file_objects_proto_goTypes = []any{
 	(Health)(0),               // 20: warden.v1.Health
 	(*Meta)(nil),              // 21: warden.v1.Meta
 	(*Cluster)(nil),           // 22: warden.v1.Cluster
-	(*RootChain)(nil),         // 23: warden.v1.RootChain
-	(*OldRoot)(nil),           // 24: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 25: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 26: warden.v1.NodeDescription
-	(*NetworkReport)(nil),     // 27: warden.v1.NetworkReport
-	(*TunnelKey)(nil),         // 28: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 29: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 30: warden.v1.Ability
-	(*Node)(nil),              // 31: warden.v1.Node
-	(*IssuedCertificate)(nil), // 32: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 33: warden.v1.Tombstone
-	(*Zone)(nil),              // 34: warden.v1.Zone
-	(*TaskPolicy)(nil),        // 35: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 36: warden.v1.HostPort
-	(*Network)(nil),           // 37: warden.v1.Network
-	(*AddressBlock)(nil),      // 38: warden.v1.AddressBlock
-	(*Token)(nil),             // 39: warden.v1.Token
-	(*SecretReference)(nil),   // 40: warden.v1.SecretReference
-	(*Resources)(nil),         // 41: warden.v1.Resources
-	(*TaskSpec)(nil),          // 42: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 43: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 44: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 45: warden.v1.HealthCheck
-	(*Mount)(nil),             // 46: warden.v1.Mount
-	(*Container)(nil),         // 47: warden.v1.Container
-	(*Ulimit)(nil),            // 48: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 49: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 50: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 51: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 52: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 53: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 54: warden.v1.ServiceSpec
-	(*Placement)(nil),         // 55: warden.v1.Placement
-	(*Service)(nil),           // 56: warden.v1.Service
-	(*VirtualIP)(nil),         // 57: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 58: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 59: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 60: warden.v1.TaskStatus
-	(*Task)(nil),              // 61: warden.v1.Task
-	(*TaskNode)(nil),          // 62: warden.v1.TaskNode
-	(*StateTime)(nil),         // 63: warden.v1.StateTime
-	(*Secret)(nil),            // 64: warden.v1.Secret
-	(*RegistryLogin)(nil),     // 65: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 66: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 67: warden.v1.Exposure
-	(*Volume)(nil),            // 68: warden.v1.Volume
-	(*Object)(nil),            // 69: warden.v1.Object
-	nil,                       // 70: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 71: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 72: warden.v1.Node.LabelsEntry
-	nil,                       // 73: warden.v1.Network.LabelsEntry
-	nil,                       // 74: warden.v1.Resources.GenericEntry
-	nil,                       // 75: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 76: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 77: warden.v1.Mount.LabelsEntry
-	nil,                       // 78: warden.v1.Container.SysctlsEntry
-	nil,                       // 79: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 80: warden.v1.Secret.LabelsEntry
-	nil,                       // 81: warden.v1.Volume.LabelsEntry
+	(*AuditKey)(nil),          // 23: warden.v1.AuditKey
+	(*Operator)(nil),          // 24: warden.v1.Operator
+	(*Grant)(nil),             // 25: warden.v1.Grant
+	(*OperatorKey)(nil),       // 26: warden.v1.OperatorKey
+	(*RootChain)(nil),         // 27: warden.v1.RootChain
+	(*OldRoot)(nil),           // 28: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 29: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 30: warden.v1.NodeDescription
+	(*NetworkReport)(nil),     // 31: warden.v1.NetworkReport
+	(*TunnelKey)(nil),         // 32: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 33: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 34: warden.v1.Ability
+	(*Node)(nil),              // 35: warden.v1.Node
+	(*IssuedCertificate)(nil), // 36: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 37: warden.v1.Tombstone
+	(*Zone)(nil),              // 38: warden.v1.Zone
+	(*TaskPolicy)(nil),        // 39: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 40: warden.v1.HostPort
+	(*Network)(nil),           // 41: warden.v1.Network
+	(*AddressBlock)(nil),      // 42: warden.v1.AddressBlock
+	(*Token)(nil),             // 43: warden.v1.Token
+	(*SecretReference)(nil),   // 44: warden.v1.SecretReference
+	(*Resources)(nil),         // 45: warden.v1.Resources
+	(*TaskSpec)(nil),          // 46: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 47: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 48: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 49: warden.v1.HealthCheck
+	(*Mount)(nil),             // 50: warden.v1.Mount
+	(*Container)(nil),         // 51: warden.v1.Container
+	(*Ulimit)(nil),            // 52: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 53: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 54: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 55: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 56: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 57: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 58: warden.v1.ServiceSpec
+	(*Placement)(nil),         // 59: warden.v1.Placement
+	(*Service)(nil),           // 60: warden.v1.Service
+	(*VirtualIP)(nil),         // 61: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 62: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 63: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 64: warden.v1.TaskStatus
+	(*Task)(nil),              // 65: warden.v1.Task
+	(*TaskNode)(nil),          // 66: warden.v1.TaskNode
+	(*StateTime)(nil),         // 67: warden.v1.StateTime
+	(*Secret)(nil),            // 68: warden.v1.Secret
+	(*RegistryLogin)(nil),     // 69: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 70: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 71: warden.v1.Exposure
+	(*Volume)(nil),            // 72: warden.v1.Volume
+	(*Object)(nil),            // 73: warden.v1.Object
+	nil,                       // 74: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 75: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 76: warden.v1.Node.LabelsEntry
+	nil,                       // 77: warden.v1.Network.LabelsEntry
+	nil,                       // 78: warden.v1.Resources.GenericEntry
+	nil,                       // 79: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 80: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 81: warden.v1.Mount.LabelsEntry
+	nil,                       // 82: warden.v1.Container.SysctlsEntry
+	nil,                       // 83: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 84: warden.v1.Secret.LabelsEntry
+	nil,                       // 85: warden.v1.Volume.LabelsEntry
 }
 var file_objects_proto_depIdxs = []int32{
 	21,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
 	16,  // 1: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	32,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	36,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 3: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	24,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	25,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	23,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
-	4,   // 7: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	70,  // 8: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	30,  // 9: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	27,  // 10: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	71,  // 11: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	28,  // 12: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	28,  // 13: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	21,  // 14: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 15: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 16: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 17: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	72,  // 18: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	26,  // 19: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 20: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	29,  // 21: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	32,  // 22: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	21,  // 23: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 24: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	32,  // 25: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	21,  // 26: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	36,  // 27: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	35,  // 28: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	9,   // 29: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 30: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	21,  // 31: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	73,  // 32: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	21,  // 33: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	21,  // 34: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 35: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 36: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	74,  // 37: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	75,  // 38: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	40,  // 39: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	41,  // 40: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 41: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	50,  // 42: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	47,  // 43: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	40,  // 44: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	46,  // 45: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	45,  // 46: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	44,  // 47: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	43,  // 48: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	76,  // 49: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	8,   // 50: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	77,  // 51: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 52: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	78,  // 53: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	48,  // 54: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	49,  // 55: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	10,  // 56: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 57: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	51,  // 58: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 59: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	12,  // 60: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	14,  // 61: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	15,  // 62: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	79,  // 63: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	42,  // 64: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	53,  // 65: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	52,  // 66: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	13,  // 67: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	53,  // 68: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	17,  // 69: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	55,  // 70: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	16,  // 71: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	21,  // 72: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	54,  // 73: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	58,  // 74: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	59,  // 75: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	57,  // 76: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	52,  // 77: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	18,  // 78: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	54,  // 79: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	19,  // 80: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	20,  // 81: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	36,  // 82: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	21,  // 83: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	19,  // 84: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	60,  // 85: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	42,  // 86: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	40,  // 87: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	63,  // 88: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	62,  // 89: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	19,  // 90: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	21,  // 91: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	80,  // 92: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	65,  // 93: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	21,  // 94: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	21,  // 95: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	21,  // 96: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	81,  // 97: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	22,  // 98: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	31,  // 99: warden.v1.Object.node:type_name -> warden.v1.Node
-	33,  // 100: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	34,  // 101: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	39,  // 102: warden.v1.Object.token:type_name -> warden.v1.Token
-	56,  // 103: warden.v1.Object.service:type_name -> warden.v1.Service
-	61,  // 104: warden.v1.Object.task:type_name -> warden.v1.Task
-	64,  // 105: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	66,  // 106: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	67,  // 107: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	37,  // 108: warden.v1.Object.network:type_name -> warden.v1.Network
-	38,  // 109: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	64,  // 110: warden.v1.Object.config:type_name -> warden.v1.Secret
-	66,  // 111: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	68,  // 112: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	113, // [113:113] is the sub-list for method output_type
-	113, // [113:113] is the sub-list for method input_type
-	113, // [113:113] is the sub-list for extension type_name
-	113, // [113:113] is the sub-list for extension extendee
-	0,   // [0:113] is the sub-list for field type_name
+	28,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	29,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	27,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	23,  // 7: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
+	21,  // 8: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	25,  // 9: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	26,  // 10: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	4,   // 11: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	74,  // 12: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	34,  // 13: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	31,  // 14: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	75,  // 15: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	32,  // 16: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	32,  // 17: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	21,  // 18: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 19: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 20: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 21: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	76,  // 22: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	30,  // 23: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 24: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	33,  // 25: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	36,  // 26: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	21,  // 27: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 28: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	36,  // 29: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	21,  // 30: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	40,  // 31: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	39,  // 32: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	9,   // 33: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 34: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	21,  // 35: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	77,  // 36: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	21,  // 37: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	21,  // 38: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 39: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 40: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	78,  // 41: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	79,  // 42: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	44,  // 43: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	45,  // 44: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 45: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	54,  // 46: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	51,  // 47: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	44,  // 48: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	50,  // 49: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	49,  // 50: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	48,  // 51: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	47,  // 52: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	80,  // 53: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	8,   // 54: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	81,  // 55: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 56: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	82,  // 57: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	52,  // 58: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	53,  // 59: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	10,  // 60: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 61: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	55,  // 62: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 63: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	12,  // 64: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	14,  // 65: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	15,  // 66: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	83,  // 67: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	46,  // 68: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	57,  // 69: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	56,  // 70: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	13,  // 71: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	57,  // 72: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	17,  // 73: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	59,  // 74: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	16,  // 75: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	21,  // 76: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	58,  // 77: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	62,  // 78: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	63,  // 79: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	61,  // 80: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	56,  // 81: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	18,  // 82: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	58,  // 83: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	19,  // 84: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	20,  // 85: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	40,  // 86: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	21,  // 87: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	19,  // 88: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	64,  // 89: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	46,  // 90: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	44,  // 91: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	67,  // 92: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	66,  // 93: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	19,  // 94: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	21,  // 95: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	84,  // 96: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	69,  // 97: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	21,  // 98: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	21,  // 99: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	21,  // 100: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	85,  // 101: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	22,  // 102: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	35,  // 103: warden.v1.Object.node:type_name -> warden.v1.Node
+	37,  // 104: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	38,  // 105: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	43,  // 106: warden.v1.Object.token:type_name -> warden.v1.Token
+	60,  // 107: warden.v1.Object.service:type_name -> warden.v1.Service
+	65,  // 108: warden.v1.Object.task:type_name -> warden.v1.Task
+	68,  // 109: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	70,  // 110: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	71,  // 111: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	41,  // 112: warden.v1.Object.network:type_name -> warden.v1.Network
+	42,  // 113: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	68,  // 114: warden.v1.Object.config:type_name -> warden.v1.Secret
+	70,  // 115: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	72,  // 116: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	24,  // 117: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	118, // [118:118] is the sub-list for method output_type
+	118, // [118:118] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -7763,7 +8162,7 @@ func file_objects_proto_init() {
 	if File_objects_proto != nil {
 		return
 	}
-	file_objects_proto_msgTypes[48].OneofWrappers = []any{
+	file_objects_proto_msgTypes[52].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -7779,6 +8178,7 @@ func file_objects_proto_init() {
 		(*Object_Config)(nil),
 		(*Object_ConfigVersion)(nil),
 		(*Object_Volume)(nil),
+		(*Object_Operator)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -7786,7 +8186,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   61,
+			NumMessages:   65,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
