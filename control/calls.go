@@ -211,6 +211,38 @@ func (c caller) RevocationList(r *api.RevocationListRequest, to grpc.ServerStrea
 	return stream(c, api.Control_RevocationList_FullMethodName, r, to, (*call).revocationList)
 }
 
+func (c caller) InviteOperator(ctx context.Context, r *api.InviteOperatorRequest) (*api.InviteOperatorReply, error) {
+	return answer(ctx, c, api.Control_InviteOperator_FullMethodName, r, (*call).inviteOperator)
+}
+
+func (c caller) UpdateOperator(ctx context.Context, r *api.UpdateOperatorRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_UpdateOperator_FullMethodName, r, (*call).updateOperator)
+}
+
+func (c caller) RemoveOperator(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_RemoveOperator_FullMethodName, r, (*call).removeOperator)
+}
+
+func (c caller) WhoAmI(ctx context.Context, r *api.WhoAmIRequest) (*api.WhoAmIReply, error) {
+	return answer(ctx, c, api.Control_WhoAmI_FullMethodName, r, (*call).whoAmI)
+}
+
+func (c caller) RenewKey(ctx context.Context, r *api.RenewKeyRequest) (*api.RenewKeyReply, error) {
+	return answer(ctx, c, api.Control_RenewKey_FullMethodName, r, (*call).renewKey)
+}
+
+func (c caller) CheckAudit(ctx context.Context, r *api.CheckAuditRequest) (*api.CheckAuditReply, error) {
+	return answer(ctx, c, api.Control_CheckAudit_FullMethodName, r, (*call).checkAudit)
+}
+
+func (c caller) SearchAudit(r *api.SearchAuditRequest, to grpc.ServerStreamingServer[api.SearchAuditReply]) error {
+	return stream(c, api.Control_SearchAudit_FullMethodName, r, to, (*call).searchAudit)
+}
+
+func (c caller) ExportAudit(r *api.ExportAuditRequest, to grpc.ServerStreamingServer[api.AuditLines]) error {
+	return stream(c, api.Control_ExportAudit_FullMethodName, r, to, (*call).exportAudit)
+}
+
 // answer is a typed wrapper around caller.answer.
 func answer[Q, R proto.Message](ctx context.Context, c caller, method string, r Q, do func(*call, context.Context, Q) (R, error)) (R, error) {
 	var none R

@@ -98,7 +98,7 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 			}
 			return reply, nil
 		}
-		res, err := s.cfg.Store.Propose(ctx, &api.Command{Actor: s.actor, RequestId: s.request.attempt(attempt), Operations: c.ops})
+		res, err := s.cfg.Store.Propose(ctx, &api.Command{Actor: s.actor, RequestId: s.request.attempt(attempt), Action: c.action, Operations: c.ops})
 		planned := v.Index()
 		v = s.cfg.Store.View()
 		if warden.CodeOf(err) == warden.CodeConflict {
@@ -143,7 +143,7 @@ func create(v *store.View, op, name string, record store.Record, more ...*api.Op
 	return c, nil
 }
 
-// nameOf returns the name of a zone, service, secret, config or network.
+// nameOf returns the name of a zone, service, secret, config, network or operator.
 func nameOf(o *api.Object) string {
 	switch o := o.GetOf().(type) {
 	case *api.Object_Zone:
@@ -156,6 +156,8 @@ func nameOf(o *api.Object) string {
 		return o.Config.GetName()
 	case *api.Object_Network:
 		return o.Network.GetName()
+	case *api.Object_Operator:
+		return o.Operator.GetName()
 	}
 	return ""
 }

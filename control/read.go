@@ -185,6 +185,8 @@ func every(v *store.View, kind api.Kind) ([]*api.Object, error) {
 		return wrap(v.AddressBlocks()), nil
 	case api.Kind_KIND_VOLUME:
 		return wrap(v.Volumes()), nil
+	case api.Kind_KIND_OPERATOR:
+		return wrap(v.Operators()), nil
 	}
 	return nil, warden.Errorf(warden.CodeInvalid, "listing", "unknown kind %d", kind)
 }
@@ -204,7 +206,7 @@ func redact(o *api.Object) *api.Object {
 	case *api.Object_Cluster:
 		o = proto.Clone(o).(*api.Object)
 		c := o.GetCluster()
-		c.Keyset, c.SealedRootKey, c.SealedIssuingKey, c.SealedNextKey, c.SealedRootKms = nil, nil, nil, nil, nil
+		c.Keyset, c.SealedRootKey, c.SealedIssuingKey, c.SealedNextKey, c.SealedRootKms, c.SealedAuditKey = nil, nil, nil, nil, nil, nil
 	case *api.Object_Token:
 		o = proto.Clone(o).(*api.Object)
 		o.GetToken().Key = nil

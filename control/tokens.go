@@ -25,9 +25,8 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 	if ttl == 0 {
 		ttl = warden.TokenTTLDefault
 	}
-	if ttl < warden.TokenTTLMin || ttl > warden.TokenTTLMax {
-		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a lifetime of %s is out of range", ttl),
-			fmt.Sprintf("give one from %s to %s", warden.TokenTTLMin, warden.TokenTTLMax))
+	if err := checkTokenTTL(op, ttl); err != nil {
+		return nil, err
 	}
 	if len(r.Hostname) > warden.HostnameMax || strings.ContainsFunc(r.Hostname, func(c rune) bool { return c <= ' ' || c == 0x7f }) {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "a host name has at most %d characters, and no spaces", warden.HostnameMax)
@@ -37,8 +36,7 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 			return nil, warden.Wrap(op, err)
 		}
 	}
-	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_TOKEN)
-	id = id[len(id)-tokens.IDLength:]
+	id := s.newTokenID()
 	reply := &api.CreateTokenReply{Id: id}
 	var token tokens.Token
 	_, err := s.commit(ctx, func(v *store.View) (change, error) {
@@ -82,10 +80,31 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range s.cfg.Cluster.Managers().Managers {
-		reply.Addresses = append(reply.Addresses, m.Address)
-	}
+	reply.Addresses = s.managerAddresses()
 	return reply, token.Text().Use(func(b []byte) error { reply.Token = string(b); return nil })
+}
+
+// checkTokenTTL checks the lifetime of a join token or an invitation.
+func checkTokenTTL(op string, ttl time.Duration) error {
+	if ttl < warden.TokenTTLMin || ttl > warden.TokenTTLMax {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a lifetime of %s is out of range", ttl),
+			fmt.Sprintf("give one from %s to %s", warden.TokenTTLMin, warden.TokenTTLMax))
+	}
+	return nil
+}
+
+// newTokenID returns the ID of the token that the call creates.
+func (s *call) newTokenID() string {
+	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_TOKEN)
+	return id[len(id)-tokens.IDLength:]
+}
+
+// managerAddresses returns the addresses at which a token can be used.
+func (s *call) managerAddresses() (addresses []string) {
+	for _, m := range s.cfg.Cluster.Managers().Managers {
+		addresses = append(addresses, m.Address)
+	}
+	return addresses
 }
 
 // revokeToken revokes one token. If the token is already revoked, the reply says when that

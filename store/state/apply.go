@@ -168,6 +168,16 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			err = resetTime(x)
+		case *api.Operation_AcceptInvitation:
+			if x.version() < warden.OperatorsVersion {
+				return errUnknownOperation
+			}
+			err = acceptInvitation(x, of.AcceptInvitation)
+		case *api.Operation_RenewKey:
+			if x.version() < warden.OperatorsVersion {
+				return errUnknownOperation
+			}
+			err = renewKey(x, of.RenewKey)
 		default:
 			return errUnknownOperation
 		}
@@ -224,7 +234,9 @@ func (x *tx) delete(d *api.Delete) error {
 // unknown reports whether the kind is newer than the apply version in force. Older managers refuse
 // such a kind, and all managers must give the same result.
 func (x *tx) unknown(kind api.Kind) bool {
-	return kind > api.Kind_KIND_EXPOSURE && x.version() < warden.NetworksVersion || kind > api.Kind_KIND_ADDRESS_BLOCK && x.version() < warden.ContainersVersion
+	return kind > api.Kind_KIND_EXPOSURE && x.version() < warden.NetworksVersion ||
+		kind > api.Kind_KIND_ADDRESS_BLOCK && x.version() < warden.ContainersVersion ||
+		kind > api.Kind_KIND_VOLUME && x.version() < warden.OperatorsVersion
 }
 
 // find returns the record, or nil.

@@ -38,6 +38,8 @@ func rulePut(x *tx, kind api.Kind, old, next Record) error {
 		return ruleNetwork(x, as[*api.Network](old), n)
 	case *api.Volume:
 		return ruleVolume(x, as[*api.Volume](old), n)
+	case *api.Operator:
+		return ruleOperator(x, as[*api.Operator](old), n)
 	}
 	return warden.Errorf(warden.CodeDenied, "", "a %s cannot be written by a command: the managers maintain these records themselves", Noun(kind))
 }
@@ -61,6 +63,8 @@ func ruleDelete(x *tx, kind api.Kind, old Record) error {
 		return ruleDeleteNetwork(x, o)
 	case *api.Volume:
 		return ruleDeleteVolume(o)
+	case *api.Operator:
+		return ruleDeleteOperator(x, o)
 	}
 	return warden.Errorf(warden.CodeDenied, "", "a %s cannot be removed", Noun(kind))
 }
@@ -225,6 +229,9 @@ func ruleDeleteZone(x *tx, old *api.Zone) error {
 	for _, n := range list[*api.Network](x.txn, api.Kind_KIND_NETWORK, byZone, name) {
 		users = append(users, "network "+n.GetName())
 	}
+	for _, o := range list[*api.Operator](x.txn, api.Kind_KIND_OPERATOR, byZone, name) {
+		users = append(users, "operator "+o.GetName())
+	}
 	if x.version() >= warden.NetworksVersion {
 		for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byID+"_prefix", "") {
 			if slices.ContainsFunc(s.GetPorts(), func(p *api.PortConfig) bool { return slices.Contains(p.GetZones(), name) }) {
@@ -273,7 +280,7 @@ func ruleToken(x *tx, old, next *api.Token) error {
 			"revoke some: `wardenctl swarm join-token --rotate ROLE`")
 	}
 	return firstError(
-		checkRole("its role", next.GetRole()),
+		checkPurpose(x, next),
 		warden.CheckText("the host name", next.GetHostname(), warden.HostnameMax),
 		checkHash("its key", next.GetKey(), false),
 		checkHash("the hash of the root", next.GetRootHash(), false))

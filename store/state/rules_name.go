@@ -17,7 +17,7 @@ import (
 
 // unique returns an error if the name is invalid or another record of the kind has it.
 func (x *tx) unique(kind api.Kind, name string) error {
-	capitals := kind != api.Kind_KIND_ZONE && x.version() >= warden.CapitalsVersion
+	capitals := kind != api.Kind_KIND_ZONE && kind != api.Kind_KIND_OPERATOR && x.version() >= warden.CapitalsVersion
 	check := warden.CheckName
 	if capitals {
 		check = warden.CheckNameAnyCase

@@ -62,6 +62,9 @@ func ruleNode(x *tx, old, next *api.Node) error {
 	if x.version() >= warden.ApprovalsVersion {
 		ruleApproval(x, old, next)
 	}
+	if err := ruleReach(x, old, next); err != nil {
+		return err
+	}
 	if old.EffectiveRole() == api.Role_ROLE_MANAGER && next.EffectiveRole() != api.Role_ROLE_MANAGER {
 		x.after = append(x.after, managersRemain)
 	}
@@ -134,6 +137,8 @@ func checkAdmission(x *tx, n *api.Node) error {
 		zone = warden.DefaultZone
 	}
 	switch {
+	case token.GetOperatorId() != "" && x.version() >= warden.OperatorsVersion:
+		return warden.Errorf(warden.CodeWrongRole, "", "the token is an invitation for an operator")
 	case n.GetDesiredRole() != token.GetRole() || n.GetRole() != token.GetRole():
 		return warden.Errorf(warden.CodeWrongRole, "", "the token is for a %s", token.GetRole().Word())
 	case n.GetZone() != zone:

@@ -50,7 +50,7 @@ var kinds = []api.Kind{
 	api.Kind_KIND_CLUSTER, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_ZONE, api.Kind_KIND_TOKEN,
 	api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_EXPOSURE,
 	api.Kind_KIND_NETWORK, api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION,
-	api.Kind_KIND_VOLUME,
+	api.Kind_KIND_VOLUME, api.Kind_KIND_OPERATOR,
 }
 
 // table returns the name of a kind's table.
@@ -206,6 +206,10 @@ func schema() *memdb.DBSchema {
 	add(table(api.Kind_KIND_VOLUME), id(),
 		index(byName, false, one(func(o any) string { return o.(*api.Volume).GetName() })),
 		index(byNode, false, one(func(o any) string { return o.(*api.Volume).GetNodeId() })))
+	add(table(api.Kind_KIND_OPERATOR), id(),
+		index(byName, true, one(func(o any) string { return o.(*api.Operator).GetName() })),
+		index(byZone, false, many(func(o any) []string { return o.(*api.Operator).Zones() })),
+		index(byKey, false, many(func(o any) []string { return operatorKeys(o.(*api.Operator)) })))
 	add(requests,
 		&memdb.IndexSchema{Name: byID, Unique: true, Indexer: one(func(o any) string { return o.(*api.StoredResult).GetRequestId() })},
 		&memdb.IndexSchema{Name: bySeq, Unique: true, Indexer: one(func(o any) string { return seq(o.(*api.StoredResult).GetResult().GetIndex()) })})
@@ -316,6 +320,8 @@ func Wrap(r Record) *api.Object {
 		return &api.Object{Of: &api.Object_AddressBlock{AddressBlock: r}}
 	case *api.Volume:
 		return &api.Object{Of: &api.Object_Volume{Volume: r}}
+	case *api.Operator:
+		return &api.Object{Of: &api.Object_Operator{Operator: r}}
 	}
 	panic(fmt.Sprintf("%T is no record", r))
 }
@@ -353,6 +359,8 @@ func Unwrap(o *api.Object) (api.Kind, Record) {
 		return api.Kind_KIND_CONFIG_VERSION, of.ConfigVersion
 	case *api.Object_Volume:
 		return api.Kind_KIND_VOLUME, of.Volume
+	case *api.Object_Operator:
+		return api.Kind_KIND_OPERATOR, of.Operator
 	}
 	return api.Kind_KIND_UNSPECIFIED, nil
 }
@@ -385,6 +393,8 @@ func setMeta(r Record, m *api.Meta) {
 	case *api.AddressBlock:
 		r.Meta = m
 	case *api.Volume:
+		r.Meta = m
+	case *api.Operator:
 		r.Meta = m
 	}
 }

@@ -106,6 +106,10 @@ func takenBack(old Record, now int64, back func(int64) int64) Record {
 		}
 	case *api.Node:
 		r.ApprovedNs = 0
+	case *api.Operator:
+		for _, k := range r.GetKeys() {
+			follow(&k.ExpiresNs, k.GetIssuedNs())
+		}
 	}
 	for _, at := range pastTimes(next) {
 		*at = back(*at)
@@ -153,6 +157,10 @@ func pastTimes(r Record) []*int64 {
 		}
 	case *api.Exposure:
 		times = append(times, &r.FirstNs, &r.LastNs)
+	case *api.Operator:
+		for _, k := range r.GetKeys() {
+			times = append(times, &k.IssuedNs)
+		}
 	}
 	return times
 }

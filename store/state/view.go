@@ -327,8 +327,8 @@ func ExposureID(nodeID, secretID string, version uint64) string {
 
 // Resolve returns the ID of the record that ref refers to. It tries ref first as an ID, then as a
 // name, and last as an ID prefix of at least warden.IDPrefixMin characters. Zones, services,
-// secrets, configs and networks have names, and the name of a node is its host name. Resolve
-// returns CodeInvalid, CodeNotFound, or CodeAmbiguous if several records match.
+// secrets, configs, networks and operators have names, and the name of a node is its host name.
+// Resolve returns CodeInvalid, CodeNotFound, or CodeAmbiguous if several records match.
 func (v *View) Resolve(kind api.Kind, ref string) (string, error) {
 	noun := Noun(kind)
 	op := "looking up the " + noun
@@ -340,7 +340,7 @@ func (v *View) Resolve(kind api.Kind, ref string) (string, error) {
 	}
 	txn := v.txn()
 	switch kind {
-	case api.Kind_KIND_NODE, api.Kind_KIND_ZONE, api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_NETWORK:
+	case api.Kind_KIND_NODE, api.Kind_KIND_ZONE, api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_NETWORK, api.Kind_KIND_OPERATOR:
 		ids := idsOf(txn, kind, byName, ref)
 		if kind == api.Kind_KIND_NODE && len(ids) == 0 {
 			for _, n := range v.Nodes() {

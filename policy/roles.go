@@ -1,0 +1,73 @@
+package policy
+
+import (
+	"slices"
+
+	"warden/api"
+)
+
+// The roles of operators.
+const (
+	Viewer     = "viewer"
+	Deployer   = "deployer"
+	Maintainer = "maintainer"
+	Auditor    = "auditor"
+	Admin      = "admin"
+)
+
+// Right is a group of things that a role may do.
+type Right string
+
+// The rights that roles consist of.
+const (
+	// View is the right to list, inspect and watch.
+	View Right = "view"
+	// Read is the right to see logs, the values of environment variables, and config data.
+	Read Right = "read"
+	// Deploy is the right to change services, secrets, configs, networks and volumes, and to run
+	// commands in tasks.
+	Deploy Right = "deploy"
+	// Maintain is the right to mint tokens for workers, and to drain, approve and remove workers.
+	Maintain Right = "maintain"
+	// Audit is the right to read the audit log.
+	Audit Right = "audit"
+	// Administer is the right to do everything else.
+	Administer Right = "administer"
+)
+
+// Role is one row of the table of roles.
+type Role struct {
+	Name   string
+	Zoned  bool // a grant of this role names zones, and applies only in them
+	Rights []Right
+}
+
+// roles is the table of roles, from the least powerful to the most powerful. The rules of the
+// replicated state use the table, so a change of a row needs a higher apply version.
+var roles = []Role{
+	{Viewer, true, []Right{View}},
+	{Deployer, true, []Right{View, Read, Deploy}},
+	{Maintainer, true, []Right{View, Read, Deploy, Maintain}},
+	{Auditor, false, []Right{View, Audit}},
+	{Admin, false, []Right{View, Read, Deploy, Maintain, Audit, Administer}},
+}
+
+// Roles returns the table of roles, from the least powerful to the most powerful.
+func Roles() []Role { return slices.Clone(roles) }
+
+// RoleNamed returns the role with the name, and whether there is such a role.
+func RoleNamed(name string) (Role, bool) {
+	if i := slices.IndexFunc(roles, func(r Role) bool { return r.Name == name }); i >= 0 {
+		return roles[i], true
+	}
+	return Role{}, false
+}
+
+// Holds reports whether the grants give the right in the zone. An empty zone asks for the right in
+// the whole cluster.
+func Holds(grants []*api.Grant, right Right, zone string) bool {
+	return slices.ContainsFunc(grants, func(g *api.Grant) bool {
+		r, _ := RoleNamed(g.GetRole())
+		return slices.Contains(r.Rights, right) && (!r.Zoned || zone != "" && slices.Contains(g.GetZones(), zone))
+	})
+}

@@ -1,0 +1,59 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/policy"
+)
+
+// The rules in this file keep the tasks of limited operators away from managers. A task on a
+// manager is one escape away from all keys of the cluster, so a deployer who could start a task
+// there would not be limited to a zone.
+
+// deploysOnlyIn reports whether the grants give the right to deploy in the zone, but not in the
+// whole cluster.
+func deploysOnlyIn(grants []*api.Grant, zone string) bool {
+	return policy.Holds(grants, policy.Deploy, zone) && !policy.Holds(grants, policy.Deploy, "")
+}
+
+// takesTasks reports whether the node runs tasks or can get some. A drained node keeps a task until
+// the task's successor is ready.
+func takesTasks(x *tx, n *api.Node) bool {
+	return n.GetAvailability() != api.Availability_AVAILABILITY_DRAIN || x.load(n.GetId()).tasks > 0
+}
+
+// checkManagersOutOfReach refuses grants that would let a limited operator run tasks on a manager.
+func checkManagersOutOfReach(x *tx, grants []*api.Grant) error {
+	for _, n := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byManager, yes) {
+		for _, zone := range zonesOf(n) {
+			if deploysOnlyIn(grants, zone) && takesTasks(x, n) {
+				return warden.Hint(warden.Errorf(warden.CodeInUse, "", "tasks of zone %s can run on the manager %s, so the right to deploy there would endanger the whole cluster", zone, n.GetHostname()),
+					fmt.Sprintf("choose a zone without managers, or run `wardenctl node update --availability drain %s` and wait until the manager's tasks have ended", n.GetHostname()))
+			}
+		}
+	}
+	return nil
+}
+
+// ruleReach refuses a change of a node that would let a limited operator run tasks on a manager.
+func ruleReach(x *tx, old, next *api.Node) error {
+	if !isManager(next) {
+		return nil
+	}
+	for _, zone := range zonesOf(next) {
+		unchanged := isManager(old) && old.GetAvailability() == next.GetAvailability() && slices.Contains(zonesOf(old), zone)
+		if unchanged || !takesTasks(x, next) {
+			continue
+		}
+		for o := range each[*api.Operator](x.txn, api.Kind_KIND_OPERATOR, byZone, zone) {
+			if deploysOnlyIn(o.GetGrants(), zone) {
+				return warden.Hint(warden.Errorf(warden.CodeInUse, "", "operators who are not admins can deploy in zone %s, so a manager there must be drained and have no tasks", zone),
+					"give the node `--availability drain` first, or choose another zone; `wardenctl operator ls` shows the grants")
+			}
+		}
+	}
+	return nil
+}
