@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,12 +20,12 @@ import (
 // list without waiting for an acknowledgement.
 const pieceWindow = 512 << 10
 
-// daemon is a connection to the daemon behind the socket.
+// daemon is a connection to a daemon.
 type daemon struct {
 	control api.ControlClient
 	local   api.LocalClient
 	conn    *grpc.ClientConn
-	socket  string
+	to      endpoint
 	run     string      // the request ID of this run
 	changes atomic.Bool // a change was sent
 	done    sync.Map    // the changes that succeeded, by request ID
@@ -37,31 +34,9 @@ type daemon struct {
 	patience time.Duration // bounds each wait for an answer; 0: the context alone does
 }
 
-// socketPath returns the path in --host or WARDEN_HOST, or the default. Errors: CodeUsage,
-// CodeUnsupported.
-func socketPath(flag, env string) (string, error) {
-	host := flag
-	if host == "" {
-		host = env
-	}
-	if host == "" {
-		return warden.DefaultSocket, nil
-	}
-	if strings.HasPrefix(host, "tcp://") {
-		return "", warden.Hint(warden.Errorf(warden.CodeUnsupported, "reading --host", "wardenctl cannot connect over TCP"),
-			"run wardenctl on the manager's host, with --host unix:///path/to/warden.sock")
-	}
-	path, ok := strings.CutPrefix(host, "unix://")
-	if !ok || !filepath.IsAbs(path) {
-		return "", warden.Hint(warden.Errorf(warden.CodeUsage, "reading --host", "%q is not a socket address", host),
-			"write it as unix:///path/to/warden.sock")
-	}
-	return path, nil
-}
-
 // connect prepares the connection; nothing is dialled before the first call.
 func (c *cli) connect() (*daemon, error) {
-	path, err := socketPath(c.host, os.Getenv("WARDEN_HOST"))
+	to, err := c.endpoint()
 	if err != nil {
 		return nil, err
 	}
@@ -71,8 +46,8 @@ func (c *cli) connect() (*daemon, error) {
 	if err := checkRequestID(c.requestID); err != nil {
 		return nil, err
 	}
-	d := &daemon{socket: path, run: c.requestID}
-	d.conn, err = grpc.NewClient("unix://"+path,
+	d := &daemon{to: to, run: c.requestID}
+	d.conn, err = grpc.NewClient("passthrough:///localhost",
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(warden.MessageMax)),
 		grpc.WithInitialWindowSize(pieceWindow), grpc.WithInitialConnWindowSize(2*pieceWindow),
@@ -95,7 +70,7 @@ func (c *cli) connect() (*daemon, error) {
 			return checkedStream{s}, err
 		}),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			conn, err := new(net.Dialer).DialContext(ctx, "unix", path)
+			conn, err := to.dial(ctx)
 			if err != nil {
 				d.dialErr.Store(&err)
 			}

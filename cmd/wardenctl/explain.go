@@ -35,10 +35,10 @@ func (d *daemon) explain(ctx context.Context, err error) error {
 		return warden.Recode(warden.CodeOf(err), "", err)
 	}
 	if dialErr := d.dialErr.Load(); dialErr != nil && st.Code() == codes.Unavailable {
-		return unreachable(d.socket, *dialErr)
+		return d.to.unreachable(*dialErr)
 	}
 	if st.Code() == codes.DeadlineExceeded && len(st.Details()) == 0 {
-		return warden.Hint(warden.Errorf(warden.CodeTimeout, "waiting for the daemon at "+d.socket, "no answer in time; the outcome is unknown"),
+		return warden.Hint(warden.Errorf(warden.CodeTimeout, "waiting for "+d.to.name, "no answer in time; the outcome is unknown"),
 			d.repeat("to wait longer, use --timeout"))
 	}
 	if st.Code() == codes.Unimplemented && len(st.Details()) == 0 {

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"warden"
+)
+
+// endpoint is one way to reach a daemon.
+type endpoint struct {
+	// name is the other side in messages, such as "the daemon at /run/warden.sock".
+	name string
+	// dial opens a connection that carries gRPC. ctx bounds only the dialling.
+	dial func(ctx context.Context) (net.Conn, error)
+	// unreachable explains an error of dial to the user.
+	unreachable func(error) error
+}
+
+// endpoint returns the endpoint that the flags and the environment select.
+func (c *cli) endpoint() (endpoint, error) {
+	return hostEndpoint(cmp.Or(c.host, os.Getenv("WARDEN_HOST")))
+}
+
+// hostEndpoint returns the endpoint for a value of --host. An empty host is the default socket.
+func hostEndpoint(host string) (endpoint, error) {
+	path, err := socketPath(host, "")
+	return endpoint{
+		name:        "the daemon at " + path,
+		dial:        func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "unix", path) },
+		unreachable: func(err error) error { return unreachable(path, err) },
+	}, err
+}
+
+// socketPath returns the path in --host or WARDEN_HOST, or the default. Errors: CodeUsage,
+// CodeUnsupported.
+func socketPath(flag, env string) (string, error) {
+	host := flag
+	if host == "" {
+		host = env
+	}
+	if host == "" {
+		return warden.DefaultSocket, nil
+	}
+	if strings.HasPrefix(host, "tcp://") {
+		return "", warden.Hint(warden.Errorf(warden.CodeUnsupported, "reading --host", "wardenctl cannot connect over TCP"),
+			"run wardenctl on the manager's host, with --host unix:///path/to/warden.sock")
+	}
+	path, ok := strings.CutPrefix(host, "unix://")
+	if !ok || !filepath.IsAbs(path) {
+		return "", warden.Hint(warden.Errorf(warden.CodeUsage, "reading --host", "%q is not a socket address", host),
+			"write it as unix:///path/to/warden.sock")
+	}
+	return path, nil
+}
