@@ -28,7 +28,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/sensitive"
-	"warden/policy"
 	"warden/store"
 )
 
@@ -112,35 +111,9 @@ type call struct {
 	*Server
 	actor   *api.Actor
 	request request // empty where the call changes nothing and is answered here
-}
-
-// decide authorises one call. The action is the method. Denied calls are logged with the reason.
-func (s *Server) decide(a *api.Actor, method string, req any) (*call, error) {
-	if a == nil {
-		return nil, warden.Errorf(warden.CodeDenied, "calling "+method, "the caller is not authenticated")
-	}
-	resource := resourceOf(req)
-	d := policy.Decide(policy.Subject{Kind: a.Kind, Name: a.Name}, method, resource)
-	if !d.Allow {
-		s.cfg.Logger.Warn("denied a call", "subject", a.Kind+":"+a.Name, "via", a.Via, "action", method, "resource", resource, "reason", d.Reason)
-		return nil, warden.Errorf(warden.CodeDenied, "calling "+method, "%s", d.Reason)
-	}
-	return &call{Server: s, actor: a}, nil
-}
-
-// resourceOf names what a request is about, for the decision and the log.
-func resourceOf(req any) string {
-	switch r := req.(type) {
-	case interface{ GetReference() string }:
-		return r.GetReference()
-	case interface{ GetName() string }:
-		return r.GetName()
-	case *api.CreateServiceRequest:
-		return r.GetSpec().GetName()
-	case *api.ResolveImageRequest:
-		return r.GetImage()
-	}
-	return ""
+	// grants are the operator's grants when the call was authorised. They are nil at the local
+	// socket, but also for an operator who has none: ask limited first.
+	grants []*api.Grant
 }
 
 // here reports whether the manager that receives the call answers it, even if it is not the leader.
@@ -167,14 +140,14 @@ type unary func(s *call, ctx context.Context, req proto.Message) (proto.Message,
 // method's reply type. answer wipes any secret value in req.
 func (c caller) answer(ctx context.Context, method string, req, reply proto.Message, do unary) (proto.Message, error) {
 	defer wipe(req)
-	s, err := c.server.decide(c.actor, method, req)
+	s, err := c.server.decide(ctx, c.actor, method, req)
 	if err != nil {
 		return nil, err
 	}
 	if s.request = c.forwarded; s.request != "" || here(method, req) {
 		return do(s, ctx, req)
 	}
-	if s.request, err = requestOf(ctx); err != nil {
+	if s.request, err = requestOf(ctx, c.actor); err != nil {
 		return nil, err
 	}
 	return s.onLeader(ctx, method, req, reply, do)

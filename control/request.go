@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 	"warden/store"
 )
 
@@ -29,14 +30,20 @@ func parseRequest(id string) (request, error) {
 	return request(id), nil
 }
 
-// requestOf returns the caller's own request ID, from the incoming metadata, or a new one.
-func requestOf(ctx context.Context) (request, error) {
-	if md, ok := metadata.FromIncomingContext(ctx); ok {
-		if v := md.Get(api.RequestIDKey); len(v) > 0 {
-			return parseRequest(v[0])
-		}
+// requestOf returns the caller's own request ID, from the incoming metadata, or a new one. An
+// operator's request ID is hashed with the operator's ID, so that nobody can use up another
+// operator's request IDs, or read their results.
+func requestOf(ctx context.Context, a *api.Actor) (request, error) {
+	chosen := metadata.ValueFromIncomingContext(ctx, api.RequestIDKey)
+	if len(chosen) == 0 {
+		return request(warden.NewID()), nil
 	}
-	return request(warden.NewID()), nil
+	r, err := parseRequest(chosen[0])
+	if err != nil || a.Kind != policy.KindOperator {
+		return r, err
+	}
+	sum := sha256.Sum256([]byte("warden request\x00" + a.Id + "\x00" + string(r)))
+	return request(warden.Base36(sum[:16], warden.IDLength)), nil
 }
 
 // attempt returns the request ID for the command of attempt n, counted from 0. The IDs cannot

@@ -1,6 +1,7 @@
-// Package policy makes authorisation decisions: whether a subject may perform an action, whether a
-// secret may enter a zone, and whether a task may run on a node. It returns each decision with its
-// reason, and leaves enforcement to the caller.
+// Package policy makes authorisation decisions: whether a subject may perform an action, whether an
+// operator's grants give a right in a zone, whether a secret may enter a zone, and whether a task
+// may run on a node. It returns each decision with its reason, and leaves enforcement to the
+// caller.
 //
 // It does not admit nodes (package tokens), issue certificates (package ca) or check records. The
 // caller has already authenticated the subject and looked up its record (I4). The package is pure:
@@ -25,7 +26,7 @@ const (
 	// a local user, identified by the kernel (SO_PEERCRED); Name is the decimal uid
 	KindUID      = "uid"
 	KindNode     = "node"     // Name is the node ID in the leaf
-	KindOperator = "operator" // Name comes from the leaf; operators cannot exist yet
+	KindOperator = "operator" // Name is the name in the operator's record
 )
 
 // Subject is an authenticated caller. Name is never empty (I12).
@@ -52,79 +53,6 @@ func (d Decision) Err(op string) error {
 func allow(format string, args ...any) Decision { return Decision{true, fmt.Sprintf(format, args...)} }
 func deny(format string, args ...any) Decision  { return Decision{false, fmt.Sprintf(format, args...)} }
 
-// An action is the full gRPC method name of a call to one of these two services, which operators
-// use.
-const (
-	control = "/warden.v1.Control/"
-	local   = "/warden.v1.Local/"
-)
-
-// table lists the kinds of subjects that may perform each action. A local user is authorised by
-// having access to the socket, which the socket's file mode and group control. Nodes may not call
-// anything (I5). Remote operators will need their own doors.
-var table = map[string][]string{
-	control + "List":             {KindUID},
-	control + "Browse":           {KindUID},
-	control + "UpdateCluster":    {KindUID},
-	control + "CreateToken":      {KindUID},
-	control + "RevokeToken":      {KindUID},
-	control + "UpdateNode":       {KindUID},
-	control + "ApproveNode":      {KindUID},
-	control + "RemoveNode":       {KindUID},
-	control + "CreateZone":       {KindUID},
-	control + "UpdateZone":       {KindUID},
-	control + "RemoveZone":       {KindUID},
-	control + "CreateNetwork":    {KindUID},
-	control + "RemoveNetwork":    {KindUID},
-	control + "DiagnoseNetwork":  {KindUID},
-	control + "CreateService":    {KindUID},
-	control + "UpdateService":    {KindUID},
-	control + "ScaleService":     {KindUID},
-	control + "RemoveService":    {KindUID},
-	control + "RollBackService":  {KindUID},
-	control + "RebalanceService": {KindUID},
-	control + "ResolveImage":     {KindUID},
-	control + "ExplainPlacement": {KindUID},
-	control + "Images":           {KindUID},
-	control + "CreateSecret":     {KindUID},
-	control + "RotateSecret":     {KindUID},
-	control + "RemoveSecret":     {KindUID},
-	control + "LogIn":            {KindUID},
-	control + "CreateConfig":     {KindUID},
-	control + "RotateConfig":     {KindUID},
-	control + "RemoveConfig":     {KindUID},
-	control + "CreateVolume":     {KindUID},
-	control + "RemoveVolume":     {KindUID},
-	control + "RotateUnlockKey":  {KindUID},
-	control + "RotateDEK":        {KindUID},
-	control + "RequestIssuing":   {KindUID},
-	control + "RotateCA":         {KindUID},
-	control + "RotateIssuing":    {KindUID},
-	control + "RotateTunnelKeys": {KindUID},
-	// ResetTime must never be open to remote operators, because the validity of their certificates
-	// depends on the time.
-	control + "ResetTime":      {KindUID},
-	control + "Status":         {KindUID},
-	control + "Logs":           {KindUID},
-	control + "Exec":           {KindUID},
-	control + "Events":         {KindUID},
-	control + "RevocationList": {KindUID},
-	control + "InviteOperator": {KindUID},
-	control + "UpdateOperator": {KindUID},
-	control + "RemoveOperator": {KindUID},
-	control + "WhoAmI":         {KindUID},
-	control + "RenewKey":       {KindUID},
-	control + "SearchAudit":    {KindUID},
-	control + "ExportAudit":    {KindUID},
-	control + "CheckAudit":     {KindUID},
-	local + "Init":             {KindUID},
-	local + "Join":             {KindUID},
-	local + "Leave":            {KindUID},
-	local + "Unlock":           {KindUID},
-	local + "Info":             {KindUID},
-	local + "Reconnect":        {KindUID},
-}
-
 // Actions returns all known actions, sorted.
 func Actions() []string {
 	var all []string
@@ -136,21 +64,21 @@ func Actions() []string {
 }
 
 // Decide decides whether s may perform action, such as "/warden.v1.Control/CreateSecret", on
-// resource. resource is a reference to an object, or empty. It does not affect the decision yet,
-// and only appears in the reason.
+// resource. resource is a reference to an object, or empty. It only appears in the reason. Decide
+// knows no grants, so it denies every operator: use Permit for them.
 func Decide(s Subject, action, resource string) Decision {
-	kinds, known := table[action]
+	_, known := table[action]
 	switch {
 	case !known:
 		return deny("the action %q is unknown", warden.Clip(action))
 	case s.Kind == KindUID && !validUID(s.Name):
 		return deny("the caller is not identified")
-	case slices.Contains(kinds, s.Kind):
+	case s.Kind == KindUID:
 		return allow("%s may %s%s: it has access to the local socket", s, action, of(resource))
 	case s.Kind == KindNode:
 		return deny("a node may not %s%s: nodes may not use the control API", action, of(resource))
 	case s.Kind == KindOperator:
-		return deny("operators may not %s%s yet", action, of(resource))
+		return deny("an operator may not %s%s without a grant", action, of(resource))
 	}
 	return deny("subjects of kind %q may not %s", warden.Clip(s.Kind), action)
 }
