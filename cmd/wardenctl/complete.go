@@ -105,10 +105,12 @@ func keys(words []string) cobra.CompletionFunc {
 // offers the ID.
 func (d *daemon) references(ctx context.Context, kind api.Kind, begun string) (words []string, err error) {
 	// These kinds have few objects, so list them all.
-	if kind == api.Kind_KIND_ZONE || kind == api.Kind_KIND_TOKEN || kind == api.Kind_KIND_NETWORK {
+	if kind == api.Kind_KIND_ZONE || kind == api.Kind_KIND_TOKEN || kind == api.Kind_KIND_NETWORK || kind == api.Kind_KIND_OPERATOR {
 		reply, err := d.list(ctx, kind, true)
 		for _, o := range reply.GetObjects() {
-			words = append(words, cmp.Or(o.GetZone().GetName(), o.GetNetwork().GetName(), o.GetToken().GetId()))
+			if o.GetToken().GetOperatorId() == "" {
+				words = append(words, cmp.Or(o.GetZone().GetName(), o.GetNetwork().GetName(), o.GetOperator().GetName(), o.GetToken().GetId()))
+			}
 		}
 		return words, err
 	}

@@ -92,11 +92,11 @@ func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateT
 
 // joinCommand returns the command that uses a new token. Pure.
 func joinCommand(reply *api.CreateTokenReply) string {
-	addresses := strings.Join(reply.GetAddresses(), " ")
+	addresses := strings.Join(shellWords(reply.GetAddresses()), " ")
 	if addresses == "" {
 		addresses = fmt.Sprintf("MANAGER:%d", warden.DefaultPort)
 	}
-	return fmt.Sprintf("wardenctl swarm join --token %s %s", reply.GetToken(), clean(addresses))
+	return fmt.Sprintf("wardenctl swarm join --token %s %s", reply.GetToken(), addresses)
 }
 
 func boundTo(hostname, cidr string) string {
@@ -146,7 +146,7 @@ func tokenListCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// tokenListing returns the table of tokens, sorted by expiry. Pure.
+// tokenListing returns the table of join tokens, sorted by expiry. It leaves out invitations. Pure.
 func tokenListing(tokens []*api.Token, f filters, now time.Time) listing {
 	l := listing{
 		fields: []string{"ID", "Role", "Zone", "Uses", "BoundTo", "Status", "ExpiresAt", "CreatedAt"},
@@ -158,7 +158,7 @@ func tokenListing(tokens []*api.Token, f filters, now time.Time) listing {
 	var rows []row
 	for _, t := range tokens {
 		zone := cmp.Or(t.GetZone(), warden.DefaultZone)
-		if !f.fits("id", prefix(t.GetId())) || !f.fits("role", word(t.GetRole().Word())) || !f.fits("zone", word(zone)) {
+		if t.GetOperatorId() != "" || !f.fits("id", prefix(t.GetId())) || !f.fits("role", word(t.GetRole().Word())) || !f.fits("zone", word(zone)) {
 			continue
 		}
 		uses := fmt.Sprint(t.GetUses())

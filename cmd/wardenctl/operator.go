@@ -1,0 +1,235 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/policy"
+)
+
+func operatorCommand(c *cli) *cobra.Command {
+	return group("operator", "Manage the people and programs that use the cluster from their own machines",
+		"  wardenctl operator invite alice --role deployer --zone prod\n  wardenctl operator ls",
+		operatorInviteCommand(c), operatorListCommand(c), operatorInspectCommand(c), operatorUpdateCommand(c), operatorRemoveCommand(c))
+}
+
+const rolesHelp = `Three roles apply to zones. A viewer lists and inspects. A deployer also reads logs, runs commands in tasks, and changes services, secrets, configs,
+networks and volumes. A deployer can therefore read every secret of the zone. A maintainer also adds, drains and removes workers.
+
+Two roles apply to the whole cluster. An auditor views all zones and reads the audit log. An admin may do everything.`
+
+// roleFlags are --role and --zone, which together make one grant.
+type roleFlags struct {
+	role  string
+	zones []string
+}
+
+func (f *roleFlags) add(flags *pflag.FlagSet, help string) {
+	var names []string
+	for _, r := range policy.Roles() {
+		names = append(names, r.Name)
+	}
+	flagOf(flags, &f.role, "role", strings.Join(names, "|"), help, func(s string) (string, error) {
+		if f.role != "" {
+			return "", errors.New("give one role; `wardenctl operator update --grant-add` adds more")
+		}
+		if s = strings.ToLower(strings.TrimSpace(s)); !slices.Contains(names, s) {
+			return "", errors.New("want one of " + strings.Join(names, ", "))
+		}
+		return s, nil
+	})
+	flags.StringSliceVar(&f.zones, "zone", nil, "`ZONE` in which the role applies (repeatable)")
+}
+
+// grants returns the grant that the flags describe, or nil if neither was given.
+func (f *roleFlags) grants(cmd *cobra.Command) ([]*api.Grant, error) {
+	switch {
+	case f.role != "":
+		return []*api.Grant{{Role: f.role, Zones: trimmed(f.zones)}}, nil
+	case len(f.zones) > 0:
+		return nil, usage(cmd, "--zone needs --role")
+	}
+	return nil, nil
+}
+
+// parseGrants parses grants of the form ROLE or ROLE:ZONE[,ZONE...]. The manager checks the names.
+func parseGrants(texts []string) (grants []*api.Grant) {
+	for _, text := range texts {
+		role, zones, zoned := strings.Cut(text, ":")
+		g := &api.Grant{Role: strings.ToLower(strings.TrimSpace(role))}
+		if zoned {
+			g.Zones = trimmed(strings.Split(zones, ","))
+		}
+		grants = append(grants, g)
+	}
+	return grants
+}
+
+// trimmed returns the words without the spaces around them.
+func trimmed(words []string) (out []string) {
+	for _, w := range words {
+		out = append(out, strings.TrimSpace(w))
+	}
+	return out
+}
+
+func operatorInviteCommand(c *cli) *cobra.Command {
+	var (
+		role        roleFlags
+		ttl, static time.Duration
+		quiet       bool
+	)
+	cmd := &cobra.Command{
+		Use:   "invite [flags] NAME",
+		Short: "Invite an operator, and print the command that logs the operator in",
+		Long: `Invite an operator, and print the command that logs the operator in. Send the command to the operator over a private channel: anyone who has it can
+log in once, until the invitation expires. To let an existing operator log in on another machine, invite the same name again without --role.
+
+` + rolesHelp + `
+
+An operator's key renews itself. With --static, the key never changes, so "wardenctl context export" can hand it to a CI system.`,
+		Example: `  wardenctl operator invite alice --role deployer --zone prod
+  wardenctl operator invite alice
+  wardenctl operator invite ci --role deployer --zone test,prod --static=30d`,
+		ValidArgsFunction: name(c, api.Kind_KIND_OPERATOR, noFiles),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			// In "--static 30d", the lifetime arrives as an argument, because the flag needs no
+			// value.
+			if i := slices.IndexFunc(args, func(s string) bool { _, err := parseDuration(s); return err == nil }); i >= 0 && len(args) == 2 && static != 0 {
+				static, _ = parseDuration(args[i])
+				args = []string{args[1-i]}
+			}
+			if err := takes(1, 1)(cmd, args); err != nil {
+				return err
+			}
+			grants, err := role.grants(cmd)
+			if err != nil {
+				return err
+			}
+			return c.with(func(ctx context.Context, d *daemon, args []string) error {
+				if err := d.needsOperators(ctx); err != nil {
+					return err
+				}
+				reply, err := d.control.InviteOperator(ctx, &api.InviteOperatorRequest{Name: args[0], Grants: grants, TtlNs: int64(ttl), StaticNs: int64(static)})
+				if err != nil {
+					return err
+				}
+				c.changed(&api.ChangeReply{Warnings: reply.GetWarnings()})
+				line := reply.GetInvitation()
+				if !quiet {
+					fmt.Fprintf(c.stderr, "Send this command to %s. It works once, until %s.\n", clean(args[0]), moment(reply.GetExpiresNs()))
+					line = strings.Join(append([]string{"wardenctl login --invitation", line}, shellWords(reply.GetAddresses())...), " ")
+				}
+				_, err = fmt.Fprintln(c.stdout, clean(line))
+				return writeFailed(err)
+			})(cmd, args)
+		},
+	}
+	flags := cmd.Flags()
+	role.add(flags, "role of a new operator")
+	flagOf(flags, &ttl, "ttl", "duration", "lifetime of the invitation (default "+warden.TokenTTLDefault.String()+")", parseDuration)
+	flagOf(flags, &static, "static", "duration", "make a key for CI that is never replaced and lives this long", parseDuration)
+	flags.Lookup("static").NoOptDefVal = fmt.Sprintf("%dd", warden.StaticKeyDefault/(24*time.Hour))
+	flags.BoolVarP(&quiet, "quiet", "q", false, "print only the invitation")
+	return cmd
+}
+
+// shellWords returns the addresses as words for a command that is pasted into a shell. An IPv6
+// address is quoted, because a shell takes its brackets for a pattern. An address with any other
+// special character is left out, because managers choose their own addresses.
+func shellWords(addresses []string) (words []string) {
+	for _, a := range addresses {
+		switch {
+		case !plainWord.MatchString(strings.NewReplacer("[", "0", "]", "0", ":", "0").Replace(a)):
+		case strings.ContainsAny(a, "[]"):
+			words = append(words, `"`+a+`"`)
+		default:
+			words = append(words, a)
+		}
+	}
+	return words
+}
+
+// needsOperators refuses a command about operators in a cluster whose managers may not know them.
+func (d *daemon) needsOperators(ctx context.Context) error {
+	return d.needs(ctx, warden.OperatorsVersion, "`wardenctl operator`")
+}
+
+func operatorUpdateCommand(c *cli) *cobra.Command {
+	var (
+		role              roleFlags
+		add, remove, keys []string
+	)
+	cmd := &cobra.Command{
+		Use:   "update [flags] OPERATOR",
+		Short: "Change the grants of an operator, or remove a key",
+		Long: `Change the grants of an operator, or remove a key. A grant is a role with its zones, and is written as ROLE or ROLE:ZONE[,ZONE...].
+A change of the grants ends the operator's open connections on all managers. Removing a key ends the connections that use the key.
+
+` + rolesHelp,
+		Example: `  wardenctl operator update alice --role viewer --zone prod
+  wardenctl operator update alice --grant-add deployer:test --grant-rm auditor
+  wardenctl operator update alice --key-rm 7kq0d2m4x1zz`,
+		Args:              takes(1, 1),
+		ValidArgsFunction: name(c, api.Kind_KIND_OPERATOR, noFiles),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			grants, err := role.grants(cmd)
+			if err != nil {
+				return err
+			}
+			if len(grants)+len(add)+len(remove)+len(keys) == 0 {
+				return usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm or --key-rm")
+			}
+			return c.with(func(ctx context.Context, d *daemon, args []string) error {
+				if err := d.needsOperators(ctx); err != nil {
+					return err
+				}
+				reply, err := d.control.UpdateOperator(ctx, &api.UpdateOperatorRequest{Reference: args[0], Grants: grants, Add: parseGrants(add), Remove: parseGrants(remove), RemoveKeys: keys})
+				if err != nil {
+					return err
+				}
+				c.changed(reply)
+				_, err = fmt.Fprintln(c.stdout, args[0])
+				return writeFailed(err)
+			})(cmd, args)
+		},
+	}
+	flags := cmd.Flags()
+	role.add(flags, "replace all grants with this role")
+	flags.StringArrayVar(&add, "grant-add", nil, "add a `GRANT`, such as deployer:prod or auditor (repeatable)")
+	flags.StringArrayVar(&remove, "grant-rm", nil, "remove a `GRANT`; a role without zones is removed in all zones (repeatable)")
+	flags.StringArrayVar(&keys, "key-rm", nil, "remove the key or the invitation with this `ID` (repeatable)")
+	return cmd
+}
+
+func operatorRemoveCommand(c *cli) *cobra.Command {
+	remove := removal(c, func(d *daemon) func(context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error) {
+		return d.control.RemoveOperator
+	})
+	return &cobra.Command{
+		Use:     "rm OPERATOR...",
+		Aliases: []string{"remove"},
+		Short:   "Remove operators, with their keys and invitations",
+		Long: `Remove operators, with their keys and invitations. Their open connections end on all managers before the command returns.
+The services and other objects that they created stay. "wardenctl audit ls --operator NAME" shows what an operator did.`,
+		Example:           "  wardenctl operator rm alice",
+		Args:              takes(1, -1),
+		ValidArgsFunction: names(c, api.Kind_KIND_OPERATOR),
+		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
+			if err := d.needsOperators(ctx); err != nil {
+				return err
+			}
+			return remove(ctx, d, args)
+		}),
+	}
+}

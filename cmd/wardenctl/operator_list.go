@@ -1,0 +1,127 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden/api"
+	"warden/dockerview"
+	"warden/policy"
+)
+
+func operatorListCommand(c *cli) *cobra.Command {
+	var flags listFlags
+	keys := []string{"id", "name", "role", "zone"}
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List operators",
+		Long:    "List operators. The filter zone=ZONE shows everybody who can see the zone, including admins and auditors.",
+		Example: "  wardenctl operator ls\n  wardenctl operator ls --filter zone=prod",
+		Args:    takes(0, 0),
+		RunE: c.reading(func(ctx context.Context, d *daemon, _ []string) error {
+			f, err := parseFilters(flags.filters, keys...)
+			if err != nil {
+				return err
+			}
+			operators, invited, err := d.operators(ctx, flags.local)
+			if err != nil {
+				return err
+			}
+			return flags.print(c, operatorListing(operators, invited, f, flags.id, time.Now()))
+		}),
+	}
+	flags.add(cmd, keys...)
+	return cmd
+}
+
+// operators returns the operators that the references name, or all. It also returns the invitations
+// that can still be used, by the ID of their operator.
+func (d *daemon) operators(ctx context.Context, local bool, references ...string) ([]*api.Operator, map[string][]*api.Token, error) {
+	if !local {
+		if err := d.needsOperators(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	operators, err := listed(ctx, d, api.Kind_KIND_OPERATOR, local, (*api.Object).GetOperator, references...)
+	if err != nil {
+		return nil, nil, err
+	}
+	tokens, err := listed(ctx, d, api.Kind_KIND_TOKEN, local, (*api.Object).GetToken)
+	invited := map[string][]*api.Token{}
+	for _, t := range tokens {
+		if tokenStatus(t, time.Now()) == "valid" {
+			invited[t.GetOperatorId()] = append(invited[t.GetOperatorId()], t)
+		}
+	}
+	return operators, invited, err
+}
+
+// operatorListing returns the table of operators, sorted by name. Pure.
+func operatorListing(operators []*api.Operator, invited map[string][]*api.Token, f filters, id func(string) string, now time.Time) listing {
+	columns := []string{"ID", "Name", "Grants", "Keys", "CreatedAt"}
+	var rows []row
+	for _, o := range slices.SortedFunc(slices.Values(operators), func(a, b *api.Operator) int { return cmp.Compare(a.GetName(), b.GetName()) }) {
+		hasRole := func(role string) bool {
+			return slices.ContainsFunc(o.GetGrants(), func(g *api.Grant) bool { return strings.EqualFold(g.GetRole(), role) })
+		}
+		sees := func(zone string) bool { return policy.Holds(o.GetGrants(), policy.View, zone) }
+		if f.fits("id", prefix(o.GetId())) && f.fits("name", prefix(o.GetName())) && f.fits("role", hasRole) && f.fits("zone", sees) {
+			rows = append(rows, row{
+				"ID": id(o.GetId()), "Name": o.GetName(), "Grants": api.GrantsText(o.GetGrants()),
+				"Keys": keysText(o, len(invited[o.GetId()]), now), "CreatedAt": ago(o.GetMeta().GetCreatedNs(), now),
+			})
+		}
+	}
+	return listing{fields: columns, shown: columns, rows: rowsOf(rows)}
+}
+
+// keysText counts an operator's keys by their state, such as "1 renewing, 1 invited".
+func keysText(o *api.Operator, invited int, now time.Time) string {
+	counts := map[string]int{"invited": invited}
+	for _, k := range o.GetKeys() {
+		switch {
+		case k.GetExpiresNs() <= now.UnixNano():
+			counts["expired"]++
+		case k.GetStatic():
+			counts["static"]++
+		default:
+			counts["renewing"]++
+		}
+	}
+	var parts []string
+	for _, state := range []string{"renewing", "static", "expired", "invited"} {
+		if counts[state] > 0 {
+			parts = append(parts, plural(counts[state], state, state))
+		}
+	}
+	return cmp.Or(strings.Join(parts, ", "), "none")
+}
+
+func operatorInspectCommand(c *cli) *cobra.Command {
+	var format string
+	cmd := &cobra.Command{
+		Use:               "inspect OPERATOR...",
+		Short:             "Show operators as JSON, with their keys and unused invitations",
+		Example:           "  wardenctl operator inspect alice",
+		Args:              takes(1, -1),
+		ValidArgsFunction: names(c, api.Kind_KIND_OPERATOR),
+		RunE: c.reading(inspecting(c, &format, func(ctx context.Context, d *daemon, ref string) (dockerview.Object, error) {
+			operators, invited, err := d.operators(ctx, false, ref)
+			if err != nil {
+				return nil, err
+			}
+			if len(operators) != 1 {
+				return nil, noObject("operator", ref)
+			}
+			return dockerview.Operator(operators[0], invited[operators[0].GetId()]), nil
+		})),
+	}
+	formatFlag(cmd, &format)
+	return cmd
+}

@@ -1,0 +1,114 @@
+package control_test
+
+import (
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/metadata"
+
+	"warden"
+	"warden/api"
+)
+
+// typedGrants parses grants as users type them, such as "viewer:a,b admin".
+func typedGrants(text string) (grants []*api.Grant) {
+	for _, word := range strings.Fields(text) {
+		role, zones, _ := strings.Cut(word, ":")
+		grants = append(grants, &api.Grant{Role: role, Zones: strings.FieldsFunc(zones, func(r rune) bool { return r == ',' })})
+	}
+	return grants
+}
+
+func TestInviteOperator(t *testing.T) {
+	w := newWorld(t)
+	do[*api.ChangeReply](t, w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: w.self, Availability: api.Availability_AVAILABILITY_ACTIVE})
+	invite := func(name, grants string) *api.InviteOperatorRequest {
+		return &api.InviteOperatorRequest{Name: name, Grants: typedGrants(grants)}
+	}
+	first := do[*api.InviteOperatorReply](t, w.Server, "InviteOperator", invite("alice", "deployer:pci,pci"))
+	if !strings.HasPrefix(first.Invitation, "WDNINV-1-") || len(first.Addresses) != 1 || len(first.Warnings) != 1 || !strings.Contains(first.Warnings[0], "the node's network") {
+		t.Errorf("InviteOperator = %v, want an invitation, an address and a warning about the node's network", first)
+	}
+	for _, grants := range []string{"", "deployer:pci"} {
+		if again := do[*api.InviteOperatorReply](t, w.Server, "InviteOperator", invite("alice", grants)); again.OperatorId != first.OperatorId {
+			t.Errorf("inviting alice again with %q creates another operator", grants)
+		}
+	}
+	for _, c := range []struct {
+		request *api.InviteOperatorRequest
+		code    warden.Code
+		text    string
+	}{
+		{invite("alice", "admin"), warden.CodeExists, "deployer:pci"},
+		{invite("bob", ""), warden.CodeInvalid, "--role"},
+		{invite("bob", "root"), warden.CodeInvalid, "viewer, deployer"},
+		{invite("bob", "viewer"), warden.CodeInvalid, "--zone"},
+		{invite("bob", "admin:pci"), warden.CodeInvalid, "whole cluster"},
+		{invite("bob", "viewer:pcj"), warden.CodeNotFound, "pcj"},
+		{invite("bob", "deployer:default"), warden.CodeInUse, "--availability drain"},
+		{invite("Bob Smith", "admin"), warden.CodeInvalid, "not a valid name"},
+		{&api.InviteOperatorRequest{Name: "alice", StaticNs: int64(warden.StaticKeyMax) + 1}, warden.CodeInvalid, "397 days"},
+		{&api.InviteOperatorRequest{Name: "alice", TtlNs: -1}, warden.CodeInvalid, "out of range"},
+	} {
+		_, err := call(t.Context(), w.Server, "InviteOperator", c.request)
+		wantError(t, c.request.String(), err, c.code, c.text)
+	}
+	if v := w.store.View(); len(v.Operators()) != 1 || len(v.Tokens()) != 3 {
+		t.Errorf("there are %d operators and %d invitations, want 1 and 3", len(v.Operators()), len(v.Tokens()))
+	}
+	if strings.Contains(w.log.String(), first.Invitation) {
+		t.Error("the log shows an invitation")
+	}
+
+	_, err := call(t.Context(), newWorldOf(t, warden.OperatorsVersion-1).Server, "InviteOperator", invite("alice", "admin"))
+	wantError(t, "an invitation before the upgrade", err, warden.CodeUnsupported, "upgraded")
+}
+
+// After a lost reply, the repeated call replaces the invitation that nobody has seen.
+func TestInviteOperatorRepeated(t *testing.T) {
+	w := newWorld(t)
+	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(api.RequestIDKey, "once"))
+	seen := map[string]bool{}
+	for range 3 {
+		reply, err := call(ctx, w.Server, "InviteOperator", &api.InviteOperatorRequest{Name: "alice", Grants: typedGrants("auditor")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen[reply.(*api.InviteOperatorReply).Invitation] = true
+	}
+	if v := w.store.View(); len(seen) != 3 || len(v.Tokens()) != 1 {
+		t.Errorf("three calls give %d texts and leave %d invitations, want 3 and 1", len(seen), len(v.Tokens()))
+	}
+}
+
+func TestUpdateOperator(t *testing.T) {
+	w := newWorld(t)
+	do[*api.InviteOperatorReply](t, w.Server, "InviteOperator", &api.InviteOperatorRequest{Name: "alice", Grants: typedGrants("viewer:pci")})
+	w.cluster.silent = []string{"m3"}
+	for _, c := range []struct{ set, add, remove, want string }{
+		{"", "viewer:default auditor", "", "auditor viewer:default,pci"},
+		{"", "auditor", "", "auditor viewer:default,pci"},
+		{"", "deployer:pci", "viewer:pci", "auditor deployer:pci viewer:default"},
+		{"", "", "viewer auditor", "deployer:pci"},
+		{"", "", "deployer:pci", "none"},
+		{"admin", "", "", "admin"},
+	} {
+		r := &api.UpdateOperatorRequest{Reference: "alice", Grants: typedGrants(c.set), Add: typedGrants(c.add), Remove: typedGrants(c.remove)}
+		reply := do[*api.ChangeReply](t, w.Server, "UpdateOperator", r)
+		if got := api.GrantsText(w.store.View().OperatorByName("alice").Grants); got != c.want || len(reply.SilentManagers) != 1 {
+			t.Errorf("UpdateOperator(%v) gives %q and the silent managers %v, want %q and m3", r, got, reply.SilentManagers, c.want)
+		}
+	}
+	_, err := call(t.Context(), w.Server, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "alice", Remove: typedGrants("deployer:pci")})
+	wantError(t, "removing a grant that is not held", err, warden.CodeNotFound, "does not have the grant")
+	_, err = call(t.Context(), w.Server, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "alice", RemoveKeys: []string{"nokey"}})
+	wantError(t, "removing an unknown key", err, warden.CodeNotFound, "operator inspect alice")
+
+	do[*api.ChangeReply](t, w.Server, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "alice", RemoveKeys: []string{w.store.View().Tokens()[0].Id}})
+	if n := len(w.store.View().Tokens()); n != 0 {
+		t.Errorf("%d invitations are left, want none", n)
+	}
+	if reply := do[*api.ChangeReply](t, w.Server, "RemoveOperator", &api.ReferenceRequest{Reference: "alice"}); len(reply.SilentManagers) != 1 || len(w.store.View().Operators()) != 0 {
+		t.Errorf("RemoveOperator = %v, want the operator gone and the silent manager named", reply)
+	}
+}
