@@ -1,5 +1,5 @@
 // Package admission admits a host as a node if it joins with a valid token, and renews the
-// certificates of nodes.
+// certificates of nodes. It also records the key of an operator who logs in with an invitation.
 //
 // Other packages make the decisions. Package tokens decides what a token allows, package ca what a
 // certificate may contain, and the store's rules what is recorded. Package join exchanges the
@@ -12,6 +12,7 @@ package admission
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -67,19 +68,23 @@ func (r *Registrar) Token(id string) (key [32]byte, rule tokens.Rule, ok bool) {
 		return key, rule, false
 	}
 	copy(key[:], t.Key)
-	rule = tokens.Rule{
-		Role: t.Role.Word(), Zone: t.Zone, Hostname: t.Hostname, CIDR: t.Cidr,
-		ExpiresAt: time.Unix(0, t.ExpiresNs),
-		// The rule omits the uses, because a repeated join needs none. Admit and the store check
-		// them.
+	return key, ruleOf(r.cfg.Store.View(), t), true
+}
+
+// ruleOf returns the rule of a token. The rule omits the uses, because a repeated join or login
+// needs none. Admit, Login and the store check them.
+func ruleOf(v *store.View, t *api.Token) tokens.Rule {
+	rule := tokens.Rule{Role: t.Role.Word(), Zone: t.Zone, Hostname: t.Hostname, CIDR: t.Cidr, ExpiresAt: time.Unix(0, t.ExpiresNs)}
+	if t.OperatorId != "" {
+		rule.Operator = cmp.Or(v.Operator(t.OperatorId).GetName(), t.OperatorId)
 	}
 	if t.RevokedNs != 0 {
 		rule.RevokedAt = time.Unix(0, t.RevokedNs)
 	}
-	if left := r.cfg.Store.View().Cluster().OldRoot(t.RootHash).GetLeftNs(); left != 0 {
+	if left := v.Cluster().OldRoot(t.RootHash).GetLeftNs(); left != 0 {
 		rule.RootLeftAt = time.Unix(0, left)
 	}
-	return key, rule, true
+	return rule
 }
 
 // joined returns the node that joined with this token and key, or nil.

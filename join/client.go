@@ -31,6 +31,7 @@ type Request struct {
 	// node. The grant then has no chain.
 	Approve  bool
 	withdraw bool
+	login    bool
 }
 
 // Join asks the manager at addr for an identity. It waits at most JoinTimeout, and does not retry
@@ -65,35 +66,7 @@ func Withdraw(ctx context.Context, addr string, t tokens.Token, req Request, dia
 // join makes one attempt. applyVersion is the version that the request announces.
 func join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error), applyVersion uint32) (*api.JoinGrant, error) {
 	op := "joining through " + addr
-	ctx, cancel := context.WithTimeout(ctx, warden.JoinTimeout)
-	defer cancel()
-	csr, err := ca.NewCSR(req.Key)
-	if err != nil {
-		return nil, warden.Wrap(op, err)
-	}
-	if dial == nil {
-		dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", addr)
-		}
-	}
-	raw, err := dial(ctx, addr)
-	if err != nil {
-		return nil, warden.Hint(warden.Wrap(op, network("dialling", err)), "check the address, and that a manager listens there")
-	}
-	defer raw.Close()
-	defer context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })()
-
-	conn, root, err := shake(ctx, raw, t.RootHash)
-	if err != nil {
-		return nil, warden.Wrap(op, err)
-	}
-	defer conn.Close()
-	grant, err := exchange(conn, t, req, csr, applyVersion)
-	// If the manager has a newer root, the token is unknown because the cluster has dropped it
-	// along with the old root.
-	if warden.CodeOf(err) == warden.CodeUnknownToken && !(ca.Trust{Root: root}).Read(conn.ConnectionState().PeerCertificates).Root.Equal(root) {
-		err = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "", "the root CA that the token names was replaced"), "create a new token on a manager: wardenctl swarm join-token")
-	}
+	grant, root, err := ask(ctx, addr, t, req, dial, applyVersion)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -113,6 +86,47 @@ func join(ctx context.Context, addr string, t tokens.Token, req Request, dial fu
 		return nil, warden.Wrap(op, err)
 	}
 	return grant, nil
+}
+
+// ask sends one request over a new connection. It returns the grant, whose MAC it has checked, and
+// the root that t pins.
+func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error), applyVersion uint32) (*api.JoinGrant, *x509.Certificate, error) {
+	ctx, cancel := context.WithTimeout(ctx, warden.JoinTimeout)
+	defer cancel()
+	csr, err := ca.NewCSR(req.Key)
+	if err != nil {
+		return nil, nil, err
+	}
+	if dial == nil {
+		dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		}
+	}
+	raw, err := dial(ctx, addr)
+	if err != nil {
+		return nil, nil, warden.Hint(network("dialling", err), "check the address, and that a manager listens there")
+	}
+	defer raw.Close()
+	defer context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })()
+
+	conn, root, err := shake(ctx, raw, t.RootHash)
+	if req.login && warden.CodeOf(err) == warden.CodeWrongRoot {
+		err = errOtherRoot
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	defer conn.Close()
+	grant, err := exchange(conn, t, req, csr, applyVersion)
+	// If the manager has a newer root, the token is unknown because the cluster has dropped it
+	// along with the old root.
+	if warden.CodeOf(err) == warden.CodeUnknownToken && !(ca.Trust{Root: root}).Read(conn.ConnectionState().PeerCertificates).Root.Equal(root) {
+		err = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "", "the root CA that the token names was replaced"), "create a new token on a manager: wardenctl swarm join-token")
+		if req.login {
+			err = errRootReplaced
+		}
+	}
+	return grant, root, err
 }
 
 // shake performs the TLS handshake, which verifies the manager, and returns the pinned root.
@@ -180,7 +194,7 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	err = writeFrame(conn, &api.JoinRequest{
 		TokenId: t.ID, Csr: csr, Proof: tokens.Prove(key, export, csr), Hostname: req.Hostname, Advertise: req.Advertise,
 		Availability: req.Availability, TimeNs: time.Now().UnixNano(), Version: req.Version, ApplyVersion: applyVersion,
-		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve,
+		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve, Login: req.login,
 	}, warden.JoinFrameMax)
 	if err != nil {
 		return nil, err
@@ -196,6 +210,9 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	reply := new(api.JoinReply)
 	if err := proto.Unmarshal(body, reply); err != nil {
 		return nil, warden.Errorf(warden.CodeInvalid, "parsing join reply", "it is not a JoinReply")
+	}
+	if req.login && reply.GetError().GetCode() == string(warden.CodeInvalid) {
+		return nil, errNoLogins
 	}
 	if reply.Error != nil {
 		return nil, refusal(reply.Error)

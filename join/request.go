@@ -42,7 +42,9 @@ func ParseRequest(body []byte) (*api.JoinRequest, error) {
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "a CSR of %d bytes; the limit is %d", len(r.Csr), warden.CSRBytesMax)
 	case len(r.Proof) != proofSize:
 		return bad("the proof is malformed")
-	case len(r.Hostname) > warden.HostnameMax || !hostnamePattern.MatchString(r.Hostname):
+	case r.Login && (r.Approve || r.Withdraw || r.Answers || r.Hostname != "" || r.Advertise != ""):
+		return bad("a login has fields that describe a node")
+	case !r.Login && (len(r.Hostname) > warden.HostnameMax || !hostnamePattern.MatchString(r.Hostname)):
 		return bad("the host name is malformed")
 	case len(r.Version) > versionMax || !versionPattern.MatchString(r.Version):
 		return bad("the version is malformed")

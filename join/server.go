@@ -35,6 +35,7 @@ type Admission struct {
 	Answers      bool   // the joining node runs Answer, so Reach can check its address
 	Withdraw     bool   // asks Admit to undo the join, and to confirm that in the grant
 	Approve      bool   // asks Admit to approve an existing node, and to confirm that in the grant
+	Login        bool   // the key is an operator's; such a request goes to Server.Login
 }
 
 // Server serves the join door. Set its fields before the first call of Serve. Safe for concurrent
@@ -46,6 +47,14 @@ type Server struct {
 	// lost. It returns CodeUsedUp if the request is not such a repeat, and CodeUnavailable if no
 	// leader is reachable.
 	Admit func(ctx context.Context, a Admission) (*api.JoinGrant, error)
+	// Login uses up an invitation, records the operator's key, and returns the grant. It is called
+	// for every login that has proven its token, and must check the token's rule itself, because a
+	// repeated login succeeds even if the invitation has ended meanwhile. If Login is nil, logins are
+	// refused.
+	Login func(ctx context.Context, a Admission) (*api.JoinGrant, error)
+	// InvitationRefused is called for each refused request that has proven an invitation, whether the
+	// request was a login or a join. It may be nil.
+	InvitationRefused func(a Admission, err error)
 	// Token looks up the key and the rule of a token in the replicated state.
 	Token func(id string) (key [32]byte, rule tokens.Rule, ok bool)
 	// Now is the clock for checking clock skew and the rules of tokens. If it is nil, time.Now is
@@ -63,6 +72,7 @@ type attempt struct {
 	key     [32]byte  // the token's key, set once the proof is verified
 	export  []byte
 	proven  bool // the limiter counts this attempt as proven
+	invited bool // the proven token is an invitation
 	reached bool // Admit was called, so an error may be the manager's fault, and the node may exist
 }
 
@@ -92,6 +102,9 @@ func (s *Server) Serve(ctx context.Context, conn *tls.Conn) error {
 func (s *Server) answer(ctx context.Context, t *attempt) error {
 	grant, err := s.judge(ctx, t)
 	if err != nil {
+		if t.invited && s.InvitationRefused != nil && !api.Transient(err) {
+			s.InvitationRefused(t.a, err)
+		}
 		return s.refuse(t, err)
 	}
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(grant)
@@ -104,9 +117,16 @@ func (s *Server) answer(ctx context.Context, t *attempt) error {
 	err = writeFrame(t.conn, &api.JoinReply{Grant: body, Mac: tokens.ProveGrant(t.key, t.export, body)}, warden.JoinReplyMax)
 	about := []any{"node_id", grant.GetNodeId(), "role", grant.GetRole().Word(), "zone", grant.GetZone(),
 		"remote_ip", t.a.IP, "token_id", t.a.TokenID, "hostname", t.a.Hostname}
+	if t.a.Login {
+		about = []any{"operator", grant.GetOperator().GetName(), "remote_ip", t.a.IP, "token_id", t.a.TokenID}
+	}
 	if err != nil {
 		s.Logger.Warn("failed to send the reply to a join", append(about, "error", err)...)
 		return err
+	}
+	if t.a.Login {
+		s.Logger.Info("logged an operator in", about...)
+		return nil
 	}
 	if grant.GetApproved() {
 		s.Logger.Info("approved a node by its token", about...)
@@ -128,7 +148,11 @@ func (s *Server) refuse(t *attempt, err error) error {
 	if code == warden.CodeLimited { // anybody could flood the log with these
 		level = slog.LevelDebug
 	}
-	s.Logger.Log(context.Background(), level, "refused join", "remote_ip", t.a.IP, "token_id", t.a.TokenID, "hostname", t.a.Hostname, "code", code, "error", err)
+	message := "refused join"
+	if t.a.Login {
+		message = "refused a login"
+	}
+	s.Logger.Log(context.Background(), level, message, "remote_ip", t.a.IP, "token_id", t.a.TokenID, "hostname", t.a.Hostname, "code", code, "error", err)
 	detail := api.Detail(err)
 	if code == warden.CodeInternal {
 		detail.Text, detail.Hint = "the manager failed", "its log says why"
@@ -146,6 +170,7 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 	}
 	t.a.TokenID, t.a.Hostname, t.a.Availability, t.a.Version = r.TokenId, r.Hostname, r.Availability, r.Version
 	t.a.ApplyVersion, t.a.Answers, t.a.Withdraw, t.a.Approve = max(1, r.ApplyVersion), r.Answers, r.Withdraw, r.Approve
+	t.a.Login = r.Login
 	rule, err := s.prove(t, r)
 	if err != nil {
 		return nil, err
@@ -155,6 +180,9 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 			return nil, err
 		}
 		t.proven = true
+	}
+	if t.invited = rule.Operator != ""; r.Login {
+		return s.login(ctx, t, r)
 	}
 	now := s.now()
 	if theirs := time.Unix(0, r.TimeNs); theirs.Sub(now).Abs() > joinerSkewMax {
@@ -223,6 +251,9 @@ func (s *Server) prove(t *attempt, r *api.JoinRequest) (tokens.Rule, error) {
 		key = nobody
 	}
 	if proven := tokens.CheckProof(key, t.export, r.Csr, r.Proof); !proven || !ok {
+		if r.Login {
+			return tokens.Rule{}, errUnknownInvitation
+		}
 		return tokens.Rule{}, warden.Hint(warden.Errorf(warden.CodeUnknownToken, "proving the token", "this cluster has no such token, or the token's secret is wrong"),
 			"copy the whole token again, or create a new one on a manager: wardenctl swarm join-token")
 	}

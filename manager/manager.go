@@ -236,7 +236,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		store: m.store, known: m.cfg.Known, lease: &m.lease, reporter: m.reporter, alarms: &m.alarms, admission: m.admission, dispatcher: m.dispatcher,
 		limiter: limiter, counts: &m.counts, logger: m.logger,
 	}
-	joins := &join.Server{Admit: m.admission.Admit, Token: m.admission.Token, Limiter: limiter, Logger: m.logger.With("part", "join")}
+	joins := &join.Server{Admit: m.admission.Admit, Login: m.admission.Login, Token: m.admission.Token, Limiter: limiter, Logger: m.logger.With("part", "join")}
 	m.doors = door.New(door.Config{
 		Certificate: m.keys.ForAllVersions(m.cfg.Certificate),
 		Handovers:   m.cfg.Handovers,

@@ -20,6 +20,8 @@ type Rule struct {
 	// while that root is trusted.
 	RootLeftAt    time.Time
 	UsesMax, Uses uint64
+	// Operator is the name of the invited operator. It is empty for a join token.
+	Operator string
 }
 
 // Attempt describes a joining node that has proven its token. Hostname is the node's own claim, so
@@ -33,13 +35,17 @@ type Attempt struct {
 // Admit returns nil if the rule admits the attempt, and otherwise an error with a hint. Host names
 // are compared without regard to case, and IPv4-mapped addresses count as IPv4. Pure.
 //
-// Errors: CodeWrongRoot, CodeRevoked, CodeExpired, CodeBinding, CodeUsedUp; CodeCorrupt for a
-// malformed rule. CodeUsedUp is checked last, so it implies that all other checks have passed.
+// Errors: CodeWrongRoot, CodeRevoked, CodeExpired, CodeBinding, CodeUsedUp; CodeWrongRole for an
+// invitation; CodeCorrupt for a malformed rule. CodeUsedUp is checked last, so it implies that all
+// other checks have passed.
 func (r Rule) Admit(a Attempt) error {
 	const op = "admitting the node"
 	const mint = "create a new token on a manager: wardenctl swarm join-token "
 	refuse := func(code warden.Code, hint, format string, args ...any) error {
 		return warden.Hint(warden.Errorf(code, op, format, args...), hint)
+	}
+	if r.Operator != "" {
+		return refuse(warden.CodeWrongRole, mint+"worker", "the token is an invitation for an operator, which admits no node")
 	}
 	if r.Role != "manager" && r.Role != "worker" {
 		return refuse(warden.CodeCorrupt, "revoke the token and create another", "the token's role %q is unknown", r.Role)

@@ -1,5 +1,6 @@
-// Package tokens decides which nodes are admitted. It mints and parses join tokens, creates and
-// checks proofs that a party holds a token, and evaluates what a token allows.
+// Package tokens decides which nodes are admitted, and which operators may log in. It mints and
+// parses join tokens and invitations, creates and checks proofs that a party holds a token, and
+// evaluates what a token allows.
 //
 // It does not issue certificates (package ca does), store tokens or count their uses. A use is
 // consumed by the committed command that creates the node. The package is pure, except that Mint
@@ -9,6 +10,7 @@
 //   - The secret is never sent. Only HMACs over the TLS connection's exporter are sent, so a proof
 //     is invalid if it is relayed or replayed on another connection.
 //   - A token has exactly one text form, whose checksum detects typos offline.
+//   - An invitation admits no node, and a join token logs no operator in.
 //   - Printing a Token never reveals its secret.
 //   - A malformed rule admits nobody (I11).
 //
@@ -19,6 +21,7 @@
 // # Format
 //
 //	WDNTKN-1-<root hash>-<id>-<secret>-<checksum>
+//	WDNINV-1-<root hash>-<id>-<secret>-<checksum>
 //
 // All four parts are in base36. The root hash is the SHA-256 of the root's DER, in 50 characters.
 // The ID has 12 characters. The secret is 16 bytes, in 25 characters. The checksum is the first
@@ -52,7 +55,8 @@ const (
 	checksumWidth = 7
 )
 
-// Token is a join token. Only Mint and Parse create one. No fmt verb or encoder prints its secret.
+// Token is a join token or an invitation. Only Mint, Parse and ParseInvitation create one. No fmt
+// verb or encoder prints its secret.
 type Token struct {
 	RootHash [32]byte // SHA-256 of the DER of the cluster's root CA
 	ID       string   // public: names the token in lists and logs
@@ -80,37 +84,56 @@ func ValidID(s string) bool {
 // Parse is the inverse of Text. It accepts only the exact text form, without surrounding white
 // space. Errors: CodeInvalid with a hint. No error quotes the input.
 func Parse(text string) (Token, error) {
-	bad := func(what, hint string) (Token, error) {
-		return Token{}, warden.Hint(warden.Errorf(warden.CodeInvalid, "parsing join token", "malformed join token: %s", what), hint)
-	}
-	const again = "copy the whole token as wardenctl swarm join-token printed it"
 	switch {
 	case strings.HasPrefix(text, "SWMTKN-"):
-		return bad("it is one of Docker Swarm", "this is a Docker Swarm token; ask a Warden manager: wardenctl swarm join-token worker")
-	case strings.HasPrefix(text, "WDNKEY-"):
-		return bad("it is an unlock key", "this is an unlock key, which is given to wardenctl swarm unlock only; rotate it if others have seen it")
-	case len(text) > warden.TokenTextMax:
-		return bad(fmt.Sprintf("more than %d characters", warden.TokenTextMax), again)
-	case !strings.HasPrefix(text, Prefix):
-		return bad("it does not begin with "+Prefix, again)
+		return joinToken.bad("it is one of Docker Swarm", "this is a Docker Swarm token; ask a Warden manager: wardenctl swarm join-token worker")
+	case strings.HasPrefix(text, InvitationPrefix):
+		return joinToken.bad("it is an invitation for an operator",
+			"an invitation is given to `wardenctl login`; for a node, create a token on a manager: wardenctl swarm join-token worker")
 	}
-	parts := strings.Split(strings.TrimPrefix(text, Prefix), "-")
+	return joinToken.parse(text)
+}
+
+// form is one of the two text forms of a Token.
+type form struct {
+	noun, prefix string
+	again        string // the hint for a damaged text
+}
+
+var joinToken = form{"join token", Prefix, "copy the whole token as wardenctl swarm join-token printed it"}
+
+func (f form) bad(what, hint string) (Token, error) {
+	return Token{}, warden.Hint(warden.Errorf(warden.CodeInvalid, "parsing "+f.noun, "malformed %s: %s", f.noun, what), hint)
+}
+
+// parse accepts only the exact text. The checksum covers the prefix, so that a changed prefix does
+// not turn one form into the other.
+func (f form) parse(text string) (Token, error) {
+	switch {
+	case strings.HasPrefix(text, "WDNKEY-"):
+		return f.bad("it is an unlock key", "this is an unlock key, which is given to wardenctl swarm unlock only; rotate it if others have seen it")
+	case len(text) > warden.TokenTextMax:
+		return f.bad(fmt.Sprintf("more than %d characters", warden.TokenTextMax), f.again)
+	case !strings.HasPrefix(text, f.prefix):
+		return f.bad("it does not begin with "+f.prefix, f.again)
+	}
+	parts := strings.Split(strings.TrimPrefix(text, f.prefix), "-")
 	if len(parts) != 4 {
-		return bad("it does not have four parts after "+Prefix, again)
+		return f.bad("it does not have four parts after "+f.prefix, f.again)
 	}
 	if parts[3] != checksum(strings.TrimSuffix(text, "-"+parts[3])) {
-		return bad("the checksum does not match: it is mistyped or incomplete", again)
+		return f.bad("the checksum does not match: it is mistyped or incomplete", f.again)
 	}
 	hash, err := warden.ParseBase36(parts[0], sha256.Size, hashWidth)
 	if err != nil {
-		return bad("the root hash is not base36 of 32 bytes", again)
+		return f.bad("the root hash is not base36 of 32 bytes", f.again)
 	}
 	if !ValidID(parts[1]) {
-		return bad("the ID is not base36", again)
+		return f.bad("the ID is not base36", f.again)
 	}
 	secret, err := warden.ParseBase36(parts[2], secretSize, secretWidth)
 	if err != nil {
-		return bad("the secret is not base36 of 16 bytes", again)
+		return f.bad("the secret is not base36 of 16 bytes", f.again)
 	}
 	return Token{RootHash: [32]byte(hash), ID: parts[1], secret: sensitive.New(secret)}, nil
 }

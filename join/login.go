@@ -1,0 +1,77 @@
+package join
+
+import (
+	"context"
+	"crypto"
+	"crypto/x509"
+	"net"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/tokens"
+)
+
+const inviteAgain = "ask an admin for a new invitation: `wardenctl operator invite NAME`"
+
+// The errors of a login whose counterparts for a join speak of tokens.
+var (
+	errUnknownInvitation = warden.Hint(warden.Errorf(warden.CodeUnknownToken, "", "this cluster has no such invitation: it was removed, or it ended more than a day ago"), inviteAgain)
+	errRootReplaced      = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "", "the root CA that the invitation names was replaced"), inviteAgain)
+	errOtherRoot         = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "verifying the manager", "it does not have the root CA that the invitation names"),
+		"check that the address belongs to the cluster that invited you. If it does, "+inviteAgain)
+	// A login has no host name. A manager that knows no logins therefore refuses the request as
+	// malformed, and cannot mistake it for the join of a node.
+	errNoLogins = warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the manager runs a version that does not support invitations"),
+		"give the address of an upgraded manager of the cluster that invited you")
+)
+
+// Login uses an invitation to make key a key of the invited operator. Only a CSR for the key is
+// sent. Login waits at most JoinTimeout, and does not retry. dial is as for Join.
+//
+// The returned grant is authentic. Its chain holds only the cluster's current root, which is the
+// root that the invitation pins or a successor. Its operator has only the new key.
+//
+// Errors: CodeUnknownToken, CodeUsedUp, CodeExpired, CodeRevoked and CodeWrongRoot for an
+// invitation that cannot be used; CodeUnsupported if the manager is too old; otherwise as for Join.
+// After a lost reply it is safe to retry with the same key, at any manager.
+func Login(ctx context.Context, addr string, invitation tokens.Token, key crypto.Signer, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
+	grant, root, err := ask(ctx, addr, invitation, Request{Key: key, login: true}, dial, warden.ApplyVersion)
+	if err == nil {
+		err = checkLogin(grant, root, key.Public())
+	}
+	if err != nil {
+		return nil, warden.Wrap("logging in at "+addr, err)
+	}
+	return grant, nil
+}
+
+// checkLogin checks that the grant confirms the key pub, and names the pinned root or a successor.
+func checkLogin(g *api.JoinGrant, pinned *x509.Certificate, pub crypto.PublicKey) error {
+	const op = "checking the grant"
+	hash, err := ca.KeyHash(pub)
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
+	switch keys := g.GetOperator().GetKeys(); {
+	case len(keys) != 1 || !keys[0].Accepts(hash[:]):
+		return warden.Errorf(warden.CodeWrongKey, op, "it does not confirm the operator's key")
+	case len(g.GetChain()) != 1 || !g.GetManagers().Leads(pinned.Raw, g.Chain[0]):
+		return warden.Errorf(warden.CodeWrongRoot, op, "its root is not the root that the invitation names")
+	}
+	return nil
+}
+
+// login answers a login that has proven its token. The operator's clock is not compared with the
+// manager's, because no certificate is issued.
+func (s *Server) login(ctx context.Context, t *attempt, r *api.JoinRequest) (*api.JoinGrant, error) {
+	if s.Login == nil {
+		return nil, errNoLogins
+	}
+	csr, err := ca.ParseCSR(r.Csr)
+	if err != nil {
+		return nil, err
+	}
+	t.a.KeyHash, t.reached = csr.KeyHash, true
+	return s.Login(ctx, t.a)
+}
