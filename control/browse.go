@@ -48,7 +48,7 @@ func (s *call) browse(ctx context.Context, r *api.BrowseRequest, send func(*api.
 	defer view.drop()
 	l := lister{r: r}
 	for first := true; ; first = false {
-		reply, more := l.next(view.get(s.cfg.Store.View), first)
+		reply, more := l.next(view.get(s.view), first)
 		if r.Kind == api.Kind_KIND_NODE {
 			if err := s.addStates(ctx, r.Local, reply.Lines); err != nil {
 				return err

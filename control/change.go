@@ -21,7 +21,7 @@ func (s *call) fresh(ctx context.Context) (*store.View, error) {
 	if err := s.cfg.Store.Fresh(ctx); err != nil {
 		return nil, err
 	}
-	return s.cfg.Store.View(), nil
+	return s.view(), nil
 }
 
 // change is one attempt at a change. It holds the operations that were planned from a view, and the
@@ -77,6 +77,7 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 	if err != nil {
 		return nil, err
 	}
+	v = s.narrow(v)
 	log := s.cfg.Logger.With("subject", s.actor.Kind+":"+s.actor.Name, "via", s.actor.Via, "request_id", string(s.request), "decision", "allow")
 	for attempt := range attemptsMax {
 		c, err := plan(v)
@@ -93,14 +94,14 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 			reply := &api.ChangeReply{Id: c.id, Version: c.already.Version, Index: c.already.Index}
 			// An earlier run of this call may have made the change, and others may have changed the
 			// object since.
-			if res := s.request.effect(s.cfg.Store.View()); res != nil {
+			if res := s.request.effect(s.view()); res != nil {
 				reply.Version, reply.Index = cmp.Or(c.version(res), reply.Version), res.Index
 			}
 			return reply, nil
 		}
 		res, err := s.cfg.Store.Propose(ctx, &api.Command{Actor: s.actor, RequestId: s.request.attempt(attempt), Action: c.action, Operations: c.ops})
 		planned := v.Index()
-		v = s.cfg.Store.View()
+		v = s.view()
 		if warden.CodeOf(err) == warden.CodeConflict {
 			continue
 		}
@@ -125,7 +126,7 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 // refused although it succeeded earlier, the error says so.
 func (s *call) alter(ctx context.Context, plan func(v *store.View) (change, error)) (*api.ChangeReply, error) {
 	reply, err := s.commit(ctx, plan)
-	return reply, s.request.changedSince(s.cfg.Store.View(), err)
+	return reply, s.request.changedSince(s.view(), err)
 }
 
 // create returns the change that stores a new object. If an earlier call with the same request ID

@@ -57,7 +57,7 @@ func (s *call) diagnoseNetwork(ctx context.Context, r *api.DiagnoseNetworkReques
 
 // diagnosis diagnoses the current state.
 func (s *call) diagnosis(ctx context.Context, references []string) (*diagnosis, error) {
-	v := s.cfg.Store.View()
+	v := s.view()
 	if err := needsNetworks("", v.ApplyVersion()); err != nil {
 		return nil, err
 	}

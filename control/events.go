@@ -38,7 +38,7 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 	}
 	w := s.cfg.Store.Watch(kinds...)
 	defer w.Close()
-	told := snapshot(s.cfg.Store.View(), kinds)
+	told := snapshot(s.view(), kinds)
 	for {
 		ch, err := w.Next(ctx)
 		if ctx.Err() != nil {
@@ -47,7 +47,7 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 		if err != nil {
 			return warden.Wrap(op, err) // the manager stops
 		}
-		now := s.cfg.Store.View()
+		now := s.view()
 		if ch.Resync {
 			if err := send(&api.Event{TimeNs: time.Now().UnixNano(), Index: now.Index(), Action: "resync", Detail: "events were lost: read the lists again"}); err != nil {
 				return err

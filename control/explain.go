@@ -22,7 +22,7 @@ func (s *call) explainPlacement(ctx context.Context, r *api.ExplainPlacementRequ
 	if err := s.catchUp(ctx); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	v := s.cfg.Store.View()
+	v := s.view()
 	service := &api.Service{Id: warden.NewID(), SpecVersion: 1}
 	if r.Reference != "" {
 		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)

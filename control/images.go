@@ -39,7 +39,7 @@ func (s *call) resolveImage(ctx context.Context, r *api.ResolveImageRequest) (*a
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	v := s.cfg.Store.View()
+	v := s.view()
 	zone := v.Zone(cmp.Or(r.Zone, warden.DefaultZone))
 	if zone == nil || !zone.TaskPolicy.Values().MayAllow(r.Image) {
 		return reply, nil
@@ -85,7 +85,7 @@ func (s *call) askRegistry(ctx context.Context, v *store.View, ref, zone string)
 		return "", nil, err
 	}
 	defer done()
-	login, err := loginFor(v, registry, zone)
+	login, err := loginFor(v.Whole(), registry, zone) // The zone's nodes also get a login without zones.
 	if err != nil {
 		return "", nil, err
 	}
@@ -153,7 +153,7 @@ func (s *call) images(ctx context.Context, r *api.NodeImagesRequest) (*api.Image
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	v := s.cfg.Store.View()
+	v := s.view()
 	id, err := v.Resolve(api.Kind_KIND_NODE, r.Reference)
 	if err != nil {
 		return nil, err

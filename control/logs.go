@@ -44,7 +44,7 @@ func (s *call) logs(ctx context.Context, r *api.ControlLogsRequest, send func(*a
 	if r.Tail < -1 || r.Tail > warden.TailLogMax {
 		return warden.Errorf(warden.CodeInvalid, readingLogs, "the number of lines is -1 for all, or 0 to %d", warden.TailLogMax)
 	}
-	chosen, err := choose(s.cfg.Store.View(), r.References)
+	chosen, err := choose(s.view(), r.References)
 	// The object may have just been created through another manager.
 	if warden.CodeOf(err) == warden.CodeNotFound {
 		if v, freshErr := s.fresh(ctx); freshErr == nil {
@@ -140,10 +140,10 @@ type failedLog struct {
 
 // readTasks starts reading the logs of the existing tasks.
 func (l *logCall) readTasks(ctx context.Context) error {
-	tasks := slices.DeleteFunc(l.chosen.in(l.s.cfg.Store.View()), func(t *api.Task) bool { return t.NodeId == "" })
+	tasks := slices.DeleteFunc(l.chosen.in(l.s.view()), func(t *api.Task) bool { return t.NodeId == "" })
 	if len(tasks) == 0 {
 		why := "no task has a node yet"
-		if waiting := l.chosen.in(l.s.cfg.Store.View()); len(waiting) > 0 && waiting[0].GetStatus().GetMessage() != "" {
+		if waiting := l.chosen.in(l.s.view()); len(waiting) > 0 && waiting[0].GetStatus().GetMessage() != "" {
 			why += ": " + waiting[0].GetStatus().GetMessage()
 		}
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, readingLogs, "%s", why), "`wardenctl service logs -f` waits for the first one; see `wardenctl service ps`")
@@ -248,7 +248,7 @@ func (l *logCall) relay(ctx context.Context, t *api.Task, log *taskLog, out *sou
 
 // host names the task's node.
 func (l *logCall) host(t *api.Task) string {
-	if n := l.s.cfg.Store.View().Node(t.NodeId); n != nil {
+	if n := l.s.view().Node(t.NodeId); n != nil {
 		return "node " + cmp.Or(n.Hostname, n.Id)
 	}
 	return "node " + t.NodeId + ", which was removed,"
@@ -257,7 +257,7 @@ func (l *logCall) host(t *api.Task) string {
 // since returns " since …" with the time when the node was last heard from, or else with the time
 // lost. It returns "" if neither is known.
 func (l *logCall) since(ctx context.Context, nodeID string, lost time.Time) string {
-	v := l.s.cfg.Store.View()
+	v := l.s.view()
 	states, _ := l.s.nodeStates(ctx, v) // falls back to local knowledge without a leader
 	for _, state := range states {
 		if state.NodeId == nodeID && state.SeenNs != 0 && state.Liveness != api.Liveness_LIVENESS_READY {
@@ -305,7 +305,7 @@ func (l *logCall) followTasks(ctx context.Context) {
 	defer w.Close()
 	begun, known, ended := time.Now(), map[string]bool{}, map[string]time.Time{}
 	for first := true; ; first = false {
-		v := l.s.cfg.Store.View()
+		v := l.s.view()
 		tasks, placed := l.chosen.in(v), false
 		there := map[string]bool{}
 		for _, t := range tasks {
@@ -411,7 +411,7 @@ func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		now := l.s.cfg.Store.View().Task(t.Id)
+		now := l.s.view().Task(t.Id)
 		if now != nil {
 			t = now
 		}

@@ -17,7 +17,7 @@ import (
 //   - An address block is referenced by the ID of the node or network that owns it.
 //   - A volume is NODE/NAME, or NAME for the volumes of that name on all nodes.
 func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
-	v := s.cfg.Store.View()
+	v := s.view()
 	if !r.Local {
 		var err error
 		if v, err = s.fresh(ctx); err != nil {
@@ -46,7 +46,7 @@ func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, er
 			cv.Data = nil
 			o = store.Wrap(cv)
 		}
-		reply.Objects = append(reply.Objects, redact(o))
+		reply.Objects = append(reply.Objects, redact(v.Shown(o)))
 		if n := o.GetNode(); n != nil {
 			ids = append(ids, n.Id)
 		}

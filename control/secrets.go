@@ -227,13 +227,12 @@ func mayRotate(v *store.View, op string, secret *api.Secret, size uint64) error 
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "it has %d versions, and cannot have more", len(versions)),
 			fmt.Sprintf("remove old versions that nothing uses: `wardenctl %[1]s inspect %[2]s` shows them, `wardenctl %[1]s rm %[2]s@N` removes one", noun, secret.Name))
 	}
-	known := func(zone string) bool { return v.Zone(zone) != nil }
 	for _, sv := range v.Services() {
 		if !follows(sv, secret.Id) {
 			continue
 		}
 		name, zone := sv.Spec.Name, sv.Spec.Task.Zone
-		if d := policy.SecretMayEnter(secret.Zones, zone, known); !d.Allow {
+		if d := policy.SecretMayEnter(secret.Zones, zone, v.Declared); !d.Allow {
 			return warden.Hint(warden.Errorf(warden.CodeWrongZone, op, "service %s follows this %s in zone %q: %s", name, noun, zone, d.Reason),
 				fmt.Sprintf("move the service to a zone that the %[1]s may enter, or remove the %[1]s from the service, with `wardenctl service update`", noun))
 		}

@@ -343,7 +343,6 @@ func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, crea
 	if len(refs) > warden.SecretRefsMax {
 		return warden.Errorf(warden.CodeInvalid, op, "%d %ss; the limit is %d", len(refs), noun, warden.SecretRefsMax)
 	}
-	known := func(zone string) bool { return v.Zone(zone) != nil }
 	total := uint64(0)
 	for _, ref := range refs {
 		id, err := v.Resolve(kind, cmp.Or(ref.SecretName, ref.SecretId))
@@ -354,7 +353,7 @@ func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, crea
 		if err := noLogin(op+": secret "+file.Name, file); err != nil {
 			return err
 		}
-		if d := policy.SecretMayEnter(file.Zones, t.Zone, known); !d.Allow {
+		if d := policy.SecretMayEnter(file.Zones, t.Zone, v.Declared); !d.Allow {
 			verb := "update"
 			if creates {
 				verb = "create"

@@ -19,7 +19,7 @@ import (
 // such as liveness. If no leader answers, the reply says so.
 func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusReply, error) {
 	st := s.cfg.Store
-	v := st.View()
+	v := s.view()
 	c := v.Cluster()
 	r := &api.StatusReply{
 		ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID, LeaderId: st.Leader(), AppliedIndex: st.AppliedIndex(), CommitIndex: st.CommitIndex(),

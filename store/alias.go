@@ -57,3 +57,8 @@ func ExposureID(nodeID, secretID string, version uint64) string {
 
 // VolumeID returns the ID of a node's volume.
 func VolumeID(nodeID, name string) string { return state.VolumeID(nodeID, name) }
+
+// Sees reports whether the grants show a record of the kind with these zones. See [state.Sees].
+func Sees(grants []*api.Grant, kind api.Kind, zones []string) bool {
+	return state.Sees(grants, kind, zones)
+}

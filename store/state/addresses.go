@@ -362,7 +362,7 @@ func (v *View) PoolsUsedUp() bool {
 		return false
 	}
 	within, bits := pools(v.Cluster())
-	_, ok := v.gap(v.txn(), within, 1<<(32-bits))
+	_, ok := v.gap(v.db.Txn(false), within, 1<<(32-bits))
 	return !ok
 }
 

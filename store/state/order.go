@@ -92,7 +92,7 @@ func (v *View) TasksBySecret(id string) iter.Seq[*api.Task] {
 }
 
 // each yields the records that match arg in the index, in index order.
-func each[T Record](txn *memdb.Txn, kind api.Kind, index, arg string) iter.Seq[T] {
+func each[T Record](txn source, kind api.Kind, index, arg string) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		it, err := txn.Get(table(kind), index, arg)
 		if err != nil { // only for an index that is not in the schema
@@ -107,6 +107,6 @@ func each[T Record](txn *memdb.Txn, kind api.Kind, index, arg string) iter.Seq[T
 }
 
 // list returns the records that match arg in the index, in index order.
-func list[T Record](txn *memdb.Txn, kind api.Kind, index, arg string) []T {
+func list[T Record](txn source, kind api.Kind, index, arg string) []T {
 	return slices.Collect(each[T](txn, kind, index, arg))
 }

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hashicorp/go-memdb"
-
 	"warden"
 	"warden/api"
 )
@@ -38,7 +36,7 @@ func (x *tx) unique(kind api.Kind, name string) error {
 // only in case. The kind must be that of services, networks, secrets or configs.
 func (v *View) CheckCase(kind api.Kind, name string) error { return checkCase(v.txn(), kind, name) }
 
-func checkCase(txn *memdb.Txn, kind api.Kind, name string) error {
+func checkCase(txn source, kind api.Kind, name string) error {
 	other := otherSpelling(txn, kind, name)
 	if other == "" {
 		return nil
@@ -49,7 +47,7 @@ func checkCase(txn *memdb.Txn, kind api.Kind, name string) error {
 
 // otherSpelling returns the name of the record that differs from name only in case. It returns ""
 // if there is none, or if the kind has no index byLowerName.
-func otherSpelling(txn *memdb.Txn, kind api.Kind, name string) string {
+func otherSpelling(txn source, kind api.Kind, name string) string {
 	if other := first[Record](txn, kind, byLowerName, strings.ToLower(name)); other != nil && nameOf(other) != name {
 		return nameOf(other)
 	}

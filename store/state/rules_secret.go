@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hashicorp/go-memdb"
-
 	"warden"
 	"warden/api"
 	"warden/taskspec"
@@ -86,7 +84,7 @@ func ruleLogin(kind api.Kind, old, next *api.Secret) error {
 }
 
 // loginFor returns the secret that holds the login for a registry, or nil if there is none.
-func loginFor(txn *memdb.Txn, registry string) *api.Secret {
+func loginFor(txn source, registry string) *api.Secret {
 	s := first[*api.Secret](txn, api.Kind_KIND_SECRET, byName, taskspec.LoginName(registry))
 	if s.GetLogin().GetRegistry() != registry {
 		return nil

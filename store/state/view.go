@@ -20,6 +20,7 @@ type View struct {
 	db    *memdb.MemDB
 	index uint64
 	time  int64
+	sight *sight // nil unless Narrow made the view
 	cursors
 }
 
@@ -381,8 +382,6 @@ func Noun(kind api.Kind) string {
 	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(kind.String(), "KIND_")), "_", " ")
 }
 
-func (v *View) txn() *memdb.Txn { return v.db.Txn(false) }
-
 func get[T Record](v *View, kind api.Kind, id string) T { return first[T](v.txn(), kind, byID, id) }
 
 func all[T Record](v *View, kind api.Kind) []T {
@@ -390,7 +389,7 @@ func all[T Record](v *View, kind api.Kind) []T {
 }
 
 // first returns the first record that matches arg in the index, or nil.
-func first[T Record](txn *memdb.Txn, kind api.Kind, index, arg string) T {
+func first[T Record](txn source, kind api.Kind, index, arg string) T {
 	raw, err := txn.First(table(kind), index, arg)
 	if err != nil || raw == nil { // err is set only for an index that is not in the schema
 		var none T
@@ -400,7 +399,7 @@ func first[T Record](txn *memdb.Txn, kind api.Kind, index, arg string) T {
 }
 
 // idsOf returns the IDs of the records that match arg in the index.
-func idsOf(txn *memdb.Txn, kind api.Kind, index, arg string) []string {
+func idsOf(txn source, kind api.Kind, index, arg string) []string {
 	var ids []string
 	for _, r := range list[Record](txn, kind, index, arg) {
 		ids = append(ids, r.GetId())

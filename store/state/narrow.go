@@ -1,0 +1,195 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/hashicorp/go-memdb"
+
+	"warden"
+	"warden/api"
+	"warden/policy"
+)
+
+// This file decides which records an operator sees. docs/visibility.md has the rules as a table.
+
+// Narrow returns the view as the operator sees it. Every getter, list and iterator of that view,
+// and Resolve, treats a record that the operator may not see as if it did not exist. A nil operator
+// sees only the cluster record. Narrow copies nothing, and returns v itself for an admin.
+//
+// A record that the operator may change is returned as it is stored, apart from fields that the
+// store sets, so that a change can be planned from it. Pass a record through Shown before it leaves
+// the manager.
+func (v *View) Narrow(o *api.Operator) *View {
+	if policy.Holds(o.GetGrants(), policy.Administer, "") {
+		return v
+	}
+	narrowed := *v
+	narrowed.sight = sightOf(o)
+	return &narrowed
+}
+
+// Whole returns the view without the limits that Narrow has set.
+func (v *View) Whole() *View {
+	if v.sight == nil {
+		return v
+	}
+	whole := *v
+	whole.sight = nil
+	return &whole
+}
+
+// SeesAllZones reports whether the view holds the records of every zone.
+func (v *View) SeesAllZones() bool { return v.sight == nil || v.sight.view.all }
+
+// Declared reports whether the zone exists, even if the view hides the zone. It is meant for the
+// zones that a visible record names.
+func (v *View) Declared(zone string) bool { return v.Whole().Zone(zone) != nil }
+
+// Sees reports whether the grants show a record of the kind that names these zones. It is for
+// callers that have only a description of the record, such as a line of the audit log. A record
+// without zones needs a grant for the whole cluster. Tokens, exposures and address blocks need one,
+// too, because their zones alone do not decide who sees them. Pure.
+func Sees(grants []*api.Grant, kind api.Kind, zones []string) bool {
+	switch kind {
+	case api.Kind_KIND_CLUSTER, api.Kind_KIND_OPERATOR, api.Kind_KIND_TOKEN, api.Kind_KIND_EXPOSURE, api.Kind_KIND_ADDRESS_BLOCK:
+		zones = nil
+	}
+	return extentOf(grants, policy.View).hasAny(zones)
+}
+
+// sight holds the zones in which an operator has each of the rights that show something.
+type sight struct {
+	operatorID           string
+	view, read, maintain extent
+}
+
+func sightOf(o *api.Operator) *sight {
+	g := o.GetGrants()
+	return &sight{o.GetId(), extentOf(g, policy.View), extentOf(g, policy.Read), extentOf(g, policy.Maintain)}
+}
+
+// extent is the set of zones in which a right applies.
+type extent struct {
+	all   bool
+	zones []string
+}
+
+func extentOf(grants []*api.Grant, right policy.Right) extent {
+	e := extent{all: policy.Holds(grants, right, "")}
+	for _, g := range grants {
+		if role, _ := policy.RoleNamed(g.GetRole()); slices.Contains(role.Rights, right) {
+			e.zones = append(e.zones, g.GetZones()...)
+		}
+	}
+	return e
+}
+
+func (e extent) has(zone string) bool { return e.all || slices.Contains(e.zones, zone) }
+
+func (e extent) hasAny(zones []string) bool { return e.all || slices.ContainsFunc(zones, e.has) }
+
+// sees reports whether the operator may know that the record exists. db must not be narrowed. A
+// kind without a rule is hidden.
+func (s *sight) sees(db source, record any) bool {
+	if s.view.all {
+		return true
+	}
+	seesID := func(kind api.Kind, id string) bool { return s.sees(db, first[Record](db, kind, byID, id)) }
+	switch r := record.(type) {
+	case *api.Cluster, *api.StoredResult:
+		return true
+	case *api.Zone:
+		return s.view.has(r.GetName())
+	case *api.Node:
+		return s.view.has(r.GetZone())
+	case *api.Tombstone:
+		return s.view.has(r.GetZone())
+	case *api.Service:
+		return s.view.has(r.GetSpec().GetTask().GetZone())
+	case *api.Task:
+		return s.view.has(r.GetSpec().GetZone())
+	case *api.Network:
+		return s.view.hasAny(r.GetZones())
+	case *api.Secret:
+		if len(r.GetZones()) > 0 {
+			return s.view.hasAny(r.GetZones())
+		}
+		// The spec of a visible service names its secrets anyway.
+		for user := range each[*api.Service](db, api.Kind_KIND_SERVICE, bySecret, r.GetId()) {
+			if s.sees(db, user) {
+				return true
+			}
+		}
+	case *api.SecretVersion:
+		return seesID(secretKind(r.GetConfig()), r.GetSecretId())
+	case *api.Exposure:
+		return (seesID(api.Kind_KIND_NODE, r.GetNodeId()) || seesID(api.Kind_KIND_TOMBSTONE, r.GetNodeId())) && seesID(api.Kind_KIND_SECRET, r.GetSecretId())
+	case *api.AddressBlock:
+		return seesID(api.Kind_KIND_NODE, r.GetNodeId()) || seesID(api.Kind_KIND_NETWORK, r.GetNetworkId())
+	case *api.Volume: // A volume keeps its zone when its node moves.
+		return s.view.has(r.GetZone()) && seesID(api.Kind_KIND_NODE, r.GetNodeId())
+	case *api.Token:
+		return r.GetRole() == api.Role_ROLE_WORKER && s.maintain.has(cmp.Or(r.GetZone(), warden.DefaultZone))
+	case *api.Operator:
+		return r.GetId() == s.operatorID
+	}
+	return false
+}
+
+// source is what records are read from: a transaction of memdb, or a lens on one.
+type source interface {
+	First(table, index string, args ...any) (any, error)
+	Get(table, index string, args ...any) (memdb.ResultIterator, error)
+	LowerBound(table, index string, args ...any) (memdb.ResultIterator, error)
+}
+
+// txn is the only way from a view to its records.
+func (v *View) txn() source {
+	if v.sight == nil {
+		return v.db.Txn(false)
+	}
+	return lens{v.db.Txn(false), v.sight}
+}
+
+// lens is a source that skips the records that an operator does not see.
+type lens struct {
+	db    source
+	sight *sight
+}
+
+func (l lens) First(table, index string, args ...any) (any, error) {
+	it, err := l.Get(table, index, args...)
+	if err != nil {
+		return nil, err
+	}
+	return it.Next(), nil
+}
+
+func (l lens) Get(table, index string, args ...any) (memdb.ResultIterator, error) {
+	it, err := l.db.Get(table, index, args...)
+	return seen{it, l}, err
+}
+
+func (l lens) LowerBound(table, index string, args ...any) (memdb.ResultIterator, error) {
+	it, err := l.db.LowerBound(table, index, args...)
+	return seen{it, l}, err
+}
+
+// seen iterates over the records that pass a lens.
+type seen struct {
+	memdb.ResultIterator
+	lens lens
+}
+
+func (it seen) Next() any {
+	for {
+		record := it.ResultIterator.Next()
+		if record == nil {
+			return nil
+		}
+		if l := it.lens; l.sight.sees(l.db, record) {
+			return l.sight.veiled(l.db, record)
+		}
+	}
+}

@@ -1,0 +1,146 @@
+package state
+
+import (
+	"fmt"
+	"strings"
+
+	"warden/api"
+)
+
+// This file decides which fields of a visible record an operator sees. No function here modifies
+// its argument.
+
+const (
+	// hidden replaces a value that the operator may not read.
+	hidden = "(hidden)"
+	// detailsHidden replaces a text that may quote the output or the settings of a task.
+	detailsHidden = "the details need the role deployer"
+)
+
+// veiled returns a visible record without the texts and the data that the operator may not read.
+// Every record of a narrowed view passes here, so no message that is built from the view can quote
+// them.
+func (s *sight) veiled(db source, record any) any {
+	switch r := record.(type) {
+	case *api.Task:
+		if r.GetStatus().GetError() != "" && !s.read.has(r.GetSpec().GetZone()) {
+			r = api.Shallow(r)
+			r.Status = api.Shallow(r.Status)
+			r.Status.Error = failure(r.Status) + "; " + detailsHidden
+		}
+		return r
+	case *api.Service:
+		return s.veiledService(r)
+	case *api.SecretVersion:
+		if r.GetConfig() && !s.read.hasAny(first[*api.Secret](db, api.Kind_KIND_CONFIG, byID, r.GetSecretId()).GetZones()) {
+			r = api.Shallow(r)
+			r.Data = nil
+		}
+		return r
+	}
+	return record
+}
+
+// failure says what went wrong with a task, from those fields of its status that hold no text.
+func failure(st *api.TaskStatus) string {
+	switch {
+	case st.GetHealth() == api.Health_HEALTH_UNHEALTHY:
+		return "the task is unhealthy"
+	case st.GetExitCode() != 0:
+		return fmt.Sprintf("exit code %d", st.GetExitCode())
+	}
+	return "the node reported an error"
+}
+
+// veiledService hides the message of an update, which quotes the error of a task. Of a previous
+// spec in a hidden zone it keeps only the zone, which decides who may roll the service back.
+func (s *sight) veiledService(r *api.Service) *api.Service {
+	zone := r.GetSpec().GetTask().GetZone()
+	was := zone
+	if p := r.GetPrevious(); p != nil {
+		was = p.GetSpec().GetTask().GetZone()
+	}
+	if r.GetUpdateStatus().GetMessage() != "" && !(s.read.has(zone) && s.read.has(was)) {
+		r = api.Shallow(r)
+		r.UpdateStatus = api.Shallow(r.UpdateStatus)
+		r.UpdateStatus.Message = detailsHidden
+	}
+	if !s.view.has(was) {
+		r = api.Shallow(r)
+		r.Previous = &api.PreviousSpec{SpecVersion: r.Previous.GetSpecVersion(), Spec: &api.ServiceSpec{Name: r.GetSpec().GetName(), Task: &api.TaskSpec{Zone: was}}}
+	}
+	return r
+}
+
+// Shown returns a record of the view as the view's operator may receive it. Shown hides the fields
+// that managers need in order to answer, and that the view therefore keeps: the values in a task
+// spec, which say whether a task is up to date, and the cluster's settings. It does not remove
+// keys, which are hidden from admins too.
+func (v *View) Shown(o *api.Object) *api.Object {
+	s := v.sight
+	if s == nil {
+		return o
+	}
+	switch _, record := Unwrap(o); r := record.(type) {
+	case *api.Cluster:
+		if !s.view.all {
+			return Wrap(&api.Cluster{
+				Id: r.Id, Meta: r.Meta, ApplyVersion: r.ApplyVersion, RootCert: r.RootCert, IssuingCert: r.IssuingCert, PlacementStrategy: r.PlacementStrategy,
+				AddressPools: r.AddressPools, AddressMaskLength: r.AddressMaskLength, DataPathPort: r.DataPathPort,
+			})
+		}
+	case *api.Task:
+		r = api.Shallow(r)
+		r.Spec = s.shownTask(r.Spec)
+		return Wrap(r)
+	case *api.Service:
+		r = api.Shallow(r)
+		r.Spec = s.shownService(r.Spec)
+		if r.Previous != nil {
+			r.Previous = api.Shallow(r.Previous)
+			r.Previous.Spec = s.shownService(r.Previous.Spec)
+		}
+		return Wrap(r)
+	}
+	return o
+}
+
+func (s *sight) shownService(spec *api.ServiceSpec) *api.ServiceSpec {
+	if spec == nil {
+		return nil
+	}
+	spec = api.Shallow(spec)
+	spec.Task = s.shownTask(spec.Task)
+	return spec
+}
+
+// shownTask hides the values of the environment and the command lines, because passwords are often
+// passed as arguments. The names of the variables stay.
+func (s *sight) shownTask(spec *api.TaskSpec) *api.TaskSpec {
+	if spec == nil || s.read.has(spec.GetZone()) {
+		return spec
+	}
+	out := api.Shallow(spec)
+	out.Command, out.Env = hideAfter(0, spec.Command), nil
+	for _, variable := range spec.Env {
+		name, _, _ := strings.Cut(variable, "=")
+		out.Env = append(out.Env, name+"="+hidden)
+	}
+	if c := spec.Container; c != nil {
+		out.Container = api.Shallow(c)
+		out.Container.Entrypoint = hideAfter(0, c.Entrypoint)
+	}
+	if h := spec.Health; h != nil {
+		out.Health = api.Shallow(h)
+		out.Health.Test = hideAfter(1, h.Test) // The first word is the form of the test.
+	}
+	return out
+}
+
+// hideAfter keeps the first n words, and replaces all others with a single word.
+func hideAfter(n int, words []string) []string {
+	if len(words) <= n {
+		return words
+	}
+	return append(words[:n:n], hidden)
+}
