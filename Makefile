@@ -49,6 +49,16 @@ kms: ## bin/warden-kms, which a manager needs for a key in an HSM. It needs a C 
 	cd kms && CGO_ENABLED=1 $(GO) build -ldflags '$(LDFLAGS)' -o $(abspath $(BIN))/warden-kms .
 .PHONY: kms
 
+# The systems for which only wardenctl is built.
+CLIENTS := darwin/arm64 windows/amd64
+clients: ## wardenctl for macOS and Windows, into bin/SYSTEM-ARCHITECTURE/
+	@set -ex; for c in $(CLIENTS); do CGO_ENABLED=0 GOOS=$${c%/*} GOARCH=$${c#*/} $(GO) build -ldflags '$(LDFLAGS)' -o bin/$${c%/*}-$${c#*/}/ ./cmd/wardenctl; done
+# `go list -export` compiles without linking, so an unchanged tree costs only a look at the cache.
+check-clients:
+	@set -e; for c in $(CLIENTS); do CGO_ENABLED=0 GOOS=$${c%/*} GOARCH=$${c#*/} $(GO) list -export ./cmd/wardenctl >/dev/null \
+		|| { echo "check: wardenctl does not compile for $$c"; exit 1; }; done
+.PHONY: clients check-clients
+
 package: build ## a Debian package, bin/warden_VERSION_ARCHITECTURE.deb
 	@dist/debian/package.sh bin bin
 .PHONY: package
@@ -107,6 +117,7 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,ping,iputils-ping)
 	@$(call INSTALL,busybox,busybox-static)
 	@$(call INSTALL,sudo,sudo)
+	@$(call INSTALL,/usr/sbin/sshd,openssh-server openssh-client)
 	@$(call INSTALL,nginx,nginx-light)
 	@$(call INSTALL,pg_ctlcluster,postgresql)
 	@$(call INSTALL,mariadbd,mariadb-server)
@@ -210,8 +221,9 @@ flake: export FLAKE_RUN = $(value RUN)
 flake: setup setup-engine setup-vm bin/tools/testreport bin/test/warden
 	@$(REPORT) '$(GOTEST) -race -failfast -count=$(TIMES) -timeout 2h -run "$$FLAKE_RUN" $(PKGS)'
 
-# `make check`: formatting, vet, lint, generated code, and the comparison with the releases.
-check: compat bin/tools/comments
+# `make check`: formatting, vet, lint, generated code, the comparison with the releases, and
+# wardenctl for macOS and Windows.
+check: check-clients compat bin/tools/comments
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run make format'; exit 1; }
 	bin/tools/comments
 	$(GO) vet $(PKGS)

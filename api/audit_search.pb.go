@@ -23,11 +23,25 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// SearchAuditRequest selects records. A record must meet all conditions that are set.
+// SearchAuditRequest selects records. A record must meet all conditions that are set. The
+// conditions object, kind and zone must hold for one and the same object of the record.
 type SearchAuditRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SinceNs       int64                  `protobuf:"varint,1,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
-	UntilNs       int64                  `protobuf:"varint,2,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The earliest and the latest time of a record, both inclusive.
+	SinceNs int64 `protobuf:"varint,1,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
+	UntilNs int64 `protobuf:"varint,2,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
+	// The name or ID of the actor.
+	Operator string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
+	// The name or ID of an object, or the start of an ID.
+	Object string `protobuf:"bytes,4,opt,name=object,proto3" json:"object,omitempty"`
+	Kind   Kind   `protobuf:"varint,5,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
+	Zone   string `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The action, or its first words.
+	Action string `protobuf:"bytes,7,opt,name=action,proto3" json:"action,omitempty"`
+	// Selects only refusals.
+	Denied bool `protobuf:"varint,8,opt,name=denied,proto3" json:"denied,omitempty"`
+	// If not 0, only this many of the newest matching records are sent.
+	Tail          uint64 `protobuf:"varint,9,opt,name=tail,proto3" json:"tail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -76,9 +90,66 @@ func (x *SearchAuditRequest) GetUntilNs() int64 {
 	return 0
 }
 
+func (x *SearchAuditRequest) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+func (x *SearchAuditRequest) GetObject() string {
+	if x != nil {
+		return x.Object
+	}
+	return ""
+}
+
+func (x *SearchAuditRequest) GetKind() Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Kind_KIND_UNSPECIFIED
+}
+
+func (x *SearchAuditRequest) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *SearchAuditRequest) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *SearchAuditRequest) GetDenied() bool {
+	if x != nil {
+		return x.Denied
+	}
+	return false
+}
+
+func (x *SearchAuditRequest) GetTail() uint64 {
+	if x != nil {
+		return x.Tail
+	}
+	return 0
+}
+
+// SearchAuditReply is a piece of the answer. A piece may be empty, which shows that a long search
+// is still running.
 type SearchAuditReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Records       []*AuditRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The oldest record comes first. A record lists only the objects that meet the conditions.
+	Records []*AuditRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// The host names of the managers in the records' field via, by node ID.
+	Hostnames map[string]string `protobuf:"bytes,2,rep,name=hostnames,proto3" json:"hostnames,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Set in the first piece if the search reaches back to records that retention has removed. It is
+	// the time of the oldest record that is kept.
+	KeptSinceNs   int64 `protobuf:"varint,3,opt,name=kept_since_ns,json=keptSinceNs,proto3" json:"kept_since_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,16 +191,42 @@ func (x *SearchAuditReply) GetRecords() []*AuditRecord {
 	return nil
 }
 
+func (x *SearchAuditReply) GetHostnames() map[string]string {
+	if x != nil {
+		return x.Hostnames
+	}
+	return nil
+}
+
+func (x *SearchAuditReply) GetKeptSinceNs() int64 {
+	if x != nil {
+		return x.KeptSinceNs
+	}
+	return 0
+}
+
 var File_audit_search_proto protoreflect.FileDescriptor
 
 const file_audit_search_proto_rawDesc = "" +
 	"\n" +
-	"\x12audit_search.proto\x12\twarden.v1\x1a\vaudit.proto\"J\n" +
+	"\x12audit_search.proto\x12\twarden.v1\x1a\vaudit.proto\x1a\robjects.proto\"\xfb\x01\n" +
 	"\x12SearchAuditRequest\x12\x19\n" +
 	"\bsince_ns\x18\x01 \x01(\x03R\asinceNs\x12\x19\n" +
-	"\buntil_ns\x18\x02 \x01(\x03R\auntilNs\"D\n" +
+	"\buntil_ns\x18\x02 \x01(\x03R\auntilNs\x12\x1a\n" +
+	"\boperator\x18\x03 \x01(\tR\boperator\x12\x16\n" +
+	"\x06object\x18\x04 \x01(\tR\x06object\x12#\n" +
+	"\x04kind\x18\x05 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x12\n" +
+	"\x04zone\x18\x06 \x01(\tR\x04zone\x12\x16\n" +
+	"\x06action\x18\a \x01(\tR\x06action\x12\x16\n" +
+	"\x06denied\x18\b \x01(\bR\x06denied\x12\x12\n" +
+	"\x04tail\x18\t \x01(\x04R\x04tail\"\xf0\x01\n" +
 	"\x10SearchAuditReply\x120\n" +
-	"\arecords\x18\x01 \x03(\v2\x16.warden.v1.AuditRecordR\arecordsB\fZ\n" +
+	"\arecords\x18\x01 \x03(\v2\x16.warden.v1.AuditRecordR\arecords\x12H\n" +
+	"\thostnames\x18\x02 \x03(\v2*.warden.v1.SearchAuditReply.HostnamesEntryR\thostnames\x12\"\n" +
+	"\rkept_since_ns\x18\x03 \x01(\x03R\vkeptSinceNs\x1a<\n" +
+	"\x0eHostnamesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -144,19 +241,23 @@ func file_audit_search_proto_rawDescGZIP() []byte {
 	return file_audit_search_proto_rawDescData
 }
 
-var file_audit_search_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_audit_search_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_audit_search_proto_goTypes = []any{
 	(*SearchAuditRequest)(nil), // 0: warden.v1.SearchAuditRequest
 	(*SearchAuditReply)(nil),   // 1: warden.v1.SearchAuditReply
-	(*AuditRecord)(nil),        // 2: warden.v1.AuditRecord
+	nil,                        // 2: warden.v1.SearchAuditReply.HostnamesEntry
+	(Kind)(0),                  // 3: warden.v1.Kind
+	(*AuditRecord)(nil),        // 4: warden.v1.AuditRecord
 }
 var file_audit_search_proto_depIdxs = []int32{
-	2, // 0: warden.v1.SearchAuditReply.records:type_name -> warden.v1.AuditRecord
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 0: warden.v1.SearchAuditRequest.kind:type_name -> warden.v1.Kind
+	4, // 1: warden.v1.SearchAuditReply.records:type_name -> warden.v1.AuditRecord
+	2, // 2: warden.v1.SearchAuditReply.hostnames:type_name -> warden.v1.SearchAuditReply.HostnamesEntry
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_audit_search_proto_init() }
@@ -165,13 +266,14 @@ func file_audit_search_proto_init() {
 		return
 	}
 	file_audit_proto_init()
+	file_objects_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_audit_search_proto_rawDesc), len(file_audit_search_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3,8 +3,6 @@ package door
 import (
 	"net"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Timeouts for a peer that stops answering, for example in a network partition. By default TCP
@@ -40,9 +38,7 @@ func endUnheard(c net.Conn) error {
 		return err
 	}
 	var failed error
-	err = raw.Control(func(fd uintptr) {
-		failed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(unheardMax.Milliseconds()))
-	})
+	err = raw.Control(func(fd uintptr) { failed = limitUnacknowledged(fd) })
 	if err != nil {
 		return err
 	}

@@ -1,11 +1,17 @@
 package taskspec
 
 import (
+	"slices"
 	"strconv"
 	"strings"
-
-	"golang.org/x/sys/unix"
 )
+
+// signals lists Linux's signals by number. Tasks run on Linux, so the numbers of the system that
+// runs wardenctl do not count.
+var signals = []string{1: "SIGHUP", "SIGINT", "SIGQUIT", "SIGILL", "SIGTRAP", "SIGABRT", "SIGBUS", "SIGFPE",
+	"SIGKILL", "SIGUSR1", "SIGSEGV", "SIGUSR2", "SIGPIPE", "SIGALRM", "SIGTERM", "SIGSTKFLT",
+	"SIGCHLD", "SIGCONT", "SIGSTOP", "SIGTSTP", "SIGTTIN", "SIGTTOU", "SIGURG", "SIGXCPU",
+	"SIGXFSZ", "SIGVTALRM", "SIGPROF", "SIGWINCH", "SIGIO", "SIGPWR", "SIGSYS"}
 
 // The range of real-time signals as the C library numbers them. The library reserves the kernel's
 // first two. Init systems in images use a real-time signal as their stop signal.
@@ -27,16 +33,16 @@ func SignalNumber(name string) int {
 		}
 		return realTimeMin + n
 	}
-	return int(unix.SignalNum(name))
+	return max(0, slices.Index(signals, name))
 }
 
 // SignalName returns the canonical name of a signal, such as SIGTERM for term, TERM or 15.
 func SignalName(s string) string {
 	s = strings.ToUpper(strings.TrimSpace(s))
 	if n, err := strconv.Atoi(s); err == nil {
-		switch name := unix.SignalName(unix.Signal(n)); {
-		case name != "":
-			return name
+		switch {
+		case n > 0 && n < len(signals):
+			return signals[n]
 		case n == realTimeMin:
 			return "SIGRTMIN"
 		case n > realTimeMin && n <= realTimeMax:

@@ -149,7 +149,7 @@ func (k *keyFiles) withNewRoot(clusterID string, use func(root []byte, key crypt
 
 // writeNew makes a file that only its owner can read, and syncs it to disk.
 func writeNew(path string, data []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := durable.CreatePrivate(path)
 	if err != nil {
 		return err
 	}

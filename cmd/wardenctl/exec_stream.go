@@ -58,10 +58,10 @@ func (c *console) exec(ctx context.Context, d *daemon, start *api.ExecStart) (co
 	signal.Notify(pipes, syscall.SIGPIPE)
 	defer signal.Stop(pipes)
 
-	restore := func() {}
+	stdin, restore := c.stdin, func() {}
 	if start.GetStdin() && start.GetTerminal() != nil {
-		if restore, err = makeRaw(terminalOf(c.stdin)); err != nil {
-			return 0, err
+		if stdin, restore, err = makeRaw(terminalOf(c.stdin)); err != nil {
+			return 0, warden.Recode(warden.CodeInternal, "setting up the terminal", err)
 		}
 	}
 	var sending sync.Mutex
@@ -73,7 +73,7 @@ func (c *console) exec(ctx context.Context, d *daemon, start *api.ExecStart) (co
 	send(&api.ExecInput{}) // starts the command
 	if start.GetStdin() {
 		go func() { // ends with the input, or at the first input after the call has ended
-			if err := sendInput(c.stdin, send); err != nil {
+			if err := sendInput(stdin, send); err != nil {
 				end(err)
 			}
 		}()
@@ -110,7 +110,7 @@ func (c *console) exec(ctx context.Context, d *daemon, start *api.ExecStart) (co
 	switch {
 	case sig != nil:
 		return statusOf(sig.(syscall.Signal)), nil
-	case errors.Is(err, syscall.EPIPE):
+	case isClosedPipe(err):
 		return statusOf(syscall.SIGPIPE), nil
 	case err != nil:
 		return 0, lostCommand(err)
@@ -164,16 +164,6 @@ func copyOutput(call *api.ExecCall, stdout, stderr io.Writer) (*api.ExecExit, er
 	}
 }
 
-// makeRaw makes the terminal pass on every key, including Ctrl-C, until restore is called.
-func makeRaw(terminal *os.File) (restore func(), err error) {
-	fd := int(terminal.Fd())
-	before, err := term.MakeRaw(fd)
-	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, "setting up the terminal", err)
-	}
-	return func() { term.Restore(fd, before) }, nil
-}
-
 // terminalSize returns the size of the user's terminal, or 24 by 80 if there is no terminal.
 func (c *console) terminalSize() *api.TerminalSize {
 	for _, stream := range []any{c.stdout.w, c.stdin, c.stderr} {
@@ -189,9 +179,8 @@ func (c *console) terminalSize() *api.TerminalSize {
 // sendSizes sends each size of the user's terminal that differs from the last one, until done is
 // closed.
 func (c *console) sendSizes(done <-chan struct{}, last *api.TerminalSize, send func(*api.ExecInput) bool) {
-	resized := make(chan os.Signal, 1)
-	signal.Notify(resized, syscall.SIGWINCH)
-	defer signal.Stop(resized)
+	resized, stop := resizes()
+	defer stop()
 	for {
 		if size := c.terminalSize(); size.Rows != last.Rows || size.Columns != last.Columns {
 			last = size

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os/user"
+	"runtime"
 	"syscall"
 
 	"google.golang.org/grpc/codes"
@@ -53,6 +54,9 @@ func (d *daemon) explain(ctx context.Context, err error) error {
 func unreachable(socket string, err error) error {
 	op := "connecting to the daemon at " + socket
 	switch {
+	case runtime.GOOS != "linux" && socket == warden.DefaultSocket:
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "you are not logged in to a cluster"),
+			"run the `wardenctl login` line that an admin gets from `wardenctl operator invite`, or reach a manager with --host ssh://HOST")
 	case errors.Is(err, fs.ErrNotExist):
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the socket does not exist"),
 			"start a daemon with `warden run`, or name the socket of a running one with --host unix:///path")

@@ -58,7 +58,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if err == nil {
 		err = c.noHelp
 	}
-	if err == nil && c.stdout.err != nil && !errors.Is(c.stdout.err, syscall.EPIPE) {
+	if err == nil && c.stdout.err != nil && !isClosedPipe(c.stdout.err) {
 		err = warden.Errorf(warden.CodeInternal, "writing the output", "%w", c.stdout.err)
 	}
 	return report(stderr, cmd, err)

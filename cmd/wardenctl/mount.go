@@ -107,7 +107,9 @@ func setMountField(m *api.Mount, key, value string) (err error) {
 		return setMountType(m, strings.ToLower(value))
 	case "source":
 		if m.Source = value; value == "." || strings.HasPrefix(value, "./") {
-			m.Source, err = filepath.Abs(value)
+			if m.Source, err = filepath.Abs(value); err == nil && !path.IsAbs(m.Source) {
+				err = errors.New("a directory of Windows is not a path on a node; give the path on the node, such as /srv/data")
+			}
 		}
 	case "target":
 		m.Target = value

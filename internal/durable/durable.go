@@ -11,6 +11,9 @@
 //   - No secret is ever in a file that other users can open, not even in a temporary file.
 //   - The next write of the same name removes a temporary file that a crash has left.
 //
+// On Windows, an access control list takes the place of the mode. A private file admits only its
+// user, the system and the administrators.
+//
 // It trusts the kernel and the file system to keep the data that fsync has acknowledged (rename(2),
 // fsync(2)). A write that returns an error may still have taken effect, because syncing the
 // directory can fail after the rename.
@@ -20,7 +23,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -47,7 +49,7 @@ func WriteFile(path string, data []byte, mode os.FileMode) error {
 	writing.Lock()
 	defer writing.Unlock()
 	err := writeFile(path, data, mode)
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+	if isFull(err) {
 		err = warden.Hint(err, "free space on the file system of "+filepath.Dir(path)+", then try again")
 	}
 	return err
@@ -81,13 +83,13 @@ func writeFile(path string, data []byte, mode os.FileMode) (err error) {
 		do   func() error
 	}{
 		{"create", func() error {
-			f, err = os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL|syscall.O_NOFOLLOW, 0o600)
+			f, err = CreatePrivate(temp)
 			return err
 		}},
 		{"chmod", func() error { return f.Chmod(mode) }}, // the umask may have cleared bits
 		{"write", func() error { _, err := f.Write(data); return err }},
 		{"sync", func() error { return f.Sync() }},
-		{"rename", func() error { return os.Rename(temp, path) }},
+		{"rename", func() error { return rename(temp, path) }},
 		{"sync directory", func() error { return SyncDir(dir) }},
 	} {
 		if err := crash("before " + s.name); err != nil {
@@ -136,7 +138,7 @@ func sweep(dir, prefix string) error {
 // CodeNotFound, which matches fs.ErrNotExist; CodeConflict if the file grows while it is read.
 func ReadPrivate(path string, max int64) ([]byte, error) {
 	op := "reading " + path
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	f, err := openNoFollow(path)
 	if errors.Is(err, syscall.ELOOP) {
 		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "it is a symlink"), "put the file itself at "+path)
 	}
@@ -154,12 +156,8 @@ func ReadPrivate(path string, max int64) ([]byte, error) {
 	if !info.Mode().IsRegular() {
 		return nil, warden.Errorf(warden.CodePermissions, op, "it is not a regular file")
 	}
-	if err := checkOwner(op, path, info); err != nil {
+	if err := checkPrivate(op, path, info); err != nil {
 		return nil, err
-	}
-	if wider := info.Mode().Perm() &^ 0o600; wider != 0 {
-		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "mode %04o is wider than 0600: other users may have read it", info.Mode().Perm()),
-			"chmod 600 "+path+"; if others could read it, replace what it holds")
 	}
 	if info.Size() > max {
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "%d bytes; the limit is %d", info.Size(), max)
@@ -190,7 +188,7 @@ func MkdirPrivate(path string) error {
 			return err
 		}
 	}
-	switch err := os.Mkdir(path, 0o700); {
+	switch err := mkdir(path); {
 	case err == nil:
 		if err := os.Chmod(path, 0o700); err != nil { // the umask may have cleared bits
 			return fail(op, err)
@@ -208,13 +206,7 @@ func MkdirPrivate(path string) error {
 	if !info.IsDir() {
 		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "it exists and is not a directory"), "name the directory itself, not a symlink or file")
 	}
-	if err := checkOwner(op, path, info); err != nil {
-		return err
-	}
-	if info.Mode().Perm()&^0o700 != 0 {
-		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "mode %04o is wider than 0700", info.Mode().Perm()), "chmod 700 "+path)
-	}
-	return nil
+	return checkPrivate(op, path, info)
 }
 
 // RemoveAll removes path and everything below it, and syncs its parent directory. A missing path is
@@ -226,28 +218,6 @@ func RemoveAll(path string) error {
 	}
 	if err := SyncDir(filepath.Dir(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fail(op, err)
-	}
-	return nil
-}
-
-// SyncDir syncs the entries of a directory to disk.
-func SyncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return fail("syncing directory "+path, err)
-	}
-	defer d.Close()
-	if err := d.Sync(); err != nil {
-		return fail("syncing directory "+path, err)
-	}
-	return nil
-}
-
-func checkOwner(op, path string, info fs.FileInfo) error {
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	if !ok || stat.Uid != 0 && int(stat.Uid) != os.Geteuid() {
-		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "it belongs to another user"),
-			fmt.Sprintf("chown %d %s; if others could read it, replace what it holds", os.Geteuid(), path))
 	}
 	return nil
 }

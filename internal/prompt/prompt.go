@@ -12,21 +12,21 @@
 //   - The terminal's mode is restored, even after an interrupt, a signal or a panic.
 //   - No error contains any part of an answer.
 //
-// References: termios(3), "Bracketed Paste Mode" in xterm's control sequences.
+// References: termios(3), "Console Virtual Terminal Sequences" in the documentation of Windows,
+// "Bracketed Paste Mode" in xterm's control sequences.
 package prompt
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"warden"
@@ -70,13 +70,10 @@ func (t *Terminal) Ask(ctx context.Context, what string, limit int) (answer []by
 	if t.interrupted {
 		return nil, warden.Errorf(warden.CodeUnavailable, op, "interrupted")
 	}
-	ctx, stop := signal.NotifyContext(ctx, unix.SIGINT, unix.SIGTERM, unix.SIGHUP, unix.SIGQUIT, unix.SIGTSTP)
+	ctx, stop := signal.NotifyContext(ctx, interrupts...)
 	defer stop()
-	before, err := unix.IoctlGetTermios(t.fd(), unix.TCGETS)
+	keys, restore, err := t.quiet()
 	if err != nil {
-		return nil, warden.Errorf(warden.CodeInternal, op, "preparing the terminal: %w", err)
-	}
-	if err := unix.IoctlSetTermios(t.fd(), unix.TCSETS, quiet(before)); err != nil {
 		return nil, warden.Errorf(warden.CodeInternal, op, "preparing the terminal: %w", err)
 	}
 	t.mark(true)
@@ -85,16 +82,16 @@ func (t *Terminal) Ask(ctx context.Context, what string, limit int) (answer []by
 			t.discard(pasteGap)
 		}
 		t.mark(false)
-		unix.IoctlSetTermios(t.fd(), unix.TCSETS, before)
+		restore()
 		fmt.Fprintln(t.out)
 	}()
-	early, _ := unix.IoctlGetInt(t.fd(), unix.TIOCINQ)
+	early := t.unread()
 	if t.asked && early > 0 || early >= lineMax {
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "input that arrived before the question appeared was discarded"), "wait for the question, then type or paste the answer")
 	}
 	t.asked = true
 	fmt.Fprintf(t.out, "%s: ", strings.ToUpper(what[:1])+what[1:])
-	l := newLine(before, limit)
+	l := newLine(keys, limit)
 	defer func() {
 		if err != nil {
 			clear(l.text[:cap(l.text)])
@@ -108,19 +105,6 @@ func (t *Terminal) Ask(ctx context.Context, what string, limit int) (answer []by
 
 func (t *Terminal) fd() int { return int(t.in.Fd()) }
 
-// quiet returns the terminal mode for reading an answer. Echo and input translation are off. Line
-// buffering is off too, because the kernel truncates lines at lineMax. Ctrl-C still interrupts.
-// Ctrl-Z is disabled, because a shell would resume the process with echo on.
-func quiet(before *unix.Termios) *unix.Termios {
-	t := *before
-	t.Lflag &^= unix.ECHO | unix.ECHONL | unix.ICANON | unix.IEXTEN
-	t.Lflag |= unix.ISIG
-	t.Iflag &^= unix.ICRNL | unix.INLCR | unix.IGNCR | unix.ISTRIP | unix.IXON | unix.PARMRK
-	t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
-	t.Cc[unix.VSUSP] = 0
-	return &t
-}
-
 // mark turns bracketed paste on or off. It writes to the terminal itself, because t.out may be a
 // file.
 func (t *Terminal) mark(on bool) {
@@ -131,14 +115,7 @@ func (t *Terminal) mark(on bool) {
 	if on {
 		sequence = "\x1b[?2004h"
 	}
-	if _, err := t.in.WriteString(sequence); err == nil {
-		return
-	}
-	// The write fails if standard input is open only for reading, so try the controlling terminal.
-	if tty, err := os.OpenFile("/dev/tty", os.O_WRONLY|unix.O_NOCTTY, 0); err == nil {
-		tty.WriteString(sequence)
-		tty.Close()
-	}
+	t.control(sequence)
 }
 
 // read fills l with one answer.
@@ -196,8 +173,8 @@ func (t *Terminal) waits(ctx context.Context, d time.Duration) bool {
 		if d >= 0 {
 			next = max(0, min(look, d-time.Since(start)))
 		}
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(t.fd()), Events: unix.POLLIN}}, int(next.Milliseconds())+1)
-		if n > 0 || err != nil && !errors.Is(err, unix.EINTR) {
+		ready, err := t.poll(next + time.Millisecond)
+		if ready || err != nil && err != syscall.EINTR {
 			return true // the next read will report any error
 		}
 		// The last poll comes after the deadline, because input may have arrived while this process
@@ -207,19 +184,6 @@ func (t *Terminal) waits(ctx context.Context, d time.Duration) bool {
 		}
 	}
 	return false
-}
-
-func (t *Terminal) receive(b []byte) (int, error) {
-	for {
-		n, err := unix.Read(t.fd(), b)
-		switch {
-		case errors.Is(err, unix.EINTR):
-			continue
-		case err == nil && n <= 0:
-			return 0, errors.New("the terminal was closed")
-		}
-		return max(n, 0), err
-	}
 }
 
 // discard drops input until it pauses, and returns the first few bytes that it dropped. It waits up
@@ -258,12 +222,15 @@ type line struct {
 	pasted  string // notice to print about a finished paste
 	stray   bool   // a control character was typed
 	void    bool   // Ctrl-D was typed on an empty answer
-	keys    [4]byte
+	keys    editKeys
 }
 
-func newLine(before *unix.Termios, limit int) *line {
-	return &line{text: make([]byte, 0, limit+len(pasteEnd)), limit: limit,
-		keys: [4]byte{before.Cc[unix.VERASE], before.Cc[unix.VKILL], before.Cc[unix.VWERASE], before.Cc[unix.VEOF]}}
+// editKeys are the bytes that erase a character, erase the line, erase a word, and end the input.
+// A key that the terminal does not have is 0.
+type editKeys [4]byte
+
+func newLine(keys editKeys, limit int) *line {
+	return &line{text: make([]byte, 0, limit+len(pasteEnd)), limit: limit, keys: keys}
 }
 
 // take processes the next byte, and reports whether it ends the answer. The caller must stop as

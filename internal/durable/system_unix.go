@@ -1,0 +1,60 @@
+//go:build unix
+
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"warden"
+)
+
+// CreatePrivate creates a file that only its owner can open, and opens the file for writing. It
+// fails if path exists.
+func CreatePrivate(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|syscall.O_NOFOLLOW, 0o600)
+}
+
+// SyncDir syncs the entries of a directory to disk.
+func SyncDir(path string) error {
+	d, err := os.Open(path)
+	if err != nil {
+		return fail("syncing directory "+path, err)
+	}
+	defer d.Close()
+	if err := d.Sync(); err != nil {
+		return fail("syncing directory "+path, err)
+	}
+	return nil
+}
+
+// openNoFollow opens path for reading. It fails with ELOOP on a symlink, and does not wait for the
+// writer of a pipe.
+func openNoFollow(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+}
+
+func mkdir(path string) error { return os.Mkdir(path, 0o700) }
+
+func rename(from, to string) error { return os.Rename(from, to) }
+
+func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
+// checkPrivate refuses a file or directory to which another user has access.
+func checkPrivate(op, path string, info fs.FileInfo) error {
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	switch mode := info.Mode().Perm(); {
+	case !ok || stat.Uid != 0 && int(stat.Uid) != os.Geteuid():
+		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "it belongs to another user"),
+			fmt.Sprintf("chown %d %s; if others could read it, replace what it holds", os.Geteuid(), path))
+	case info.IsDir() && mode&^0o700 != 0:
+		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "mode %04o is wider than 0700", mode), "chmod 700 "+path)
+	case !info.IsDir() && mode&^0o600 != 0:
+		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "mode %04o is wider than 0600: other users may have read it", mode),
+			"chmod 600 "+path+"; if others could read it, replace what it holds")
+	}
+	return nil
+}
