@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"warden"
@@ -69,6 +71,7 @@ func (c *cli) connect() (*daemon, error) {
 			s, err := open(ctx, desc, conn, method, opts...)
 			return checkedStream{s}, err
 		}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: cmp.Or(to.dialMax, 20*time.Second)}),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			conn, err := to.dial(ctx)
 			if err != nil {
@@ -81,6 +84,14 @@ func (c *cli) connect() (*daemon, error) {
 	}
 	d.control, d.local = api.NewControlClient(d.conn), api.NewLocalClient(d.conn)
 	return d, nil
+}
+
+// close ends the connection.
+func (d *daemon) close() {
+	d.conn.Close()
+	if d.to.close != nil {
+		d.to.close()
+	}
 }
 
 // action is the body of a command.
@@ -114,7 +125,7 @@ func (c *cli) call(f action, by bound) func(*cobra.Command, []string) error {
 		if err != nil {
 			return err
 		}
-		defer d.conn.Close()
+		defer d.close()
 		ctx := cmd.Context()
 		switch {
 		case by == eachAnswer:

@@ -68,7 +68,7 @@ func names(c *cli, kind api.Kind) cobra.CompletionFunc {
 		if err != nil {
 			return nil, noFiles
 		}
-		defer d.conn.Close()
+		defer d.close()
 		ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 		defer cancel()
 		words, err := d.references(ctx, kind, begun)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"warden"
 )
@@ -19,6 +20,10 @@ type endpoint struct {
 	dial func(ctx context.Context) (net.Conn, error)
 	// unreachable explains an error of dial to the user.
 	unreachable func(error) error
+	// dialMax bounds a dial. 0 means gRPC's default.
+	dialMax time.Duration
+	// close, if not nil, ends the processes that dial has started.
+	close func()
 }
 
 // endpoint returns the endpoint that the flags and the environment select.
@@ -28,6 +33,9 @@ func (c *cli) endpoint() (endpoint, error) {
 
 // hostEndpoint returns the endpoint for a value of --host. An empty host is the default socket.
 func hostEndpoint(host string) (endpoint, error) {
+	if strings.HasPrefix(host, "ssh://") {
+		return sshEndpoint(host, os.Stderr)
+	}
 	path, err := socketPath(host, "")
 	return endpoint{
 		name:        "the daemon at " + path,
@@ -48,12 +56,12 @@ func socketPath(flag, env string) (string, error) {
 	}
 	if strings.HasPrefix(host, "tcp://") {
 		return "", warden.Hint(warden.Errorf(warden.CodeUnsupported, "reading --host", "wardenctl cannot connect over TCP"),
-			"run wardenctl on the manager's host, with --host unix:///path/to/warden.sock")
+			"log in with `wardenctl login`, or reach the manager's socket with --host ssh://HOST")
 	}
 	path, ok := strings.CutPrefix(host, "unix://")
 	if !ok || !filepath.IsAbs(path) {
 		return "", warden.Hint(warden.Errorf(warden.CodeUsage, "reading --host", "%q is not a socket address", host),
-			"write it as unix:///path/to/warden.sock")
+			"write it as unix:///path/to/warden.sock or ssh://[USER@]HOST[:PORT]")
 	}
 	return path, nil
 }

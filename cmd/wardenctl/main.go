@@ -102,11 +102,11 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		}
 		help(cmd, args)
 	})
-	root.PersistentFlags().StringVarP(&c.host, "host", "H", "", "`ADDRESS` of the daemon's socket, unix:///path (default WARDEN_HOST or unix://"+warden.DefaultSocket+")")
+	root.PersistentFlags().StringVarP(&c.host, "host", "H", "", "`ADDRESS` of the daemon's socket, unix:///path or ssh://[USER@]HOST[:PORT][/path] (default WARDEN_HOST or unix://"+warden.DefaultSocket+")")
 	root.PersistentFlags().DurationVar(&c.timeout, "timeout", time.Minute, "stop waiting after this time, 0 for never; events and logs --follow end only if it is given")
 	root.PersistentFlags().StringVar(&c.requestID, "request-id", "", "repeat a command safely: with the same `ID`, a change is made only once (default: a random ID for each run)")
 	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), secretCommand(c), configCommand(c), volumeCommand(c), registryCommand(c), imageCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
-		operatorCommand(c), auditCommand(c), eventsCommand(c), statusCommand(c), versionCommand(c), manpage.Command("wardenctl", version))
+		operatorCommand(c), auditCommand(c), eventsCommand(c), statusCommand(c), versionCommand(c), dialStdioCommand(c), manpage.Command("wardenctl", version))
 	addDockerFlags(root)
 	completes(c, root)
 	wrapLong(root)

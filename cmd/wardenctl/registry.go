@@ -121,7 +121,7 @@ func registryLogoutCommand(c *cli) *cobra.Command {
 			if err != nil {
 				return nil, noFiles
 			}
-			defer d.conn.Close()
+			defer d.close()
 			ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 			defer cancel()
 			var words []string

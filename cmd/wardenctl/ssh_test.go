@@ -1,0 +1,111 @@
+package main
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"warden"
+)
+
+func TestSSHArguments(t *testing.T) {
+	for address, want := range map[string][]string{
+		"ssh://m1":                     {"--", "m1", "wardenctl dial-stdio"},
+		"ssh://m1/":                    {"--", "m1", "wardenctl dial-stdio"},
+		"ssh://a.b@corp@m1.example:22": {"-l", "a.b@corp", "-p", "22", "--", "m1.example", "wardenctl dial-stdio"},
+		"ssh://[fe80::1%25eth0]:22":    {"-p", "22", "--", "fe80::1%eth0", "wardenctl dial-stdio"},
+		"ssh://m1/a b/$c;d":            {"--", "m1", "wardenctl dial-stdio --host 'unix:///a b/$c;d'"},
+	} {
+		if got, err := sshArguments(address); err != nil || !slices.Equal(got[len(got)-len(want):], want) {
+			t.Errorf("sshArguments(%q) = %q, %v, want the end %q", address, got, err, want)
+		}
+	}
+	for _, rest := range []string{"", "/a", "-v", "-v@m1", "@m1", "a$b@m1", "m1;x", "a:CANARY@m1", "a:CANARY@m 1", "m1:0", "m1:65536", "m1:x",
+		"m1/it's", "m1/a%27", "m1/a%0Ab", `m1/a\b`, "m1?x", "m1#x", "[fe80::1%25a;b]"} {
+		if got, err := sshArguments("ssh://" + rest); warden.CodeOf(err) != warden.CodeUsage || strings.Contains(err.Error(), "CANARY") {
+			t.Errorf("sshArguments(ssh://%s) = %q, %v, want a usage error without the password", rest, got, err)
+		}
+	}
+}
+
+func TestGreetingAfterEndlessNoise(t *testing.T) {
+	noise := strings.Repeat("x", sshNoiseMax) + dialMark + "{}\n"
+	if err := readGreeting(bufio.NewReader(strings.NewReader(noise)), new(dialGreeting)); err == nil {
+		t.Errorf("readGreeting(%d bytes of noise) = nil, want an error", sshNoiseMax)
+	}
+}
+
+// TestSSH tells a story through the system's ssh and a real sshd.
+func TestSSH(t *testing.T) {
+	if _, err := os.Stat(sshd); err != nil {
+		t.Skip("sshd is missing: run make setup")
+	}
+	testscript.Run(t, testscript.Params{
+		Files: []string{"testdata/ssh.txtar"},
+		Setup: func(env *testscript.Env) error {
+			env.Setenv("GORACE", "atexit_sleep_ms=0")
+			return nil
+		},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"daemon": startDaemon, "exits": exits, "sshd": startSSHD},
+	})
+}
+
+const sshd = "/usr/sbin/sshd"
+
+// startSSHD serves SSH on loopback, and sets PORT. It gives ssh a configuration of the test's own.
+// The far end finds only the programs in far/, and REAL is the path of the real wardenctl.
+func startSSHD(ts *testscript.TestScript, _ bool, _ []string) {
+	if os.Geteuid() == 0 {
+		ts.Check(os.MkdirAll("/run/sshd", 0o755)) // sshd's service would create it
+	}
+	ssh, err := exec.LookPath("ssh")
+	ts.Check(err)
+	wardenctl, err := exec.LookPath("wardenctl")
+	ts.Check(err)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	ts.Check(err)
+	port, work := listener.Addr().(*net.TCPAddr).Port, ts.Getenv("WORK")
+	ts.Setenv("REAL", wardenctl)
+	ts.Setenv("PORT", fmt.Sprint(port))
+	ts.Setenv("PATH", filepath.Join(work, "near")+":"+ts.Getenv("PATH"))
+	for _, key := range []string{"host", "user", "stranger"} {
+		ts.Check(ts.Exec("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key))
+	}
+	ts.Check(os.Mkdir(ts.MkAbs("near"), 0o700))
+	for name, text := range map[string]string{
+		"near/ssh":    "#!/bin/sh\nexec " + ssh + " -F $WORK/ssh_config \"$@\"\n",
+		"known_hosts": "m1 " + ts.ReadFile("host.pub"),
+		"ssh_config": "Host stranger\nIdentityFile $WORK/stranger\nHost unknown\nHostKeyAlias unknown\nHost * !stranger\nIdentityFile $WORK/user\n" +
+			"Host *\nHostName 127.0.0.1\nHostKeyAlias m1\nUserKnownHostsFile $WORK/known_hosts\nIdentitiesOnly yes\nBatchMode yes\nKexAlgorithms curve25519-sha256\n",
+		"sshd_config": "HostKey $WORK/host\nAuthorizedKeysFile $WORK/user.pub\nStrictModes no\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nPermitUserRC no\n" +
+			"SetEnv HOME=$WORK PATH=$WORK/far WARDEN_HOST=unix://$WORK/s.sock GORACE=atexit_sleep_ms=0 REAL=" + wardenctl + "\n",
+	} {
+		ts.Check(os.WriteFile(ts.MkAbs(name), []byte(strings.ReplaceAll(text, "$WORK", work)), 0o700))
+	}
+	var running sync.WaitGroup
+	running.Go(func() { // ends with the listener
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			socket, err := conn.(*net.TCPConn).File()
+			if conn.Close(); err != nil {
+				continue
+			}
+			cmd := exec.Command(sshd, "-i", "-f", filepath.Join(work, "sshd_config"), "-E", filepath.Join(work, "sshd.log"))
+			cmd.Stdin, cmd.Stdout = socket, socket
+			running.Go(func() { cmd.Run(); socket.Close() }) // ends with the connection
+		}
+	})
+	ts.Defer(func() { listener.Close(); running.Wait() })
+}
