@@ -81,7 +81,7 @@ var may = map[string]string{
 	"peers":                ". advertise api audit ca door store store/auditlog",
 	"membership":           ". api liveness store",
 	"admission":            ". api ca clusterkeys internal/allowance join peers store tokens",
-	"manager":              ". admission advertise api audit policy store/auditlog ca clusterkeys control dispatcher door image join liveness membership orchestrator peers store store/sealedlog store/rafttransport internal/tally",
+	"manager":              ". admission advertise api audit policy store/auditlog ca clusterkeys control dispatcher door image join liveness membership orchestrator peers store store/sealedlog store/rafttransport internal/allowance internal/tally",
 	"metrics":              ". api internal/plainhttp",
 	"internal/plainhttp":   ".",
 	"daemon":               ". advertise api agent network/plane autolock ca clusterkeys door executor join manager peers policy tokens internal/courier internal/cpulevel internal/durable internal/netdump internal/sensitive internal/tally internal/plainhttp metrics",

@@ -48,7 +48,8 @@ import (
 	"warden"
 )
 
-// The roles, as they appear in a leaf's OU. Leaves for operators cannot be issued or verified yet.
+// The roles, as they appear in a leaf's OU. No leaf has the role RoleOperator, because
+// operators present self-signed certificates.
 const (
 	RoleManager  = "manager"
 	RoleWorker   = "worker"

@@ -8,8 +8,11 @@
 // closes. It is checked again whenever the record changes (Rejudge), and is closed when its leaf
 // expires. Session resumption is off, because a resumed session would skip the checks.
 //
-// The package leaves all decisions about records to Config.Judge. It trusts package ca to verify
-// chains, and trusts nothing from a client except its certificate.
+// Operators have no leaf. Their door looks up the key of a self-signed certificate (Operators), and
+// keeps a second table of live connections by the same rules.
+//
+// The package leaves all decisions about records to Config.Judge and Config.Operators. It trusts
+// package ca to verify chains, and trusts nothing from a client except its certificate.
 package door
 
 import (
@@ -27,6 +30,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -36,7 +40,7 @@ import (
 
 // Limits of the port.
 const (
-	connsMax     = 4*warden.NodesMax + 1024 // live, authenticated connections
+	connsMax     = 4*warden.NodesMax + 1024 // live connections of nodes
 	connsPerNode = 64                       // a well-behaved node has only a handful
 	cutGrace     = 1500 * time.Millisecond  // lets a cut session send its last message
 	// renewOnlyTime is how long a session with an expired leaf may last. It is long enough to renew
@@ -54,7 +58,7 @@ const (
 
 // policy holds the rules of one door.
 type policy struct {
-	certificate bool // a client certificate is required and verified
+	certificate bool // a node's leaf is required and verified
 	// how long after expiry a leaf with the recorded key is still accepted
 	expired time.Duration
 	grace   time.Duration // delay between cutting a connection and closing it
@@ -65,8 +69,10 @@ var policies = map[string]policy{
 	warden.DoorNode:    {certificate: true, expired: everExpired, grace: cutGrace},
 	warden.DoorPeer:    {certificate: true},
 	warden.DoorRaft:    {certificate: true, expired: everExpired},
-	warden.DoorControl: {certificate: true},
+	warden.DoorControl: {grace: cutGrace},
 }
+
+var errStops = warden.Errorf(warden.CodeUnavailable, "", "the manager stops")
 
 // Config holds the dependencies of a Server.
 type Config struct {
@@ -100,18 +106,23 @@ type Config struct {
 	// Handlers maps each door to the function that serves it. A handler owns the connection, which
 	// is closed when the handler returns. A door without a handler refuses all clients.
 	Handlers map[string]func(ctx context.Context, c *Conn)
-	Logger   *slog.Logger
+	// Operators decides at the operators' door. If it is nil, that door refuses all clients.
+	Operators *Operators
+	Logger    *slog.Logger
 }
 
-// Conn is an accepted connection. It is authenticated, except at the join door.
+// Conn is an accepted connection. It is authenticated, except at the join door and if Refusal is
+// set.
 type Conn struct {
 	*tls.Conn
 	Door string
-	ID   ca.Identity // zero at the join door
+	ID   ca.Identity // zero at the join door and at the operators' door
 	// at the handshake, the leaf had expired or was not valid yet, or its root was retired
 	Expired  bool
 	RootLeft bool
 	Remote   netip.Addr
+	Operator Operator // set only at the operators' door
+	Refusal  error    // set only for Operators.Refuse
 
 	raw    net.Conn
 	turn   *turn               // set only during the handshake
@@ -120,6 +131,9 @@ type Conn struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	once   sync.Once
+	closed chan struct{} // closed by Close
+	server *Server       // set for an operator
+	holds  atomic.Int32  // see Hold
 }
 
 // Context returns a context that ends when the connection is cut or closed. context.Cause returns
@@ -130,16 +144,25 @@ func (c *Conn) Context() context.Context { return c.ctx }
 func (c *Conn) Close() error {
 	c.cancel(warden.Errorf(warden.CodeUnavailable, "", "connection closed"))
 	var err error
-	c.once.Do(func() { err = c.raw.Close() })
+	c.once.Do(func() {
+		err = c.raw.Close()
+		close(c.closed)
+	})
 	return err
 }
 
 // cut cancels the handler's context with the reason, and closes the connection after the door's
-// grace period.
+// grace period. While the connection is held, the period begins again.
 func (c *Conn) cut(why error) {
 	c.cancel(why)
 	if g := policies[c.Door].grace; g > 0 {
-		time.AfterFunc(g, func() { c.Close() })
+		time.AfterFunc(g, func() {
+			if c.holds.Load() > 0 {
+				c.cut(why)
+				return
+			}
+			c.Close()
+		})
 		return
 	}
 	c.Close()
@@ -147,9 +170,10 @@ func (c *Conn) cut(why error) {
 
 // Server accepts connections at the manager's port. Safe for concurrent use.
 type Server struct {
-	cfg     Config
-	shaking handshakes
-	slots   chan struct{} // semaphore that limits how many handshakes use the CPU; see turn
+	cfg       Config
+	shaking   handshakes
+	slots     chan struct{} // semaphore that limits how many handshakes use the CPU; see turn
+	operators operatorConns
 
 	mu   sync.Mutex // guards live and n; never held during I/O or Judge
 	live map[string]map[*Conn]struct{}
@@ -159,7 +183,10 @@ type Server struct {
 
 // New returns a server. Call Serve to start it.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg, live: map[string]map[*Conn]struct{}{}, slots: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	return &Server{
+		cfg: cfg, live: map[string]map[*Conn]struct{}{}, slots: make(chan struct{}, runtime.GOMAXPROCS(0)),
+		operators: operatorConns{live: map[string]map[*Conn]struct{}{}},
+	}
 }
 
 // Serve accepts from l until ctx ends, then closes l and every connection and waits for the
@@ -188,7 +215,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 			raw.Close()
 			continue
 		}
-		c := &Conn{raw: raw, Remote: addrOf(raw.RemoteAddr())}
+		c := &Conn{raw: raw, Remote: addrOf(raw.RemoteAddr()), closed: make(chan struct{})}
 		c.ctx, c.cancel = context.WithCancelCause(ctx)
 		s.shaking.begin(c)
 		s.wg.Go(func() { s.serve(ctx, c) })
@@ -229,6 +256,10 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 		}
 		return
 	}
+	if c.Door == warden.DoorControl {
+		s.serveOperator(ctx, c, first)
+		return
+	}
 	if policies[c.Door].certificate {
 		if err := s.enter(c); err != nil {
 			if s.cfg.Refused != nil {
@@ -243,7 +274,7 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 	c.raw.SetDeadline(time.Time{})
 	// Cut the connection when Serve ends. Each connection must arrange this itself, because
 	// handlers need not watch their context, and connections at the join door are not in the table.
-	defer context.AfterFunc(ctx, func() { c.cut(warden.Errorf(warden.CodeUnavailable, "", "the manager stops")) })()
+	defer context.AfterFunc(ctx, func() { c.cut(errStops) })()
 	if policies[c.Door].certificate {
 		end := c.ID.NotAfter
 		if c.Expired {
@@ -275,7 +306,7 @@ func broken(err error, door string) error {
 		return nil
 	case door == "":
 		return warden.Recode(warden.CodeInvalid, op, err)
-	case policies[door].certificate && (gone(err) || errors.Is(err, io.ErrUnexpectedEOF) || alerted(err)):
+	case door != warden.DoorJoin && (gone(err) || errors.Is(err, io.ErrUnexpectedEOF) || alerted(err)):
 		return warden.Recode(warden.CodeUnavailable, op, fmt.Errorf("the client closed the connection: %w", err))
 	}
 	return warden.Recode(warden.CodeUnauthentic, op, err)
@@ -333,7 +364,7 @@ func (s *Server) configFor(c *Conn, hello *tls.ClientHelloInfo) (*tls.Config, er
 	}
 	name := hello.SupportedProtos[0]
 	p, known := policies[name]
-	if _, open := s.cfg.Handlers[name]; !known || !open {
+	if _, open := s.cfg.Handlers[name]; !known || !open || name == warden.DoorControl && s.cfg.Operators == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "no door has the ALPN protocol that the client offers")
 	}
 	c.Door = name
@@ -356,6 +387,10 @@ func (s *Server) configFor(c *Conn, hello *tls.ClientHelloInfo) (*tls.Config, er
 	if p.certificate {
 		cfg.ClientAuth = tls.RequireAnyClientCert
 		cfg.VerifyConnection = func(cs tls.ConnectionState) error { return s.verify(c, p, cs) }
+	}
+	if name == warden.DoorControl {
+		cfg.ClientAuth = tls.RequireAnyClientCert
+		cfg.VerifyConnection = func(cs tls.ConnectionState) error { return readOperatorKey(c, cs.PeerCertificates[0]) }
 	}
 	return cfg, nil
 }
@@ -486,12 +521,15 @@ func (s *Server) of(nodeID string) []*Conn {
 	return out
 }
 
-// Rejudge checks the live connections of a node again, and cuts those that have lost their access.
-// Call it after each change of the node's record has become visible to Judge. An empty nodeID means
-// all nodes, which is needed after a restore or a change of the trusted issuers.
-func (s *Server) Rejudge(nodeID string) {
+// Rejudge checks the live connections of a node or an operator again, and cuts those that have lost
+// their access. Call it after each change of the record with this ID has become visible. An empty
+// id means everybody, which is needed after a restore or a change of the trusted issuers.
+func (s *Server) Rejudge(id string) {
+	for _, c := range s.operators.of(id) {
+		s.keep(c)
+	}
 	trust := s.cfg.Trust()
-	for _, c := range s.of(nodeID) {
+	for _, c := range s.of(id) {
 		err := s.cfg.Judge(c.Door, c.ID, true)
 		if err == nil {
 			err = s.trusted(c, trust)
@@ -512,14 +550,14 @@ func (s *Server) Cut(nodeID string, why error) {
 
 // CutDoor closes the live connections at one door.
 func (s *Server) CutDoor(door string, why error) {
-	for _, c := range s.of("") {
+	for _, c := range slices.Concat(s.of(""), s.operators.of("")) {
 		if c.Door == door {
 			c.cut(why)
 		}
 	}
 }
 
-// Live returns the number of live authenticated connections.
+// Live returns the number of live connections of nodes.
 func (s *Server) Live() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -120,8 +120,9 @@ type turn struct {
 }
 
 // begin waits for a turn. It returns the context's error if the handshake's context ends first.
+// The zero turn never waits.
 func (t *turn) begin() error {
-	if t.held {
+	if t.held || t.slots == nil {
 		return nil
 	}
 	select {

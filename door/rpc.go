@@ -69,7 +69,8 @@ type passed struct{}
 // Caller is the authenticated subject of a call.
 type Caller struct {
 	credentials.CommonAuthInfo
-	ID ca.Identity
+	ID   ca.Identity
+	conn *Conn
 }
 
 // AuthType implements credentials.AuthInfo.
@@ -80,7 +81,7 @@ func (passed) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error
 	if !ok {
 		return nil, nil, errors.New("connection came through no door")
 	}
-	return c, Caller{CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, ID: dc.ID}, nil
+	return c, Caller{CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, ID: dc.ID, conn: dc}, nil
 }
 
 func (passed) ClientHandshake(_ context.Context, _ string, c net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -101,5 +102,17 @@ func CallerOf(ctx context.Context) (ca.Identity, error) {
 			return c.ID, nil
 		}
 	}
-	return ca.Identity{}, warden.Errorf(warden.CodeDenied, "authenticating caller", "the call did not come through a door")
+	return ca.Identity{}, errNoDoor
+}
+
+var errNoDoor = warden.Errorf(warden.CodeDenied, "authenticating caller", "the call did not come through a door")
+
+// ConnOf returns the connection over which a call has arrived. Errors: as for CallerOf.
+func ConnOf(ctx context.Context) (*Conn, error) {
+	if p, ok := peer.FromContext(ctx); ok {
+		if c, ok := p.AuthInfo.(Caller); ok && c.conn != nil {
+			return c.conn, nil
+		}
+	}
+	return nil, errNoDoor
 }

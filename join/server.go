@@ -49,11 +49,11 @@ type Server struct {
 	Admit func(ctx context.Context, a Admission) (*api.JoinGrant, error)
 	// Login uses up an invitation, records the operator's key, and returns the grant. It is called
 	// for every login that has proven its token, and must check the token's rule itself, because a
-	// repeated login succeeds even if the invitation has ended meanwhile. If Login is nil, logins are
-	// refused.
+	// repeated login succeeds even if the invitation has ended meanwhile. If Login is nil, logins
+	// are refused.
 	Login func(ctx context.Context, a Admission) (*api.JoinGrant, error)
-	// InvitationRefused is called for each refused request that has proven an invitation, whether the
-	// request was a login or a join. It may be nil.
+	// InvitationRefused is called for each refused request that has proven an invitation, whether
+	// the request was a login or a join. It may be nil.
 	InvitationRefused func(a Admission, err error)
 	// Token looks up the key and the rule of a token in the replicated state.
 	Token func(id string) (key [32]byte, rule tokens.Rule, ok bool)

@@ -39,6 +39,12 @@ func (a *Alarms) Raise(id ca.Identity, remote netip.Addr, now time.Time) {
 	a.raise(id.NodeID, fmt.Sprintf("a client at %s used a certificate of this node with a key that is not the recorded one", remote), now)
 }
 
+// ReplacedKey records that a client proved a key of the operator that a renewal has replaced. The
+// alarm has the operator's ID in the place of a node's.
+func (a *Alarms) ReplacedKey(operatorID, keyID string, remote netip.Addr, now time.Time) {
+	a.raise(operatorID, fmt.Sprintf("a client at %s used a replaced copy of key %s", remote, keyID), now)
+}
+
 // Cloned notes that two daemons, at these IP addresses, were connected with one key of the node.
 func (a *Alarms) Cloned(nodeID, ip, otherIP string) {
 	ip, otherIP = min(ip, otherIP), max(ip, otherIP)

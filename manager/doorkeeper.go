@@ -84,9 +84,10 @@ func (k *doorkeeper) serveJoin(ctx context.Context, s *join.Server, c *door.Conn
 }
 
 // allow is the first check of a new connection. It refuses the connection if this manager is not
-// ready, has lost its lease, or has had too many joins from the address.
+// ready, has lost its lease, or has had too many joins from the address. Operators are refused only
+// after the handshake, when they can be told the reason.
 func (k *doorkeeper) allow(name string, remote netip.Addr) error {
-	if name != warden.DoorRaft && !k.lease.Ready() {
+	if name != warden.DoorRaft && name != warden.DoorControl && !k.lease.Ready() {
 		return warden.Errorf(warden.CodeUnavailable, "opening "+name, "this manager has not caught up with the leader yet")
 	}
 	if name == warden.DoorJoin {
@@ -110,13 +111,13 @@ func (k *doorkeeper) refused(name string, id ca.Identity, remote netip.Addr, err
 	k.counts.refusal(name, err)
 	code := warden.CodeOf(err)
 	level := slog.LevelInfo
-	if id.NodeID == "" {
+	switch {
+	case id.NodeID == "":
 		level = slog.LevelDebug // Anybody can cause this, so it could flood the log.
-	}
-	if code == warden.CodeWrongKey || code == warden.CodeEvicted {
+	case code == warden.CodeEvicted:
 		level = slog.LevelWarn
-	}
-	if code == warden.CodeWrongKey {
+	case code == warden.CodeWrongKey:
+		level = slog.LevelWarn
 		k.alarms.Raise(id, remote, time.Now())
 		k.reporter.Ask()
 	}

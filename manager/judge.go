@@ -7,7 +7,7 @@ import (
 	"warden/store"
 )
 
-// judge decides whether a subject with a valid chain may pass a door or, if live is set, keep its
+// judge decides whether a node with a valid chain may pass a door or, if live is set, keep its
 // connection. The result depends only on the arguments. Errors: CodeEvicted, CodeWrongRole,
 // CodeWrongKey, CodeDenied.
 //
@@ -19,12 +19,6 @@ import (
 func judge(v *store.View, name string, id ca.Identity, live, fresh bool) error {
 	op := "entering " + name
 	n, dead := v.Node(id.NodeID), v.Tombstone(id.NodeID)
-	if name == warden.DoorControl {
-		if id.Role != ca.RoleOperator {
-			return warden.Errorf(warden.CodeWrongRole, op, "the certificate of a %s gives no access to the control API", id.Role)
-		}
-		return warden.Errorf(warden.CodeDenied, op, "no operator is known to this cluster")
-	}
 	if dead != nil && (name != warden.DoorNode || live || dead.LeftBehind) {
 		return warden.Errorf(warden.CodeEvicted, op, "node %s was removed", id.NodeID)
 	}

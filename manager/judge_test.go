@@ -76,12 +76,9 @@ func TestJudge(t *testing.T) {
 				t.Errorf("%s at %s, fresh %t: [%s], want [%s]", c.what, d.door, d.fresh, got, want)
 			}
 		}
-		if err := judge(v, warden.DoorControl, c.id, c.live, true); warden.CodeOf(err) != warden.CodeWrongRole {
-			t.Errorf("%s at the operators' door: %v", c.what, err)
+		if judge(v, warden.DoorControl, c.id, c.live, true) == nil {
+			t.Errorf("%s is let in at the operators' door", c.what)
 		}
-	}
-	if err := judge(v, warden.DoorControl, ca.Identity{NodeID: warden.NewID(), Role: ca.RoleOperator}, false, true); warden.CodeOf(err) != warden.CodeDenied {
-		t.Errorf("an operator: %v", err)
 	}
 }
 

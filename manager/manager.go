@@ -3,9 +3,9 @@
 // membership.
 //
 // The package mostly wires other packages together, among them admission, clusterkeys, liveness,
-// membership and peers. It implements the rules of the doors (judge.go, doorkeeper.go), the updates
-// of this manager's address, housekeeping, and the recovery of a cluster that has lost its other
-// managers.
+// membership and peers. It implements the rules of the doors (judge.go, doorkeeper.go,
+// operators.go), the updates of this manager's address, housekeeping, and the recovery of a cluster
+// that has lost its other managers.
 //
 // Invariant: a node's record in the store decides what the node may do, whatever certificate the
 // node presents (I4).
@@ -236,7 +236,12 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		store: m.store, known: m.cfg.Known, lease: &m.lease, reporter: m.reporter, alarms: &m.alarms, admission: m.admission, dispatcher: m.dispatcher,
 		limiter: limiter, counts: &m.counts, logger: m.logger,
 	}
-	joins := &join.Server{Admit: m.admission.Admit, Login: m.admission.Login, Token: m.admission.Token, Limiter: limiter, Logger: m.logger.With("part", "join")}
+	operators, admitted, refused := m.newOperatorKeeper(), door.NewListener(), door.NewListener()
+	calls := &operatorCalls{nodeID: m.cfg.NodeID, control: m.control, explain: m.explain, counts: &m.counts, open: map[string]int{}}
+	joins := &join.Server{
+		Admit: m.admission.Admit, Login: m.admission.Login, Token: m.admission.Token, Limiter: limiter, Logger: m.logger.With("part", "join"),
+		InvitationRefused: func(a join.Admission, err error) { operators.refusedInvitation(m.admission.Invited(a), a.Login, err) },
+	}
 	m.doors = door.New(door.Config{
 		Certificate: m.keys.ForAllVersions(m.cfg.Certificate),
 		Handovers:   m.cfg.Handovers,
@@ -251,21 +256,22 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 				defer m.origins.Begin(c.ID.NodeID, c.Remote)()
 				m.transport.Serve(c, c.ID.NodeID)
 			},
-			warden.DoorPeer: peerListener.Handle,
-			warden.DoorNode: keeper.serveNode,
-			warden.DoorJoin: func(ctx context.Context, c *door.Conn) { keeper.serveJoin(ctx, joins, c) },
-			// Judge refuses everybody at this door, because operators have no certificates for TCP
-			// yet.
-			warden.DoorControl: func(context.Context, *door.Conn) {},
+			warden.DoorPeer:    peerListener.Handle,
+			warden.DoorNode:    keeper.serveNode,
+			warden.DoorJoin:    func(ctx context.Context, c *door.Conn) { keeper.serveJoin(ctx, joins, c) },
+			warden.DoorControl: admitted.Handle,
 		},
-		Logger: m.logger.With("part", "door"),
+		Operators: &door.Operators{Admit: operators.admit, Keep: operators.keep, Refuse: refused.Handle},
+		Logger:    m.logger.With("part", "door"),
 	})
 	m.serving.Store(m.doors)
-	watch := m.store.Watch(api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_CLUSTER)
+	watch := m.store.Watch(api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_CLUSTER, api.Kind_KIND_OPERATOR)
 	parent := ctx
 	g, ctx := errgroup.WithContext(parent)
 	g.Go(func() error { return m.doors.Serve(ctx, listener) })
 	g.Go(func() error { return serveUntil(ctx, peerServer, peerListener) })
+	g.Go(func() error { return serveOperators(ctx, calls.server(), admitted) })
+	g.Go(func() error { return serveUntil(ctx, refusalServer(), refused) })
 	g.Go(func() error { return m.dispatcher.Run(ctx) })
 	g.Go(func() error { return m.rejudge(ctx, watch) })
 	g.Go(func() error { m.reporter.Run(ctx); return nil })
@@ -375,11 +381,12 @@ func (m *Manager) sendReport(ctx context.Context, req *api.ReportRequest) (*api.
 	return reply, err
 }
 
-// closeSessions closes the sessions of all nodes after the lease is lost, so that the nodes move to
-// another manager.
+// closeSessions closes the sessions of all nodes and the connections of all operators after the
+// lease is lost, so that they move to another manager.
 func (m *Manager) closeSessions() {
 	m.logger.Warn("closed the sessions of all nodes: no answer from a leader", "for", warden.LeaseHold)
 	m.doors.CutDoor(warden.DoorNode, warden.Errorf(warden.CodeUnavailable, "keeping sessions open", "no answer from a leader for %s", warden.LeaseHold))
+	m.doors.CutDoor(warden.DoorControl, m.explain(errNoLease))
 }
 
 // lead runs the leader's components whenever this manager leads, until ctx ends.

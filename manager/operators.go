@@ -1,0 +1,220 @@
+package manager
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"warden"
+	"warden/api"
+	"warden/door"
+	"warden/internal/allowance"
+	"warden/liveness"
+	"warden/policy"
+	"warden/store"
+)
+
+// Limits on what refused keys can cause.
+const (
+	// Unknown keys make a manager ask the leader at most once in catchUpEvery, however many arrive.
+	catchUpEvery = 250 * time.Millisecond
+	catchUpBurst = 4
+	// catchUpWait is how long a client with an unknown key waits for the leader's answer.
+	catchUpWait = 2 * time.Second
+	// Each expired or replaced key, and each invitation, gets notedBurst audit notes and log lines
+	// at once, and then one in notedEvery.
+	notedBurst = 4
+	notedEvery = time.Minute
+)
+
+// operatorKeeper decides who may use the operators' door. Safe for concurrent use.
+type operatorKeeper struct {
+	nodeID  string
+	store   *store.Store
+	lease   *liveness.Lease
+	alarms  *liveness.Alarms
+	report  func()                                           // asks for a report to the leader
+	catchUp func(context.Context) error                      // see liveness.Reporter.CatchUp
+	note    func(actor *api.Actor, action string, err error) // adds a refusal to the audit log
+	// adds this manager's obstacle to an error
+	explain func(error) error
+	logger  *slog.Logger
+
+	asking chan struct{} // held by the one handshake that asks the leader
+	pace   *rate.Limiter
+	noted  allowance.Allowance // by key ID
+}
+
+func (m *Manager) newOperatorKeeper() *operatorKeeper {
+	return &operatorKeeper{
+		nodeID: m.cfg.NodeID, store: m.store, lease: &m.lease, alarms: &m.alarms, report: m.reporter.Ask, catchUp: m.reporter.CatchUp,
+		note: m.noteRefusal, explain: m.explain, logger: m.logger,
+		asking: make(chan struct{}, 1), pace: rate.NewLimiter(rate.Every(catchUpEvery), catchUpBurst),
+		noted: allowance.Allowance{Burst: notedBurst, Period: notedEvery},
+	}
+}
+
+// admit implements door.Operators.Admit. The replica may not have a fresh login or renewal yet, so
+// admit catches up with the leader before it calls a key unknown or expired.
+//
+// Errors: CodeUnavailable if another manager may admit the key; otherwise as for judgeKey.
+func (k *operatorKeeper) admit(ctx context.Context, keyHash [32]byte, remote netip.Addr) (door.Operator, error) {
+	arrived := time.Now()
+	o, err := judgeKey(k.store.View(), keyHash, arrived)
+	if lost := k.leased(); lost != nil {
+		if err == nil { // A stranger is not told about this host's problems.
+			lost = k.explain(lost)
+		}
+		return o, lost
+	}
+	if code := warden.CodeOf(err); code == warden.CodeDenied || code == warden.CodeExpired {
+		if k.awaitLeader(ctx, arrived) != nil {
+			return o, warden.Hint(warden.Errorf(warden.CodeUnavailable, "checking the key", "this manager does not accept the key, and no leader answers whether that is still right"), leaderlessHint)
+		}
+		o, err = judgeKey(k.store.View(), keyHash, time.Now())
+	}
+	if err == nil || o.ID == "" {
+		return o, err
+	}
+	replaced := warden.CodeOf(err) == warden.CodeWrongKey
+	if replaced {
+		k.alarms.ReplacedKey(o.ID, o.KeyID, remote, time.Now())
+	}
+	if k.refused(actorOf(o, k.nodeID, remote), "connect", err) {
+		k.logger.Warn("refused the key of an operator", "operator", o.Name, "key_id", o.KeyID, "remote", remote.String(), "code", warden.CodeOf(err), "reason", err)
+		if replaced {
+			k.report()
+		}
+	}
+	return o, err
+}
+
+// awaitLeader waits until the replica has everything that the leader had committed at the time
+// since. All waiting handshakes share one paced question to the leader. So a flood of strangers
+// does not load the leader, and only delays a fresh login instead of locking it out.
+func (k *operatorKeeper) awaitLeader(ctx context.Context, since time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpWait)
+	defer cancel()
+	select {
+	case k.asking <- struct{}{}:
+		defer func() { <-k.asking }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if k.lease.CaughtUpSince(since) {
+		return nil
+	}
+	if err := k.pace.Wait(ctx); err != nil {
+		return err
+	}
+	return k.catchUp(ctx)
+}
+
+// refused notes in the audit log that a proven key or invitation was refused, and reports whether
+// it did. Beyond the key's allowance, a refusal counts only in the metrics.
+func (k *operatorKeeper) refused(actor *api.Actor, action string, err error) bool {
+	ok, _ := k.noted.Spend(action+" "+actor.KeyId+" "+string(warden.CodeOf(err)), "", time.Now())
+	if ok {
+		k.note(actor, action, err)
+	}
+	return ok
+}
+
+// refusedInvitation notes that the holder of an invitation was refused at a login or a join. actor
+// is nil if the invitation has been removed meanwhile.
+func (k *operatorKeeper) refusedInvitation(actor *api.Actor, login bool, err error) {
+	switch {
+	case actor == nil:
+	case login:
+		k.refused(actor, "log in", err)
+	default:
+		k.refused(actor, "join", err)
+	}
+}
+
+// keep implements door.Operators.Keep.
+func (k *operatorKeeper) keep(o door.Operator) (time.Time, error) {
+	until, err := judgeConnection(k.store.View(), o, time.Now())
+	if err == nil {
+		err = k.explain(k.leased())
+	}
+	return until, err
+}
+
+const leaderlessHint = "if no manager answers, the cluster may have lost its majority: run `wardenctl status` on a manager, or with `--host ssh://MANAGER`"
+
+var errNoLease = warden.Hint(warden.Errorf(warden.CodeUnavailable, "serving operators", "this manager has had no answer from a leader for %s", warden.LeaseHold), leaderlessHint)
+
+// leased refuses operators while this manager could have missed a removal.
+func (k *operatorKeeper) leased() error {
+	switch {
+	case !k.lease.Ready():
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "serving operators", "this manager has not caught up with a leader since its start"), leaderlessHint)
+	case k.lease.Age(time.Now()) > warden.LeaseHold:
+		return errNoLease
+	}
+	return nil
+}
+
+// judgeKey decides whether the holder of a key may connect. It returns the operator whenever the
+// record knows the key, even with an error. Errors: CodeDenied for an unknown key, CodeWrongKey for
+// a replaced one, CodeExpired. Pure.
+func judgeKey(v *store.View, keyHash [32]byte, now time.Time) (door.Operator, error) {
+	const op = "checking the key"
+	record, key := v.OperatorByKey(keyHash[:])
+	if key == nil {
+		return door.Operator{}, warden.Hint(warden.Errorf(warden.CodeDenied, op, "no operator of this cluster has the key: the operator or the key may have been removed"), inviteHint("NAME"))
+	}
+	o := door.Operator{ID: record.Id, Name: record.Name, KeyID: key.Id, KeyHash: keyHash, Grants: api.GrantsText(record.Grants)}
+	if !key.Accepts(keyHash[:]) {
+		return o, warden.Hint(warden.Errorf(warden.CodeWrongKey, op, "this key of operator %s was replaced, so another copy of the context is in use", o.Name),
+			fmt.Sprintf("if you did not copy the context, the key was stolen: ask an admin to run `wardenctl operator update %s --key-rm %s`. Each machine needs its own login: `wardenctl operator invite %[1]s`", o.Name, key.Id))
+	}
+	_, err := judgeConnection(v, o, now)
+	return o, err
+}
+
+// judgeConnection decides whether an admitted operator may keep a connection, and until when. The
+// renewal of the key changes nothing but that time.
+//
+// Errors: CodeDenied after a removal; CodeExpired; CodeUnavailable after a change of the grants,
+// because a new connection will be admitted. Pure.
+func judgeConnection(v *store.View, o door.Operator, now time.Time) (until time.Time, err error) {
+	record := v.Operator(o.ID)
+	key := record.Key(o.KeyID)
+	until = time.Unix(0, key.GetExpiresNs())
+	switch {
+	case record == nil:
+		err = warden.Hint(warden.Errorf(warden.CodeDenied, "", "operator %s was removed", o.Name), inviteHint(o.Name))
+	case key == nil:
+		err = warden.Hint(warden.Errorf(warden.CodeDenied, "", "key %s of operator %s was removed", o.KeyID, o.Name), inviteHint(o.Name))
+	case !now.Before(until):
+		err = warden.Hint(warden.Errorf(warden.CodeExpired, "", "the key of operator %s expired at %s", o.Name, warden.FormatTime(until)), inviteHint(o.Name))
+	case api.GrantsText(record.Grants) != o.Grants:
+		err = warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the grants of operator %s have changed", o.Name), "run the command again; `wardenctl whoami` shows the new grants")
+	}
+	return until, err
+}
+
+func inviteHint(name string) string {
+	return "to log in again, ask an admin for an invitation: `wardenctl operator invite " + name + "`"
+}
+
+// actorOf returns the author of what an operator does through the manager via.
+func actorOf(o door.Operator, via string, remote netip.Addr) *api.Actor {
+	return &api.Actor{Kind: policy.KindOperator, Name: o.Name, Id: o.ID, KeyId: o.KeyID, KeyHash: o.KeyHash[:], Via: via, Address: remote.String()}
+}
+
+// noteRefusal commits an audit note about a refusal.
+func (m *Manager) noteRefusal(actor *api.Actor, action string, refusal error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	note := &api.AuditNote{Action: action, Code: string(warden.CodeOf(refusal))}
+	if _, err := m.peers.Propose(ctx, store.Command(actor, &api.Operation{Of: &api.Operation_Note{Note: note}})); err != nil {
+		m.logger.Warn("failed to note a refusal in the audit log", "operator", actor.Name, "action", action, "error", err)
+	}
+}
