@@ -52,7 +52,13 @@ type AuditRecord struct {
 	Count   uint64         `protobuf:"varint,13,opt,name=count,proto3" json:"count,omitempty"`
 	Objects []*AuditObject `protobuf:"bytes,14,rep,name=objects,proto3" json:"objects,omitempty"`
 	// The leaf hash of the previous record. Empty in the first record.
-	Previous      []byte `protobuf:"bytes,15,opt,name=previous,proto3" json:"previous,omitempty"`
+	Previous []byte `protobuf:"bytes,15,opt,name=previous,proto3" json:"previous,omitempty"`
+	// If a record was too long for one line, it was split into parts records with consecutive
+	// numbers. part counts them from 1. Both fields are 0 in a record that was not split.
+	Part  uint64 `protobuf:"varint,16,opt,name=part,proto3" json:"part,omitempty"`
+	Parts uint64 `protobuf:"varint,17,opt,name=parts,proto3" json:"parts,omitempty"`
+	// For a note that was sent later: when the first of its calls happened, by the clock of via.
+	OccurredNs    int64 `protobuf:"varint,18,opt,name=occurred_ns,json=occurredNs,proto3" json:"occurred_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -190,6 +196,27 @@ func (x *AuditRecord) GetPrevious() []byte {
 		return x.Previous
 	}
 	return nil
+}
+
+func (x *AuditRecord) GetPart() uint64 {
+	if x != nil {
+		return x.Part
+	}
+	return 0
+}
+
+func (x *AuditRecord) GetParts() uint64 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
+}
+
+func (x *AuditRecord) GetOccurredNs() int64 {
+	if x != nil {
+		return x.OccurredNs
+	}
+	return 0
 }
 
 // AuditObject is an object that a record is about.
@@ -340,78 +367,6 @@ func (x *AuditField) GetValues() []string {
 	return nil
 }
 
-// AuditNote is an operation that changes no object and only adds a record to the audit log. It
-// records a refusal, a sensitive read or an unlock.
-type AuditNote struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Action string                 `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
-	// The error code of a refusal, or empty.
-	Code string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
-	// The number of calls that the note stands for. 0 means 1.
-	Count         uint64         `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	Objects       []*AuditObject `protobuf:"bytes,4,rep,name=objects,proto3" json:"objects,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AuditNote) Reset() {
-	*x = AuditNote{}
-	mi := &file_audit_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AuditNote) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AuditNote) ProtoMessage() {}
-
-func (x *AuditNote) ProtoReflect() protoreflect.Message {
-	mi := &file_audit_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AuditNote.ProtoReflect.Descriptor instead.
-func (*AuditNote) Descriptor() ([]byte, []int) {
-	return file_audit_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *AuditNote) GetAction() string {
-	if x != nil {
-		return x.Action
-	}
-	return ""
-}
-
-func (x *AuditNote) GetCode() string {
-	if x != nil {
-		return x.Code
-	}
-	return ""
-}
-
-func (x *AuditNote) GetCount() uint64 {
-	if x != nil {
-		return x.Count
-	}
-	return 0
-}
-
-func (x *AuditNote) GetObjects() []*AuditObject {
-	if x != nil {
-		return x.Objects
-	}
-	return nil
-}
-
 // AuditTree is the Merkle tree over the first records of the audit log, reduced to what is needed
 // to add more records.
 type AuditTree struct {
@@ -429,7 +384,7 @@ type AuditTree struct {
 
 func (x *AuditTree) Reset() {
 	*x = AuditTree{}
-	mi := &file_audit_proto_msgTypes[4]
+	mi := &file_audit_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +396,7 @@ func (x *AuditTree) String() string {
 func (*AuditTree) ProtoMessage() {}
 
 func (x *AuditTree) ProtoReflect() protoreflect.Message {
-	mi := &file_audit_proto_msgTypes[4]
+	mi := &file_audit_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +409,7 @@ func (x *AuditTree) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditTree.ProtoReflect.Descriptor instead.
 func (*AuditTree) Descriptor() ([]byte, []int) {
-	return file_audit_proto_rawDescGZIP(), []int{4}
+	return file_audit_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AuditTree) GetSize() uint64 {
@@ -478,11 +433,128 @@ func (x *AuditTree) GetLast() []byte {
 	return nil
 }
 
+// AuditAge says which records of the audit log are kept, and how old they are at least. Ages are in
+// witnessed time: the sum of the intervals that leaders have measured on their monotonic clocks.
+type AuditAge struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of records that were pruned.
+	Pruned      uint64 `protobuf:"varint,1,opt,name=pruned,proto3" json:"pruned,omitempty"`
+	WitnessedNs int64  `protobuf:"varint,2,opt,name=witnessed_ns,json=witnessedNs,proto3" json:"witnessed_ns,omitempty"`
+	// The marks of the records that are kept, oldest first. There is at most one mark a day.
+	Marks         []*AuditMark `protobuf:"bytes,3,rep,name=marks,proto3" json:"marks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditAge) Reset() {
+	*x = AuditAge{}
+	mi := &file_audit_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditAge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditAge) ProtoMessage() {}
+
+func (x *AuditAge) ProtoReflect() protoreflect.Message {
+	mi := &file_audit_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditAge.ProtoReflect.Descriptor instead.
+func (*AuditAge) Descriptor() ([]byte, []int) {
+	return file_audit_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AuditAge) GetPruned() uint64 {
+	if x != nil {
+		return x.Pruned
+	}
+	return 0
+}
+
+func (x *AuditAge) GetWitnessedNs() int64 {
+	if x != nil {
+		return x.WitnessedNs
+	}
+	return 0
+}
+
+func (x *AuditAge) GetMarks() []*AuditMark {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+// AuditMark says that the audit log had size records at a witnessed time.
+type AuditMark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WitnessedNs   int64                  `protobuf:"varint,1,opt,name=witnessed_ns,json=witnessedNs,proto3" json:"witnessed_ns,omitempty"`
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditMark) Reset() {
+	*x = AuditMark{}
+	mi := &file_audit_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditMark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditMark) ProtoMessage() {}
+
+func (x *AuditMark) ProtoReflect() protoreflect.Message {
+	mi := &file_audit_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditMark.ProtoReflect.Descriptor instead.
+func (*AuditMark) Descriptor() ([]byte, []int) {
+	return file_audit_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AuditMark) GetWitnessedNs() int64 {
+	if x != nil {
+		return x.WitnessedNs
+	}
+	return 0
+}
+
+func (x *AuditMark) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 var File_audit_proto protoreflect.FileDescriptor
 
 const file_audit_proto_rawDesc = "" +
 	"\n" +
-	"\vaudit.proto\x12\twarden.v1\x1a\robjects.proto\"\x9f\x03\n" +
+	"\vaudit.proto\x12\twarden.v1\x1a\robjects.proto\"\xea\x03\n" +
 	"\vAuditRecord\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x17\n" +
@@ -502,7 +574,11 @@ const file_audit_proto_rawDesc = "" +
 	"\x04code\x18\f \x01(\tR\x04code\x12\x14\n" +
 	"\x05count\x18\r \x01(\x04R\x05count\x120\n" +
 	"\aobjects\x18\x0e \x03(\v2\x16.warden.v1.AuditObjectR\aobjects\x12\x1a\n" +
-	"\bprevious\x18\x0f \x01(\fR\bprevious\"\xcd\x01\n" +
+	"\bprevious\x18\x0f \x01(\fR\bprevious\x12\x12\n" +
+	"\x04part\x18\x10 \x01(\x04R\x04part\x12\x14\n" +
+	"\x05parts\x18\x11 \x01(\x04R\x05parts\x12\x1f\n" +
+	"\voccurred_ns\x18\x12 \x01(\x03R\n" +
+	"occurredNs\"\xcd\x01\n" +
 	"\vAuditObject\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -514,16 +590,18 @@ const file_audit_proto_rawDesc = "" +
 	"\n" +
 	"AuditField\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06values\x18\x02 \x03(\tR\x06values\"\x7f\n" +
-	"\tAuditNote\x12\x16\n" +
-	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
-	"\x04code\x18\x02 \x01(\tR\x04code\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\x04R\x05count\x120\n" +
-	"\aobjects\x18\x04 \x03(\v2\x16.warden.v1.AuditObjectR\aobjects\"G\n" +
+	"\x06values\x18\x02 \x03(\tR\x06values\"G\n" +
 	"\tAuditTree\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04edge\x18\x02 \x01(\fR\x04edge\x12\x12\n" +
-	"\x04last\x18\x03 \x01(\fR\x04lastB\fZ\n" +
+	"\x04last\x18\x03 \x01(\fR\x04last\"q\n" +
+	"\bAuditAge\x12\x16\n" +
+	"\x06pruned\x18\x01 \x01(\x04R\x06pruned\x12!\n" +
+	"\fwitnessed_ns\x18\x02 \x01(\x03R\vwitnessedNs\x12*\n" +
+	"\x05marks\x18\x03 \x03(\v2\x14.warden.v1.AuditMarkR\x05marks\"B\n" +
+	"\tAuditMark\x12!\n" +
+	"\fwitnessed_ns\x18\x01 \x01(\x03R\vwitnessedNs\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04sizeB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -538,20 +616,21 @@ func file_audit_proto_rawDescGZIP() []byte {
 	return file_audit_proto_rawDescData
 }
 
-var file_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_audit_proto_goTypes = []any{
 	(*AuditRecord)(nil), // 0: warden.v1.AuditRecord
 	(*AuditObject)(nil), // 1: warden.v1.AuditObject
 	(*AuditField)(nil),  // 2: warden.v1.AuditField
-	(*AuditNote)(nil),   // 3: warden.v1.AuditNote
-	(*AuditTree)(nil),   // 4: warden.v1.AuditTree
-	(Kind)(0),           // 5: warden.v1.Kind
+	(*AuditTree)(nil),   // 3: warden.v1.AuditTree
+	(*AuditAge)(nil),    // 4: warden.v1.AuditAge
+	(*AuditMark)(nil),   // 5: warden.v1.AuditMark
+	(Kind)(0),           // 6: warden.v1.Kind
 }
 var file_audit_proto_depIdxs = []int32{
 	1, // 0: warden.v1.AuditRecord.objects:type_name -> warden.v1.AuditObject
-	5, // 1: warden.v1.AuditObject.kind:type_name -> warden.v1.Kind
+	6, // 1: warden.v1.AuditObject.kind:type_name -> warden.v1.Kind
 	2, // 2: warden.v1.AuditObject.fields:type_name -> warden.v1.AuditField
-	1, // 3: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	5, // 3: warden.v1.AuditAge.marks:type_name -> warden.v1.AuditMark
 	4, // [4:4] is the sub-list for method output_type
 	4, // [4:4] is the sub-list for method input_type
 	4, // [4:4] is the sub-list for extension type_name
@@ -571,7 +650,7 @@ func file_audit_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_audit_proto_rawDesc), len(file_audit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -222,6 +222,8 @@ type Operation struct {
 	//	*Operation_AcceptInvitation
 	//	*Operation_RenewKey
 	//	*Operation_Note
+	//	*Operation_WitnessTime
+	//	*Operation_PruneAudit
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -390,6 +392,24 @@ func (x *Operation) GetNote() *AuditNote {
 	return nil
 }
 
+func (x *Operation) GetWitnessTime() *WitnessTime {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_WitnessTime); ok {
+			return x.WitnessTime
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetPruneAudit() *PruneAudit {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_PruneAudit); ok {
+			return x.PruneAudit
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -454,6 +474,14 @@ type Operation_Note struct {
 	Note *AuditNote `protobuf:"bytes,32,opt,name=note,proto3,oneof"`
 }
 
+type Operation_WitnessTime struct {
+	WitnessTime *WitnessTime `protobuf:"bytes,33,opt,name=witness_time,json=witnessTime,proto3,oneof"`
+}
+
+type Operation_PruneAudit struct {
+	PruneAudit *PruneAudit `protobuf:"bytes,34,opt,name=prune_audit,json=pruneAudit,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -482,6 +510,201 @@ func (*Operation_RenewKey) isOperation_Of() {}
 
 func (*Operation_Note) isOperation_Of() {}
 
+func (*Operation_WitnessTime) isOperation_Of() {}
+
+func (*Operation_PruneAudit) isOperation_Of() {}
+
+// AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
+// sensitive read or an unlock.
+type AuditNote struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Action string                 `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
+	// The error code of a refusal, or empty.
+	Code string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	// The number of calls that the note stands for. 0 means 1.
+	Count   uint64         `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Objects []*AuditObject `protobuf:"bytes,4,rep,name=objects,proto3" json:"objects,omitempty"`
+	// Who acted, if not the command's actor. Only a command of the system may set this field, which
+	// lets a manager send the notes about several callers in one command.
+	Actor *Actor `protobuf:"bytes,5,opt,name=actor,proto3" json:"actor,omitempty"`
+	// When the first of the calls happened, if the note was not sent at once.
+	OccurredNs    int64 `protobuf:"varint,6,opt,name=occurred_ns,json=occurredNs,proto3" json:"occurred_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditNote) Reset() {
+	*x = AuditNote{}
+	mi := &file_command_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditNote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditNote) ProtoMessage() {}
+
+func (x *AuditNote) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditNote.ProtoReflect.Descriptor instead.
+func (*AuditNote) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AuditNote) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *AuditNote) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *AuditNote) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *AuditNote) GetObjects() []*AuditObject {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+func (x *AuditNote) GetActor() *Actor {
+	if x != nil {
+		return x.Actor
+	}
+	return nil
+}
+
+func (x *AuditNote) GetOccurredNs() int64 {
+	if x != nil {
+		return x.OccurredNs
+	}
+	return 0
+}
+
+// WitnessTime advances AuditAge.witnessed_ns. from_ns must equal the value in the state, so that no
+// interval counts twice.
+type WitnessTime struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FromNs        int64                  `protobuf:"varint,1,opt,name=from_ns,json=fromNs,proto3" json:"from_ns,omitempty"`
+	ElapsedNs     int64                  `protobuf:"varint,2,opt,name=elapsed_ns,json=elapsedNs,proto3" json:"elapsed_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WitnessTime) Reset() {
+	*x = WitnessTime{}
+	mi := &file_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WitnessTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WitnessTime) ProtoMessage() {}
+
+func (x *WitnessTime) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WitnessTime.ProtoReflect.Descriptor instead.
+func (*WitnessTime) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WitnessTime) GetFromNs() int64 {
+	if x != nil {
+		return x.FromNs
+	}
+	return 0
+}
+
+func (x *WitnessTime) GetElapsedNs() int64 {
+	if x != nil {
+		return x.ElapsedNs
+	}
+	return 0
+}
+
+// PruneAudit gives up the records of the audit log whose numbers are below first. The store refuses
+// the operation if one of them is younger than the retention, in witnessed time.
+type PruneAudit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	First         uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PruneAudit) Reset() {
+	*x = PruneAudit{}
+	mi := &file_command_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PruneAudit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PruneAudit) ProtoMessage() {}
+
+func (x *PruneAudit) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PruneAudit.ProtoReflect.Descriptor instead.
+func (*PruneAudit) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PruneAudit) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
 // AcceptInvitation uses up an invitation and adds a key to the invited operator, who must be the
 // actor. The key gets the ID of the invitation.
 type AcceptInvitation struct {
@@ -495,7 +718,7 @@ type AcceptInvitation struct {
 
 func (x *AcceptInvitation) Reset() {
 	*x = AcceptInvitation{}
-	mi := &file_command_proto_msgTypes[3]
+	mi := &file_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -507,7 +730,7 @@ func (x *AcceptInvitation) String() string {
 func (*AcceptInvitation) ProtoMessage() {}
 
 func (x *AcceptInvitation) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[3]
+	mi := &file_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -520,7 +743,7 @@ func (x *AcceptInvitation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptInvitation.ProtoReflect.Descriptor instead.
 func (*AcceptInvitation) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{3}
+	return file_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AcceptInvitation) GetTokenId() string {
@@ -547,7 +770,7 @@ type RenewKey struct {
 
 func (x *RenewKey) Reset() {
 	*x = RenewKey{}
-	mi := &file_command_proto_msgTypes[4]
+	mi := &file_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -559,7 +782,7 @@ func (x *RenewKey) String() string {
 func (*RenewKey) ProtoMessage() {}
 
 func (x *RenewKey) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[4]
+	mi := &file_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -572,7 +795,7 @@ func (x *RenewKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewKey.ProtoReflect.Descriptor instead.
 func (*RenewKey) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{4}
+	return file_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RenewKey) GetNextHash() []byte {
@@ -594,7 +817,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_command_proto_msgTypes[5]
+	mi := &file_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +829,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[5]
+	mi := &file_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +842,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{5}
+	return file_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Put) GetObject() *Object {
@@ -648,7 +871,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_command_proto_msgTypes[6]
+	mi := &file_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -660,7 +883,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[6]
+	mi := &file_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -673,7 +896,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{6}
+	return file_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Delete) GetKind() Kind {
@@ -709,7 +932,7 @@ type UseToken struct {
 
 func (x *UseToken) Reset() {
 	*x = UseToken{}
-	mi := &file_command_proto_msgTypes[7]
+	mi := &file_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +944,7 @@ func (x *UseToken) String() string {
 func (*UseToken) ProtoMessage() {}
 
 func (x *UseToken) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[7]
+	mi := &file_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +957,7 @@ func (x *UseToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseToken.ProtoReflect.Descriptor instead.
 func (*UseToken) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{7}
+	return file_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *UseToken) GetTokenId() string {
@@ -758,7 +981,7 @@ type ReportTask struct {
 
 func (x *ReportTask) Reset() {
 	*x = ReportTask{}
-	mi := &file_command_proto_msgTypes[8]
+	mi := &file_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -770,7 +993,7 @@ func (x *ReportTask) String() string {
 func (*ReportTask) ProtoMessage() {}
 
 func (x *ReportTask) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[8]
+	mi := &file_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -783,7 +1006,7 @@ func (x *ReportTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTask.ProtoReflect.Descriptor instead.
 func (*ReportTask) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{8}
+	return file_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReportTask) GetTaskId() string {
@@ -821,7 +1044,7 @@ type DescribeNode struct {
 
 func (x *DescribeNode) Reset() {
 	*x = DescribeNode{}
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -833,7 +1056,7 @@ func (x *DescribeNode) String() string {
 func (*DescribeNode) ProtoMessage() {}
 
 func (x *DescribeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -846,7 +1069,7 @@ func (x *DescribeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeNode.ProtoReflect.Descriptor instead.
 func (*DescribeNode) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{9}
+	return file_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DescribeNode) GetNodeId() string {
@@ -886,7 +1109,7 @@ type AdvanceUpdate struct {
 
 func (x *AdvanceUpdate) Reset() {
 	*x = AdvanceUpdate{}
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1121,7 @@ func (x *AdvanceUpdate) String() string {
 func (*AdvanceUpdate) ProtoMessage() {}
 
 func (x *AdvanceUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1134,7 @@ func (x *AdvanceUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceUpdate.ProtoReflect.Descriptor instead.
 func (*AdvanceUpdate) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{10}
+	return file_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AdvanceUpdate) GetServiceId() string {
@@ -964,7 +1187,7 @@ type RollBack struct {
 
 func (x *RollBack) Reset() {
 	*x = RollBack{}
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1199,7 @@ func (x *RollBack) String() string {
 func (*RollBack) ProtoMessage() {}
 
 func (x *RollBack) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1212,7 @@ func (x *RollBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollBack.ProtoReflect.Descriptor instead.
 func (*RollBack) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{11}
+	return file_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RollBack) GetServiceId() string {
@@ -1025,7 +1248,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1260,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1273,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{12}
+	return file_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Rebalance) GetServiceId() string {
@@ -1079,7 +1302,7 @@ type CountNodes struct {
 
 func (x *CountNodes) Reset() {
 	*x = CountNodes{}
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1091,7 +1314,7 @@ func (x *CountNodes) String() string {
 func (*CountNodes) ProtoMessage() {}
 
 func (x *CountNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1104,7 +1327,7 @@ func (x *CountNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
 func (*CountNodes) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{13}
+	return file_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CountNodes) GetServiceId() string {
@@ -1133,7 +1356,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1368,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1381,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{14}
+	return file_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -1179,7 +1402,7 @@ type ResetTime struct {
 
 func (x *ResetTime) Reset() {
 	*x = ResetTime{}
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1191,7 +1414,7 @@ func (x *ResetTime) String() string {
 func (*ResetTime) ProtoMessage() {}
 
 func (x *ResetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1204,7 +1427,7 @@ func (x *ResetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
 func (*ResetTime) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{15}
+	return file_command_proto_rawDescGZIP(), []int{18}
 }
 
 // Result is the outcome of applying a command. The store keeps the results of recent commands, so
@@ -1225,7 +1448,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1460,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1473,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{16}
+	return file_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -1306,13 +1529,14 @@ type SnapshotHeader struct {
 	NextPort       uint32 `protobuf:"varint,8,opt,name=next_port,json=nextPort,proto3" json:"next_port,omitempty"`
 	// Absent while the audit log is empty. Requires apply version 7.
 	Audit         *AuditTree `protobuf:"bytes,9,opt,name=audit,proto3" json:"audit,omitempty"`
+	AuditAge      *AuditAge  `protobuf:"bytes,10,opt,name=audit_age,json=auditAge,proto3" json:"audit_age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1548,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1561,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{17}
+	return file_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -1403,6 +1627,13 @@ func (x *SnapshotHeader) GetAudit() *AuditTree {
 	return nil
 }
 
+func (x *SnapshotHeader) GetAuditAge() *AuditAge {
+	if x != nil {
+		return x.AuditAge
+	}
+	return nil
+}
+
 type StoredResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1413,7 +1644,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1656,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1669,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{18}
+	return file_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -1476,7 +1707,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\x9a\x06\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\x91\a\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -1494,8 +1725,26 @@ const file_command_proto_rawDesc = "" +
 	"reset_time\x18\x15 \x01(\v2\x14.warden.v1.ResetTimeH\x00R\tresetTime\x12J\n" +
 	"\x11accept_invitation\x18\x1e \x01(\v2\x1b.warden.v1.AcceptInvitationH\x00R\x10acceptInvitation\x122\n" +
 	"\trenew_key\x18\x1f \x01(\v2\x13.warden.v1.RenewKeyH\x00R\brenewKey\x12*\n" +
-	"\x04note\x18  \x01(\v2\x14.warden.v1.AuditNoteH\x00R\x04noteB\x04\n" +
-	"\x02of\"H\n" +
+	"\x04note\x18  \x01(\v2\x14.warden.v1.AuditNoteH\x00R\x04note\x12;\n" +
+	"\fwitness_time\x18! \x01(\v2\x16.warden.v1.WitnessTimeH\x00R\vwitnessTime\x128\n" +
+	"\vprune_audit\x18\" \x01(\v2\x15.warden.v1.PruneAuditH\x00R\n" +
+	"pruneAuditB\x04\n" +
+	"\x02of\"\xc8\x01\n" +
+	"\tAuditNote\x12\x16\n" +
+	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
+	"\x04code\x18\x02 \x01(\tR\x04code\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x120\n" +
+	"\aobjects\x18\x04 \x03(\v2\x16.warden.v1.AuditObjectR\aobjects\x12&\n" +
+	"\x05actor\x18\x05 \x01(\v2\x10.warden.v1.ActorR\x05actor\x12\x1f\n" +
+	"\voccurred_ns\x18\x06 \x01(\x03R\n" +
+	"occurredNs\"E\n" +
+	"\vWitnessTime\x12\x17\n" +
+	"\afrom_ns\x18\x01 \x01(\x03R\x06fromNs\x12\x1d\n" +
+	"\n" +
+	"elapsed_ns\x18\x02 \x01(\x03R\telapsedNs\"\"\n" +
+	"\n" +
+	"PruneAudit\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\"H\n" +
 	"\x10AcceptInvitation\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x19\n" +
 	"\bkey_hash\x18\x02 \x01(\fR\akeyHash\"'\n" +
@@ -1548,7 +1797,7 @@ const file_command_proto_rawDesc = "" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x1a\n" +
-	"\bversions\x18\x05 \x03(\x04R\bversions\"\x9d\x02\n" +
+	"\bversions\x18\x05 \x03(\x04R\bversions\"\xcf\x02\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x17\n" +
@@ -1559,7 +1808,9 @@ const file_command_proto_rawDesc = "" +
 	"next_block\x18\x06 \x01(\rR\tnextBlock\x12(\n" +
 	"\x10next_node_number\x18\a \x01(\rR\x0enextNodeNumber\x12\x1b\n" +
 	"\tnext_port\x18\b \x01(\rR\bnextPort\x12*\n" +
-	"\x05audit\x18\t \x01(\v2\x14.warden.v1.AuditTreeR\x05audit\"X\n" +
+	"\x05audit\x18\t \x01(\v2\x14.warden.v1.AuditTreeR\x05audit\x120\n" +
+	"\taudit_age\x18\n" +
+	" \x01(\v2\x13.warden.v1.AuditAgeR\bauditAge\"X\n" +
 	"\fStoredResult\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12)\n" +
@@ -1578,64 +1829,73 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),            // 0: warden.v1.Actor
 	(*Command)(nil),          // 1: warden.v1.Command
 	(*Operation)(nil),        // 2: warden.v1.Operation
-	(*AcceptInvitation)(nil), // 3: warden.v1.AcceptInvitation
-	(*RenewKey)(nil),         // 4: warden.v1.RenewKey
-	(*Put)(nil),              // 5: warden.v1.Put
-	(*Delete)(nil),           // 6: warden.v1.Delete
-	(*UseToken)(nil),         // 7: warden.v1.UseToken
-	(*ReportTask)(nil),       // 8: warden.v1.ReportTask
-	(*DescribeNode)(nil),     // 9: warden.v1.DescribeNode
-	(*AdvanceUpdate)(nil),    // 10: warden.v1.AdvanceUpdate
-	(*RollBack)(nil),         // 11: warden.v1.RollBack
-	(*Rebalance)(nil),        // 12: warden.v1.Rebalance
-	(*CountNodes)(nil),       // 13: warden.v1.CountNodes
-	(*WithdrawJoin)(nil),     // 14: warden.v1.WithdrawJoin
-	(*ResetTime)(nil),        // 15: warden.v1.ResetTime
-	(*Result)(nil),           // 16: warden.v1.Result
-	(*SnapshotHeader)(nil),   // 17: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),     // 18: warden.v1.StoredResult
-	(*AuditNote)(nil),        // 19: warden.v1.AuditNote
-	(*Object)(nil),           // 20: warden.v1.Object
-	(Kind)(0),                // 21: warden.v1.Kind
-	(*TaskStatus)(nil),       // 22: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 23: warden.v1.NodeDescription
-	(UpdateState)(0),         // 24: warden.v1.UpdateState
-	(*AuditTree)(nil),        // 25: warden.v1.AuditTree
+	(*AuditNote)(nil),        // 3: warden.v1.AuditNote
+	(*WitnessTime)(nil),      // 4: warden.v1.WitnessTime
+	(*PruneAudit)(nil),       // 5: warden.v1.PruneAudit
+	(*AcceptInvitation)(nil), // 6: warden.v1.AcceptInvitation
+	(*RenewKey)(nil),         // 7: warden.v1.RenewKey
+	(*Put)(nil),              // 8: warden.v1.Put
+	(*Delete)(nil),           // 9: warden.v1.Delete
+	(*UseToken)(nil),         // 10: warden.v1.UseToken
+	(*ReportTask)(nil),       // 11: warden.v1.ReportTask
+	(*DescribeNode)(nil),     // 12: warden.v1.DescribeNode
+	(*AdvanceUpdate)(nil),    // 13: warden.v1.AdvanceUpdate
+	(*RollBack)(nil),         // 14: warden.v1.RollBack
+	(*Rebalance)(nil),        // 15: warden.v1.Rebalance
+	(*CountNodes)(nil),       // 16: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),     // 17: warden.v1.WithdrawJoin
+	(*ResetTime)(nil),        // 18: warden.v1.ResetTime
+	(*Result)(nil),           // 19: warden.v1.Result
+	(*SnapshotHeader)(nil),   // 20: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),     // 21: warden.v1.StoredResult
+	(*AuditObject)(nil),      // 22: warden.v1.AuditObject
+	(*Object)(nil),           // 23: warden.v1.Object
+	(Kind)(0),                // 24: warden.v1.Kind
+	(*TaskStatus)(nil),       // 25: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 26: warden.v1.NodeDescription
+	(UpdateState)(0),         // 27: warden.v1.UpdateState
+	(*AuditTree)(nil),        // 28: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 29: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
 	2,  // 1: warden.v1.Command.operations:type_name -> warden.v1.Operation
-	5,  // 2: warden.v1.Operation.put:type_name -> warden.v1.Put
-	6,  // 3: warden.v1.Operation.delete:type_name -> warden.v1.Delete
-	7,  // 4: warden.v1.Operation.use_token:type_name -> warden.v1.UseToken
-	8,  // 5: warden.v1.Operation.report_task:type_name -> warden.v1.ReportTask
-	9,  // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
-	10, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
-	11, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
-	13, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
-	12, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
-	14, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	15, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
-	3,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
-	4,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
-	19, // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
-	20, // 16: warden.v1.Put.object:type_name -> warden.v1.Object
-	21, // 17: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	22, // 18: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	23, // 19: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	24, // 20: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	25, // 21: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	16, // 22: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	8,  // 2: warden.v1.Operation.put:type_name -> warden.v1.Put
+	9,  // 3: warden.v1.Operation.delete:type_name -> warden.v1.Delete
+	10, // 4: warden.v1.Operation.use_token:type_name -> warden.v1.UseToken
+	11, // 5: warden.v1.Operation.report_task:type_name -> warden.v1.ReportTask
+	12, // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
+	13, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
+	14, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
+	16, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	15, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
+	17, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	18, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	6,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
+	7,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
+	3,  // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
+	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
+	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
+	22, // 18: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 19: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	23, // 20: warden.v1.Put.object:type_name -> warden.v1.Object
+	24, // 21: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	25, // 22: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	26, // 23: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	27, // 24: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	28, // 25: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	29, // 26: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	19, // 27: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -1660,6 +1920,8 @@ func file_command_proto_init() {
 		(*Operation_AcceptInvitation)(nil),
 		(*Operation_RenewKey)(nil),
 		(*Operation_Note)(nil),
+		(*Operation_WitnessTime)(nil),
+		(*Operation_PruneAudit)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1667,7 +1929,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

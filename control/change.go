@@ -38,6 +38,15 @@ type change struct {
 	check func(v *store.View) bool
 }
 
+// audited returns the action for the audit log. The action of a change that creates an object is
+// worded for error messages and includes the name.
+func (c change) audited() string {
+	if c.create {
+		return "create " + store.Noun(c.kind)
+	}
+	return c.action
+}
+
 // version returns the version that the command gave the object, or 0 if the command removed it. The
 // state may already hold a newer version.
 func (c change) version(res *api.Result) uint64 {
@@ -99,7 +108,7 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 			}
 			return reply, nil
 		}
-		res, err := s.cfg.Store.Propose(ctx, &api.Command{Actor: s.actor, RequestId: s.request.attempt(attempt), Action: c.action, Operations: c.ops})
+		res, err := s.cfg.Store.Propose(ctx, &api.Command{Actor: s.actor, RequestId: s.request.attempt(attempt), Action: c.audited(), Operations: c.ops})
 		planned := v.Index()
 		v = s.view()
 		if warden.CodeOf(err) == warden.CodeConflict {

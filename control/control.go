@@ -55,6 +55,8 @@ type Config struct {
 	Store             *store.Store
 	// Forward sends a call to the leader.
 	Forward func(ctx context.Context, req *api.ForwardRequest) (*api.ForwardReply, error)
+	// Propose commits a command through the leader. If it is nil, only a leader can commit notes.
+	Propose func(ctx context.Context, cmd *api.Command) (*api.Result, error)
 	Cluster Cluster
 	// Address completes an advertised address.
 	Address func(advertise, seen string) (string, error)
@@ -94,12 +96,13 @@ type Server struct {
 
 	resolving chan struct{} // semaphore for calls that contact a registry
 	silent    silent
+	notes     notes
 	execs     atomic.Int64 // number of calls of Exec in progress
 }
 
 // New returns a Server.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg, resolving: make(chan struct{}, resolvesAtOnce)}
+	return &Server{cfg: cfg, resolving: make(chan struct{}, resolvesAtOnce), notes: notes{wake: make(chan struct{}, 1)}}
 }
 
 // forwardFor is how long a call waits for a leader.

@@ -85,7 +85,8 @@ func (s *call) askRegistry(ctx context.Context, v *store.View, ref, zone string)
 		return "", nil, err
 	}
 	defer done()
-	login, err := loginFor(v.Whole(), registry, zone) // The zone's nodes also get a login without zones.
+	// The zone's nodes also get a login without zones.
+	login, err := loginFor(v.Whole(), registry, zone)
 	if err != nil {
 		return "", nil, err
 	}

@@ -210,7 +210,7 @@ func Start(cfg Config) (*Manager, error) {
 	volumes := &peers.Volumes{Peers: m.peers, Own: m.dispatcher.DeleteVolume, Claim: claim}
 	m.images = &peers.Images{Peers: m.peers, Own: m.dispatcher.Images, Claim: claim}
 	m.control = control.New(control.Config{
-		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
+		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.peers.Propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: cfg.Mirrors.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
 	})
@@ -277,6 +277,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	g.Go(func() error { m.reporter.Run(ctx); return nil })
 	g.Go(func() error { m.lease.Watch(ctx, m.closeSessions); return nil })
 	g.Go(func() error { return m.keepAddress(ctx) })
+	g.Go(func() error { return m.control.SendNotes(ctx) })
 	changes := m.store.LeaderChanges()
 	g.Go(func() error { m.peers.Follow(ctx, changes); return nil })
 	g.Go(func() error { return m.lead(ctx) })

@@ -148,7 +148,7 @@ func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 	if err != nil {
 		return nil, err
 	}
-	data, err := proto.Marshal(&api.Command{Actor: cmd.GetActor(), RequestId: cmd.GetRequestId(), TimeNs: t, Operations: cmd.GetOperations()})
+	data, err := proto.Marshal(&api.Command{Actor: cmd.GetActor(), RequestId: cmd.GetRequestId(), TimeNs: t, Action: cmd.GetAction(), Operations: cmd.GetOperations()})
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInvalid, op, err)
 	}

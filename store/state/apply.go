@@ -36,6 +36,9 @@ type tx struct {
 	company company                   // cache for the checks of affinities
 	moments moments                   // state times that the command's tasks share
 	cursors
+
+	age   *api.AuditAge      // replaces the value in the state if the command succeeds
+	noted []*api.AuditRecord // the records that operations ask for, apart from changed objects
 }
 
 // load is the number of tasks that a node holds, and the sum of their reservations.
@@ -108,6 +111,7 @@ func (x *tx) copies(serviceID string) map[string]int {
 func newTx(s *State, txn *memdb.Txn, index uint64, now int64, cmd *api.Command) *tx {
 	x := &tx{s: s, base: s.db.Txn(false), txn: txn, index: index, now: now, cmd: cmd, written: map[Key]Record{}, added: map[api.Kind]int{},
 		uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{}, spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: moments{}, cursors: s.cursors}
+	x.age = s.log.age
 	x.genesis, x.rules = x.cluster() == nil, x.cluster().GetApplyVersion()
 	for _, o := range cmd.GetOperations() {
 		if u := o.GetUseToken(); u != nil {
@@ -123,6 +127,11 @@ func newTx(s *State, txn *memdb.Txn, index uint64, now int64, cmd *api.Command) 
 func (x *tx) run() error {
 	if via := x.cmd.GetActor().GetVia(); via != "" && x.find(api.Kind_KIND_TOMBSTONE, via) != nil {
 		return warden.Errorf(warden.CodeEvicted, "applying a command", "it came through node %s, which was removed", warden.Clip(via))
+	}
+	if x.version() >= warden.AuditVersion {
+		if err := checkAuthor(x.cmd.GetActor(), x.cmd.GetAction()); err != nil {
+			return err
+		}
 	}
 	for _, o := range x.cmd.GetOperations() {
 		var version uint64
@@ -178,6 +187,21 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			err = renewKey(x, of.RenewKey)
+		case *api.Operation_Note:
+			if x.version() < warden.AuditVersion {
+				return errUnknownOperation
+			}
+			err = addNote(x, of.Note)
+		case *api.Operation_WitnessTime:
+			if x.version() < warden.AuditVersion {
+				return errUnknownOperation
+			}
+			err = witnessTime(x, of.WitnessTime)
+		case *api.Operation_PruneAudit:
+			if x.version() < warden.AuditVersion {
+				return errUnknownOperation
+			}
+			err = pruneAudit(x, of.PruneAudit.GetFirst())
 		default:
 			return errUnknownOperation
 		}

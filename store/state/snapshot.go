@@ -60,6 +60,7 @@ func (v *View) Write(w io.Writer) error {
 		results = append(results, raw.(*api.StoredResult))
 	}
 
+	tree := v.AuditTree()
 	buf := bufio.NewWriterSize(w, 64<<10)
 	put := func(m proto.Message) error {
 		_, err := protodelim.MarshalOptions{MarshalOptions: proto.MarshalOptions{Deterministic: true}}.MarshalTo(buf, m)
@@ -67,7 +68,8 @@ func (v *View) Write(w io.Writer) error {
 	}
 	if err := put(&api.SnapshotHeader{Format: max(snapshotFormat, v.ApplyVersion()), Index: v.index, TimeNs: v.time,
 		Objects: uint64(len(objects)), Results: uint64(len(results)),
-		NextBlock: v.nextBlock, NextNodeNumber: v.nextNode, NextPort: v.nextPort}); err != nil {
+		NextBlock: v.nextBlock, NextNodeNumber: v.nextNode, NextPort: v.nextPort,
+		Audit: tree.Message(), AuditAge: v.log.age}); err != nil {
 		return err
 	}
 	for _, r := range objects {
@@ -109,6 +111,10 @@ func Read(r io.Reader) (*State, error) {
 	s := New()
 	s.index, s.time, s.stored = h.GetIndex(), h.GetTimeNs(), int(h.GetResults())
 	s.cursors = cursors{h.GetNextBlock(), h.GetNextNodeNumber(), h.GetNextPort()}
+	var err error
+	if s.log, err = readAuditLog(h); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	to := newRestorer(s)
 	defer to.txn.Abort() // a no-op after Commit
 	requestIDs, indexes := map[string]bool{}, map[uint64]bool{}

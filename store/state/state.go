@@ -20,6 +20,8 @@ type State struct {
 	counts map[api.Kind]int
 	specs  specs
 	cursors
+	log     auditLog
+	audited [][]byte // see Audited
 }
 
 // cursors say where the search for the next free address block, node number and port starts, so
@@ -44,7 +46,7 @@ func New() *State {
 
 // View returns an immutable copy of the current state.
 func (s *State) View() *View {
-	return &View{db: s.db.Snapshot(), index: s.index, time: s.time, cursors: s.cursors}
+	return &View{db: s.db.Snapshot(), index: s.index, time: s.time, cursors: s.cursors, log: s.log}
 }
 
 // Apply applies one committed command, either completely or not at all. It always returns a result,
@@ -61,7 +63,7 @@ func (s *State) Apply(index uint64, data []byte) (*api.Result, []Key) {
 // if the result is the stored one of an earlier command with the same request ID. It is also nil if
 // the command is malformed.
 func (s *State) ApplyWithCause(index uint64, data []byte) (_ *api.Result, _ []Key, cause error) {
-	s.index = index
+	s.index, s.audited = index, nil
 	const op = "applying a command"
 	if len(data) > warden.CommandBytes {
 		return failed(index, warden.Errorf(warden.CodeTooLarge, op, "%d bytes; the limit is %d", len(data), warden.CommandBytes)), nil, nil
@@ -88,7 +90,10 @@ func (s *State) ApplyWithCause(index uint64, data []byte) (_ *api.Result, _ []Ke
 		txn.Abort()
 		txn = s.db.Txn(true)
 		result = failed(index, cause)
+		s.record(x.refusalRecords(cause))
 	} else {
+		s.log.age = x.age
+		s.record(x.changeRecords())
 		maps.DeleteFunc(x.written, func(k Key, _ Record) bool { return x.quiet[k] })
 		result.Versions, keys, s.cursors, s.time = x.versions, sortedKeys(x.written), x.cursors, x.now
 		for kind, n := range x.added {

@@ -22,6 +22,7 @@ type View struct {
 	time  int64
 	sight *sight // nil unless Narrow made the view
 	cursors
+	log auditLog
 }
 
 // Index returns the raft index of the last command applied.

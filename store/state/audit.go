@@ -1,0 +1,282 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"warden"
+	"warden/api"
+	"warden/audit"
+)
+
+// This file decides which commands get a record in the audit log, and audit_fields.go decides what
+// a record says about an object. All replicas hash the records, so a change to either file needs a
+// new apply version.
+
+// auditLog is what the state knows of the audit log. The values behind its pointers never change,
+// so that views can share them. Both pointers start as nil.
+type auditLog struct {
+	tree *audit.Tree
+	age  *api.AuditAge
+}
+
+// readAuditLog returns the audit log of a snapshot. Errors: CodeCorrupt.
+func readAuditLog(h *api.SnapshotHeader) (auditLog, error) {
+	tree, err := audit.TreeOf(h.GetAudit())
+	if err != nil {
+		return auditLog{}, err
+	}
+	return auditLog{&tree, h.GetAuditAge()}, checkAge(h.GetAuditAge(), tree.Size())
+}
+
+// copyTree returns a copy of the tree.
+func (l auditLog) copyTree() audit.Tree {
+	if l.tree == nil {
+		return audit.Tree{}
+	}
+	return *l.tree
+}
+
+// AuditTree returns the tree over all records of the audit log, including the pruned ones.
+func (v *View) AuditTree() audit.Tree { return v.log.copyTree() }
+
+// Audited returns the lines, without line feeds, that the last Apply added to the audit log. The
+// caller may keep them.
+func (s *State) Audited() [][]byte { return s.audited }
+
+// record numbers the records and adds them to the tree.
+func (s *State) record(records []*api.AuditRecord) {
+	if len(records) == 0 {
+		return
+	}
+	tree := s.log.copyTree()
+	for _, whole := range records {
+		for _, r := range audit.Split(whole) {
+			r.Number = tree.Size() + 1
+			if last := tree.Last(); r.Number > 1 {
+				r.Previous = last[:]
+			}
+			line := audit.AppendRecord(make([]byte, 0, 768), r)
+			tree.Append(line)
+			s.audited = append(s.audited, line)
+		}
+	}
+	s.log.tree = &tree
+}
+
+// newRecord returns a record of the command without objects.
+func (x *tx) newRecord(a *api.Actor, action string) *api.AuditRecord {
+	return &api.AuditRecord{Index: x.index, TimeNs: x.now, ActorKind: a.GetKind(), ActorName: a.GetName(), ActorId: a.GetId(), KeyId: a.GetKeyId(),
+		Via: x.cmd.GetActor().GetVia(), Address: a.GetAddress(), RequestId: x.cmd.GetRequestId(), Action: action}
+}
+
+// changeRecords returns the records of a command that succeeded. A command that names its action
+// gets one record for all objects. Otherwise each object gets the action that its change suggests,
+// and there is one record for each such action.
+func (x *tx) changeRecords() []*api.AuditRecord {
+	if x.version() < warden.AuditVersion {
+		return nil
+	}
+	var keys []Key
+	tasks := 0
+	for k := range x.written {
+		switch k.Kind {
+		case api.Kind_KIND_TASK:
+			tasks++
+		case api.Kind_KIND_ADDRESS_BLOCK:
+		default:
+			keys = append(keys, k)
+		}
+	}
+	slices.SortFunc(keys, Key.Compare)
+	var records []*api.AuditRecord
+	add := func(action string, o *api.AuditObject) {
+		action = cmp.Or(x.cmd.GetAction(), action)
+		i := slices.IndexFunc(records, func(r *api.AuditRecord) bool { return r.Action == action })
+		if i < 0 {
+			i, records = len(records), append(records, x.newRecord(x.cmd.GetActor(), action))
+		}
+		records[i].Objects = append(records[i].Objects, o)
+	}
+	var asked map[Key]string
+	if len(keys) > 0 {
+		asked = x.askedActions()
+	}
+	if slices.ContainsFunc(x.cmd.GetOperations(), func(o *api.Operation) bool { return o.GetResetTime() != nil }) {
+		add("reset time", x.clusterObject("old_time", timeText(x.s.time)))
+	}
+	for _, k := range keys {
+		old, next := x.before(k), x.written[k]
+		if action := actionOn(k.Kind, old, next, asked[k]); action != "" {
+			add(action, x.describe(k, old, next))
+		}
+	}
+	// The orchestrator and the reports of nodes name no action.
+	if tasks > 0 && x.cmd.GetAction() != "" {
+		add("", &api.AuditObject{Kind: api.Kind_KIND_TASK, Fields: []*api.AuditField{{Name: "count", Values: []string{strconv.Itoa(tasks)}}}})
+	}
+	return append(records, x.noted...)
+}
+
+// before returns the record as it was before the command, or nil.
+func (x *tx) before(k Key) Record {
+	if k.Kind <= api.Kind_KIND_UNSPECIFIED || k.Kind > api.Kind_KIND_OPERATOR || k.ID == "" {
+		return nil
+	}
+	return first[Record](x.base, k.Kind, byID, k.ID)
+}
+
+// Two results of target stand for operations that usually get no record.
+const (
+	reports  = "report"  // DescribeNode and CountNodes
+	advances = "advance" // AdvanceUpdate
+)
+
+// target returns the object that the operation names, and the action that the operation stands for.
+// The key is zero for an operation that names no object.
+func (x *tx) target(o *api.Operation) (Key, string) {
+	switch of := o.GetOf().(type) {
+	case *api.Operation_Put:
+		kind, r := Unwrap(of.Put.GetObject())
+		switch {
+		case r == nil || kind == api.Kind_KIND_TASK:
+		case of.Put.GetExpect() == 0:
+			return Key{kind, r.GetId()}, "create " + Noun(kind)
+		default:
+			return Key{kind, r.GetId()}, "update " + Noun(kind)
+		}
+	case *api.Operation_Delete:
+		if kind := of.Delete.GetKind(); kind != api.Kind_KIND_TASK && kind > 0 && kind <= api.Kind_KIND_OPERATOR {
+			return Key{kind, of.Delete.GetId()}, "remove " + Noun(kind)
+		}
+	case *api.Operation_UseToken:
+		return Key{api.Kind_KIND_TOKEN, of.UseToken.GetTokenId()}, "use token"
+	case *api.Operation_RollBack:
+		return Key{api.Kind_KIND_SERVICE, of.RollBack.GetServiceId()}, "roll back service"
+	case *api.Operation_Rebalance:
+		return Key{api.Kind_KIND_SERVICE, of.Rebalance.GetServiceId()}, "rebalance service"
+	case *api.Operation_WithdrawJoin:
+		return Key{api.Kind_KIND_NODE, of.WithdrawJoin.GetNodeId()}, "withdraw join"
+	case *api.Operation_AcceptInvitation:
+		return Key{api.Kind_KIND_TOKEN, of.AcceptInvitation.GetTokenId()}, "log in"
+	case *api.Operation_RenewKey:
+		return Key{api.Kind_KIND_OPERATOR, x.cmd.GetActor().GetId()}, "renew key"
+	case *api.Operation_ResetTime:
+		return Key{api.Kind_KIND_CLUSTER, x.oldCluster().GetId()}, "reset time"
+	case *api.Operation_PruneAudit:
+		return Key{api.Kind_KIND_CLUSTER, x.oldCluster().GetId()}, "prune audit log"
+	case *api.Operation_DescribeNode:
+		return Key{api.Kind_KIND_NODE, of.DescribeNode.GetNodeId()}, reports
+	case *api.Operation_CountNodes:
+		return Key{api.Kind_KIND_SERVICE, of.CountNodes.GetServiceId()}, reports
+	case *api.Operation_AdvanceUpdate:
+		return Key{api.Kind_KIND_SERVICE, of.AdvanceUpdate.GetServiceId()}, advances
+	}
+	return Key{}, ""
+}
+
+// askedActions returns the action for each object that an operation names. A report cannot hide
+// another operation on the same object.
+func (x *tx) askedActions() map[Key]string {
+	asked := map[Key]string{}
+	for _, o := range x.cmd.GetOperations() {
+		k, action := x.target(o)
+		if was := asked[k]; was == "" || was == reports || was == advances && action != reports {
+			asked[k] = action
+		}
+	}
+	return asked
+}
+
+// actionOn returns the action that describes the change of an object from old to next, or "" if the
+// change gets no record. asked is the action of the operation that names the object, if any.
+func actionOn(kind api.Kind, old, next Record, asked string) string {
+	switch {
+	case old == nil && next == nil:
+		return asked // The command created the object and removed it again.
+	case kind == api.Kind_KIND_EXPOSURE && old == nil:
+		return "expose secret"
+	case kind == api.Kind_KIND_EXPOSURE && next != nil:
+		return "" // Another task on the node got the same version.
+	case asked == reports || asked == advances:
+		// Another operation of the command may have started an update as a side effect.
+		was, is := as[*api.Service](old).GetUpdateStatus(), as[*api.Service](next).GetUpdateStatus()
+		switch {
+		case next == nil:
+			return "remove " + Noun(kind)
+		case was.GetIndex() != is.GetIndex():
+			return "update service"
+		case was.GetState() == is.GetState():
+			return ""
+		case is.GetState().Paused():
+			return "pause update"
+		}
+		return "finish update"
+	case asked != "":
+		return asked
+	}
+	return changeOf(old, next) + " " + Noun(kind)
+}
+
+func changeOf(old, next Record) string {
+	switch {
+	case next == nil:
+		return "remove"
+	case old == nil:
+		return "create"
+	}
+	return "update"
+}
+
+// deniedCodes are the codes with which the rules refuse an actor or a credential. Other failures,
+// such as conflicts and invalid values, get no record.
+var deniedCodes = []warden.Code{warden.CodeDenied, warden.CodeEvicted, warden.CodeWrongZone, warden.CodeWrongKey, warden.CodeWrongRole,
+	warden.CodeUnknownToken, warden.CodeRevoked, warden.CodeExpired, warden.CodeUsedUp}
+
+// refusalRecords returns the record of a command that the rules denied. The record lists the
+// objects that the command names, without fields, because no rule has vouched for their values.
+func (x *tx) refusalRecords(cause error) []*api.AuditRecord {
+	code := warden.CodeOf(cause)
+	if !slices.Contains(deniedCodes, code) || x.oldCluster().GetApplyVersion() < warden.AuditVersion {
+		return nil
+	}
+	r := x.newRecord(x.cmd.GetActor(), x.cmd.GetAction())
+	r.Code, r.TimeNs = string(code), x.s.time
+	x.written = nil // The command is undone, so find must return the old records.
+	for _, op := range x.cmd.GetOperations() {
+		k, action := x.target(op)
+		if note := op.GetNote(); note != nil {
+			r.Action = cmp.Or(r.Action, note.GetAction())
+		}
+		if action == "" || action == reports || action == advances {
+			continue
+		}
+		old := x.before(k)
+		_, wanted := Unwrap(op.GetPut().GetObject())
+		o := x.identify(k, old, wanted)
+		o.Version = metaOf(old).GetVersion()
+		r.Action, r.Objects = cmp.Or(r.Action, action), append(r.Objects, o)
+	}
+	if r.Action == "" {
+		return nil // The command has only tasks and reports.
+	}
+	return []*api.AuditRecord{r}
+}
+
+func metaOf(r Record) *api.Meta {
+	if r == nil {
+		return nil
+	}
+	return r.GetMeta()
+}
+
+// oldCluster returns the cluster record as it was before the command.
+func (x *tx) oldCluster() *api.Cluster {
+	return first[*api.Cluster](x.base, api.Kind_KIND_CLUSTER, byID+"_prefix", "")
+}
+
+// clusterObject returns the cluster as the object of a record, with one field.
+func (x *tx) clusterObject(field, value string) *api.AuditObject {
+	return &api.AuditObject{Kind: api.Kind_KIND_CLUSTER, Id: x.cluster().GetId(), Fields: []*api.AuditField{{Name: field, Values: []string{value}}}}
+}

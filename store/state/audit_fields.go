@@ -1,0 +1,349 @@
+package state
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"warden/api"
+)
+
+// This file is the closed list of what an audit record says about an object. Nothing else is copied
+// from an object, because objects also hold keys, the values of variables and the data of configs.
+
+// identify returns the kind, ID, name and zones of an object. The zones are those of old and next
+// together. Either record may be nil.
+func (x *tx) identify(k Key, old, next Record) *api.AuditObject {
+	o := &api.AuditObject{Kind: k.Kind, Id: k.ID}
+	for _, r := range [...]Record{old, next} {
+		switch r := r.(type) {
+		case *api.Node:
+			o.Name, o.Zones = r.GetHostname(), append(o.Zones, r.GetZone(), r.GetNextZone())
+		case *api.Tombstone:
+			o.Name, o.Zones = r.GetHostname(), append(o.Zones, r.GetZone())
+		case *api.Zone:
+			o.Name, o.Zones = r.GetName(), append(o.Zones, r.GetName())
+		case *api.Token:
+			o.Name, o.Zones = latest[*api.Operator](x, api.Kind_KIND_OPERATOR, r.GetOperatorId()).GetName(), append(o.Zones, r.GetZone())
+		case *api.Service:
+			o.Name, o.Zones = r.GetSpec().GetName(), append(o.Zones, r.GetSpec().GetTask().GetZone())
+			for _, p := range r.GetSpec().GetPorts() {
+				o.Zones = append(o.Zones, p.GetZones()...)
+			}
+		case *api.Secret:
+			o.Name, o.Zones = r.GetName(), append(o.Zones, r.GetZones()...)
+		case *api.SecretVersion:
+			kind := api.Kind_KIND_SECRET
+			if k.Kind == api.Kind_KIND_CONFIG_VERSION {
+				kind = api.Kind_KIND_CONFIG
+			}
+			s := latest[*api.Secret](x, kind, r.GetSecretId())
+			o.Name, o.Zones = s.GetName(), append(o.Zones, s.GetZones()...)
+		case *api.Exposure:
+			_, zone := x.nodeNamed(r.GetNodeId())
+			o.Name, o.Zones = r.GetSecretName(), append(o.Zones, zone)
+		case *api.Network:
+			o.Name, o.Zones = r.GetName(), append(o.Zones, r.GetZones()...)
+		case *api.Volume:
+			o.Name, o.Zones = r.GetName(), append(o.Zones, r.GetZone())
+		case *api.Operator:
+			o.Name, o.Zones = r.GetName(), append(o.Zones, r.Zones()...)
+		}
+	}
+	slices.Sort(o.Zones)
+	o.Zones = slices.DeleteFunc(slices.Compact(o.Zones), func(zone string) bool { return zone == "" })
+	return o
+}
+
+// latest is like tx.find, but also finds a record that the command has removed.
+func latest[T Record](x *tx, kind api.Kind, id string) T {
+	if r := x.find(kind, id); r != nil {
+		return as[T](r)
+	}
+	return as[T](x.before(Key{kind, id}))
+}
+
+// nodeNamed returns the host name and the zone of a node, even of a removed one.
+func (x *tx) nodeNamed(id string) (hostname, zone string) {
+	if n := latest[*api.Node](x, api.Kind_KIND_NODE, id); n != nil {
+		return n.GetHostname(), n.GetZone()
+	}
+	t := latest[*api.Tombstone](x, api.Kind_KIND_TOMBSTONE, id)
+	return t.GetHostname(), t.GetZone()
+}
+
+// describe returns what the audit log says about the change of an object from old to next. Either
+// record may be nil.
+func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
+	o := x.identify(k, old, next)
+	o.Change = changeOf(old, next)
+	last := next
+	if next == nil {
+		last = old
+	}
+	o.Version = metaOf(last).GetVersion()
+	o.Fields = x.facts(last)
+	if old != nil && next != nil {
+		o.Fields = withOldValues(o.Fields, x.facts(old))
+	}
+	f := facts(o.Fields)
+	if next != nil {
+		f.add("variables", changedVariables(as[*api.Service](old), as[*api.Service](next))...)
+		f.add("labels", changedKeys(as[*api.Node](old).GetLabels(), as[*api.Node](next).GetLabels())...)
+		if old != nil {
+			f.add("changed", changedParts(old, next)...)
+		}
+	}
+	o.Fields = f
+	return o
+}
+
+// facts is a list of fields under construction. Its methods leave out empty values.
+type facts []*api.AuditField
+
+func (f *facts) add(name string, values ...string) {
+	if len(values) > 1 || len(values) == 1 && values[0] != "" {
+		*f = append(*f, &api.AuditField{Name: name, Values: values})
+	}
+}
+
+func (f *facts) number(name string, n uint64) {
+	if n != 0 {
+		f.add(name, strconv.FormatUint(n, 10))
+	}
+}
+
+func (f *facts) flag(name string, set bool) {
+	if set {
+		f.add(name, "true")
+	}
+}
+
+func (f *facts) seconds(name string, ns int64) {
+	if ns != 0 {
+		f.add(name, strconv.FormatInt(ns/1e9, 10))
+	}
+}
+
+// digest adds the SHA-256 sum of a certificate.
+func (f *facts) digest(name string, der []byte) {
+	sum := sha256.Sum256(der)
+	f.add(name, hex.EncodeToString(sum[:]))
+}
+
+func timeText(ns int64) string { return time.Unix(0, ns).UTC().Format(time.RFC3339) }
+
+// withOldValues appends a field "old_NAME" for each field whose values differ from those in old.
+// Such a field has no values if old lacks the field.
+func withOldValues(next, old facts) facts {
+	find := func(in facts, name string) []string { return (&api.AuditObject{Fields: in}).Field(name) }
+	all := next
+	for _, f := range next {
+		if was := find(old, f.Name); !slices.Equal(was, f.Values) {
+			all = append(all, &api.AuditField{Name: "old_" + f.Name, Values: was})
+		}
+	}
+	for _, f := range old {
+		if find(next, f.Name) == nil {
+			all = append(all, &api.AuditField{Name: "old_" + f.Name, Values: f.Values})
+		}
+	}
+	return all
+}
+
+// facts returns the fields that describe one version of an object.
+func (x *tx) facts(r Record) facts {
+	f := make(facts, 0, 8)
+	switch r := r.(type) {
+	case *api.Cluster:
+		f.cluster(r)
+	case *api.Node:
+		f.add("role", r.GetRole().Word())
+		f.add("desired_role", r.GetDesiredRole().Word())
+		f.add("availability", r.GetAvailability().Word())
+		f.add("zone", r.GetZone())
+		f.add("next_zone", r.GetNextZone())
+		f.add("key_hash", hex.EncodeToString(r.GetKeyHash()))
+		f.add("next_key_hash", hex.EncodeToString(r.GetNextKeyHash()))
+		f.add("added_addresses", r.GetAddedIps()...)
+		f.flag("approved", r.GetApprovedNs() != 0)
+	case *api.Tombstone:
+		f.add("role", r.GetRole().Word())
+		f.flag("compromised", r.GetCompromised())
+	case *api.Zone:
+		f.zone(r)
+	case *api.Token:
+		if r.GetOperatorId() == "" {
+			f.add("role", r.GetRole().Word())
+		}
+		f.add("operator", r.GetOperatorId())
+		f.seconds("static_seconds", r.GetStaticNs())
+		f.add("hostname", r.GetHostname())
+		f.add("cidr", r.GetCidr())
+		f.add("expires", timeText(r.GetExpiresNs()))
+		f.number("uses", r.GetUses())
+		f.number("uses_max", r.GetUsesMax())
+		f.flag("revoked", r.GetRevokedNs() != 0)
+	case *api.Service:
+		f.service(r)
+	case *api.Secret:
+		f.number("current_version", r.GetCurrentVersion())
+		f.add("allowed_zones", r.GetZones()...)
+		f.add("registry", r.GetLogin().GetRegistry())
+	case *api.SecretVersion:
+		f.add("secret", r.GetSecretId())
+		f.number("secret_version", r.GetVersion())
+	case *api.Exposure:
+		hostname, _ := x.nodeNamed(r.GetNodeId())
+		f.add("node", r.GetNodeId())
+		f.add("hostname", hostname)
+		f.add("secret", r.GetSecretId())
+		f.number("secret_version", r.GetVersion())
+		f.add("since", timeText(r.GetFirstNs()))
+	case *api.Network:
+		f.add("subnet", r.GetSubnet())
+		f.flag("internal", r.GetInternal())
+		f.flag("attachable", r.GetAttachable())
+	case *api.Volume:
+		hostname, _ := x.nodeNamed(r.GetNodeId())
+		f.add("node", r.GetNodeId())
+		f.add("hostname", hostname)
+		f.add("service", r.GetServiceName())
+		f.flag("removing", r.GetRemoving())
+	case *api.Operator:
+		f.add("grants", texts(r.GetGrants(), (*api.Grant).Text)...)
+		var keys, next []string
+		for _, k := range r.GetKeys() {
+			keys = append(keys, k.GetId()+":"+hex.EncodeToString(k.GetHash()))
+			if len(k.GetNextHash()) > 0 {
+				next = append(next, k.GetId()+":"+hex.EncodeToString(k.GetNextHash()))
+			}
+		}
+		f.add("keys", keys...)
+		f.add("next_keys", next...)
+	}
+	return f
+}
+
+func (f *facts) cluster(c *api.Cluster) {
+	f.number("apply_version", uint64(c.GetApplyVersion()))
+	f.digest("root", c.GetRootCert())
+	f.digest("issuing_ca", c.GetIssuingCert())
+	f.seconds("cert_expiry_seconds", c.GetLeafTtlNs())
+	f.flag("autolock", c.GetAutolock())
+	f.add("unlock_key_id", c.GetUnlockKeyId())
+	f.number("keyset_generation", c.GetKeysetGeneration())
+	f.number("dek_generation", c.GetDekGeneration())
+	f.add("address_pools", c.GetAddressPools()...)
+	f.number("data_path_port", uint64(c.GetDataPathPort()))
+	if c.GetPlacementStrategy() != 0 {
+		f.add("placement_strategy", c.GetPlacementStrategy().Word())
+	}
+	f.seconds("audit_retention_seconds", int64(c.AuditRetention()))
+	if keys := c.GetAuditKeys(); len(keys) > 0 {
+		f.add("audit_key", keys[len(keys)-1].GetVerifier())
+	}
+	f.number("audit_epoch", c.GetAuditEpoch())
+}
+
+func (f *facts) zone(z *api.Zone) {
+	p := z.GetTaskPolicy()
+	f.flag("host_network_forbidden", z.GetHostNetworkForbidden())
+	f.add("host_ports", texts(z.GetHostPorts(), func(p *api.HostPort) string { return portText(p.GetPort(), p.GetProtocol()) })...)
+	if p.GetConfinement() != 0 {
+		f.add("confinement", p.GetConfinement().Word())
+	}
+	f.add("capability_add", p.GetCapabilityAdd()...)
+	f.add("capability_drop", p.GetCapabilityDrop()...)
+	f.add("images", p.GetImages()...)
+	f.add("bind_mounts", p.GetBindMounts()...)
+	f.flag("setuid_allowed", p.GetSetuidAllowed())
+	f.flag("exec_forbidden", p.GetExecForbidden())
+	f.seconds("offline_limit_seconds", z.GetOfflineLimitNs())
+}
+
+func (f *facts) service(s *api.Service) {
+	task := s.GetSpec().GetTask()
+	f.add("zone", task.GetZone())
+	f.add("image", task.GetImage())
+	if mode := s.GetSpec().GetMode(); mode != api.ServiceMode_SERVICE_MODE_GLOBAL && mode != api.ServiceMode_SERVICE_MODE_GLOBAL_JOB {
+		f.add("replicas", strconv.FormatUint(s.GetSpec().GetReplicas(), 10))
+	}
+	f.add("secrets", texts(task.GetSecrets(), referenceText)...)
+	f.add("configs", texts(task.GetConfigs(), referenceText)...)
+	f.add("networks", texts(task.GetNetwork().GetNetworks(), (*api.NetworkAttachment).GetNetworkName)...)
+	f.flag("host_network", task.GetNetwork().GetMode() == api.NetworkMode_NETWORK_MODE_HOST)
+	f.add("ports", texts(s.GetPorts(), func(p *api.PortConfig) string { return portText(p.GetPublished(), p.GetProtocol()) })...)
+	f.add("capability_add", task.GetContainer().GetCapabilityAdd()...)
+	var binds []string
+	for _, m := range task.GetMounts() {
+		if m.GetType() == api.MountType_MOUNT_TYPE_BIND {
+			binds = append(binds, m.GetSource())
+		}
+	}
+	f.add("bind_mounts", binds...)
+	if status := s.GetUpdateStatus(); status != nil {
+		f.add("update_state", status.GetState().Word())
+	}
+}
+
+func texts[T any](list []T, text func(T) string) []string {
+	var all []string
+	for _, v := range list {
+		all = append(all, text(v))
+	}
+	return all
+}
+
+func portText(port uint32, p api.Protocol) string {
+	return strconv.FormatUint(uint64(port), 10) + "/" + p.Word()
+}
+
+// referenceText returns the name of a secret or config, with the version if that is pinned.
+func referenceText(r *api.SecretReference) string {
+	if r.GetVersion() == 0 {
+		return r.GetSecretName()
+	}
+	return r.GetSecretName() + "@" + strconv.FormatUint(r.GetVersion(), 10)
+}
+
+// changedVariables returns the sorted names of the variables that were added, changed or removed.
+func changedVariables(old, next *api.Service) []string {
+	was, is := old.GetSpec().GetTask().GetEnv(), next.GetSpec().GetTask().GetEnv()
+	if slices.Equal(was, is) {
+		return nil
+	}
+	byName := func(env []string) map[string]string {
+		m := make(map[string]string, len(env))
+		for _, e := range env {
+			name, value, _ := strings.Cut(e, "=")
+			m[name] = value
+		}
+		return m
+	}
+	return changedKeys(byName(was), byName(is))
+}
+
+// changedKeys returns the sorted keys that were added, changed or removed.
+func changedKeys(old, next map[string]string) []string {
+	if maps.Equal(old, next) {
+		return nil
+	}
+	var keys []string
+	for k, v := range next {
+		if was, ok := old[k]; !ok || was != v {
+			keys = append(keys, k)
+		}
+	}
+	for k := range old {
+		if _, ok := next[k]; !ok {
+			keys = append(keys, k)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
