@@ -47,7 +47,7 @@ var may = map[string]string{
 	"convergence":          ". api",
 	"clusterhealth":        ". api",
 	"store/sealedlog":      ".",
-	"store/auditlog":       ". api audit store/sealedlog internal/durable",
+	"store/auditlog":       ". api audit store/sealedlog internal/durable internal/keyset",
 	"store/rafttransport":  ".",
 	"store":                ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
 	"store/state":          ". api audit policy taskspec",

@@ -10,15 +10,18 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/auditlog"
 )
 
-// machine implements raft.FSM. For each command it updates the state, publishes a new view, and
-// then notifies the watchers. raft calls its methods from one goroutine. Other goroutines must not
-// touch the field state and read view instead.
+// machine implements raft.FSM. For each command it updates the state, queues the audit records,
+// publishes a new view, and then notifies the watchers. raft calls its methods from one goroutine.
+// Other goroutines must not touch the field state and read view instead.
 type machine struct {
 	state   *State
 	hub     *hub
 	view    atomic.Pointer[View]
+	audit   *auditlog.Log
+	applied atomic.Uint64              // index of the last command; set before audit gets its records
 	require func(version uint32) error // Stores.Require
 	logger  *slog.Logger
 }
@@ -40,6 +43,8 @@ func (m *machine) Apply(l *raft.Log) any {
 	before := m.view.Load()
 	result, keys, cause := m.state.ApplyWithCause(l.Index, l.Data)
 	after := m.state.View()
+	m.applied.Store(l.Index)
+	m.audit.Append(m.state.Audited(), after.AuditFirst())
 	m.view.Store(after)
 	if slices.ContainsFunc(keys, func(k Key) bool { return k.Kind == api.Kind_KIND_CLUSTER }) {
 		m.mark()
@@ -50,7 +55,9 @@ func (m *machine) Apply(l *raft.Log) any {
 }
 
 // Snapshot implements raft.FSM. It copies nothing, because a view is immutable.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return &snapshot{m.state.View()}, nil }
+func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+	return &snapshot{m.state.View(), m.audit}, nil
+}
 
 // Restore implements raft.FSM. If the snapshot is invalid, the old state stays in place.
 func (m *machine) Restore(r io.ReadCloser) error {
@@ -60,7 +67,10 @@ func (m *machine) Restore(r io.ReadCloser) error {
 		return err
 	}
 	m.state = s
-	m.view.Store(s.View())
+	v := s.View()
+	m.applied.Store(v.Index())
+	m.audit.Reset(v.AuditTree(), v.AuditFirst())
+	m.view.Store(v)
 	m.mark()
 	m.hub.publish(m.view.Load().Index(), nil, true)
 	return nil
@@ -79,11 +89,19 @@ func (m *machine) mark() {
 }
 
 // snapshot implements raft.FSMSnapshot.
-type snapshot struct{ view *View }
+type snapshot struct {
+	view  *View
+	audit *auditlog.Log
+}
 
-// Persist implements raft.FSMSnapshot.
+// Persist implements raft.FSMSnapshot. It first syncs the audit log, because the snapshot lets raft
+// drop the commands from which the records could be derived again.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
-	if err := s.view.Write(sink); err != nil {
+	err := s.audit.Sync(s.view.AuditTree())
+	if err == nil {
+		err = s.view.Write(sink)
+	}
+	if err != nil {
 		sink.Cancel()
 		return warden.Wrap("writing a snapshot of the state", err)
 	}

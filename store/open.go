@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -10,6 +11,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/audit"
+	"warden/store/auditlog"
 	"warden/store/sealedlog"
 )
 
@@ -91,9 +94,16 @@ func start(cfg Config, stores *Stores) (*Store, error) {
 	stores = &behind
 	stores.Logs = newLogCache(watchedLogs{&timedLogs{stores.Logs, &s.counts.appends}, &s.writeFailure})
 	s.stores = stores
-	var err error
-	s.raft, err = raft.NewRaft(raftConfig(cfg), s.machine, stores.Logs, stores.Stable, stores.Snapshots, s.witness)
+	s.machine.audit = openAudit(cfg, stores, s.machine.applied.Load)
+	snapshots, err := stores.Snapshots.List()
+	if err == nil {
+		if len(snapshots) == 0 { // Otherwise raft restores the snapshot, which resets the audit log.
+			s.machine.audit.Reset(audit.Tree{}, 1)
+		}
+		s.raft, err = raft.NewRaft(raftConfig(cfg), s.machine, stores.Logs, stores.Stable, stores.Snapshots, s.witness)
+	}
 	if err != nil {
+		s.machine.audit.Close()
 		stores.close()
 		return nil, warden.Wrap("starting raft", err)
 	}
@@ -147,6 +157,9 @@ func orDiscard(l *slog.Logger) *slog.Logger {
 // openStores opens the sealed files in cfg.Dir, or returns cfg.Stores if that is set.
 func openStores(cfg Config) (*Stores, error) {
 	if cfg.Stores != nil {
+		if cfg.Stores.Audit == nil {
+			cfg.Stores.Audit = auditlog.Memory()
+		}
 		return cfg.Stores, nil
 	}
 	logger := orDiscard(cfg.Logger)
@@ -174,6 +187,7 @@ func openStores(cfg Config) (*Stores, error) {
 	}
 	return &Stores{
 		Logs: rewindable{log}, Stable: log, Snapshots: notedSnapshots{snapshots, log, logger}, Close: log.Close, Require: log.Require,
+		Audit: auditlog.Dir(filepath.Join(cfg.Dir, auditDir)),
 		Reseal: func(ctx context.Context) error {
 			if err := log.Reseal(ctx); err != nil {
 				return err
@@ -223,6 +237,7 @@ func (s *Store) Close(ctx context.Context) error {
 		close(s.stopped)
 		s.wg.Wait()
 		s.machine.hub.close()
+		s.machine.audit.Close()
 		err = warden.Wrap("closing the replicated state", s.stores.close())
 		if err == nil {
 			err = warden.Wrap("stopping raft", serr)

@@ -1,7 +1,7 @@
 package store
 
 import (
-	"io"
+	"context"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,6 +24,9 @@ type Found struct {
 // passes the resulting view to change. change returns the operations that adjust the records to the
 // new membership. If change returns an error, nothing is modified.
 //
+// The audit log gets the records of all these entries and of the change. Records on disk that the
+// raft log does not confirm are cut off.
+//
 // The new state takes effect when its snapshot file gets its final name. If the process is killed
 // before that, the old state is intact. If it is killed afterwards, the next start drops the rest
 // of the log.
@@ -41,7 +44,7 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 			err = warden.Wrap(op, cerr)
 		}
 	}()
-	state, term, found, err := replay(stores)
+	state, base, term, found, err := replay(stores)
 	if err != nil {
 		return found, warden.Wrap(op, err)
 	}
@@ -62,50 +65,53 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 	if err := resultError(result); err != nil {
 		return found, warden.Wrap(op, err)
 	}
+	// The records are derived a second time, because a refused recovery must not write any, and
+	// memory need not hold them all.
+	applied := func() uint64 { return found.Index }
+	log := openAudit(cfg, stores, applied)
+	defer log.Close()
+	log.Reset(base.AuditTree(), base.AuditFirst())
+	if err := replayRecords(context.Background(), stores, applied, func(line []byte) error {
+		log.Append([][]byte{line}, base.AuditFirst())
+		return nil
+	}); err != nil {
+		return found, warden.Wrap(op, err)
+	}
+	log.Append(state.Audited(), base.AuditFirst())
 	alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(cfg.NodeID), Address: raft.ServerAddress(cfg.NodeID)}}}
 	sink, err := stores.Snapshots.Create(raft.SnapshotVersionMax, index, term, alone, index, cfg.Transport)
 	if err != nil {
 		return found, warden.Wrap(op, err)
 	}
-	if err := (&snapshot{state.View()}).Persist(sink); err != nil {
+	if err := (&snapshot{state.View(), log}).Persist(sink); err != nil {
 		return found, warden.Wrap(op, err)
 	}
 	return found, warden.Wrap(op, emptyLog(stores.Logs))
 }
 
-// replay returns the state with every entry of the log applied, and the term of the last entry.
-func replay(stores *Stores) (state *State, term uint64, found Found, err error) {
+// replay returns the state with every entry of the log applied, the state of the newest
+// snapshot, and the term of the last entry.
+func replay(stores *Stores) (state *State, base *View, term uint64, found Found, err error) {
 	exists, err := raft.HasExistingState(stores.Logs, stores.Stable, stores.Snapshots)
 	if err != nil {
-		return nil, 0, found, err
+		return nil, nil, 0, found, err
 	}
 	if !exists {
-		return nil, 0, found, warden.Errorf(warden.CodeUninitialized, "reading the log", "the log does not exist")
+		return nil, nil, 0, found, warden.Errorf(warden.CodeUninitialized, "reading the log", "the log does not exist")
 	}
-	state = NewState()
-	snapshots, err := stores.Snapshots.List()
+	state, meta, err := newestState(stores)
 	if err != nil {
-		return nil, 0, found, err
+		return nil, nil, 0, found, err
 	}
-	if len(snapshots) > 0 {
-		meta, body, err := stores.Snapshots.Open(snapshots[0].ID)
-		if err != nil {
-			return nil, 0, found, err
-		}
-		state, err = readAll(body)
-		if err != nil {
-			return nil, 0, found, err
-		}
-		found.Index, term = meta.Index, meta.Term
-	}
+	base, found.Index, term = state.View(), meta.Index, meta.Term
 	last, err := stores.Logs.LastIndex()
 	if err != nil {
-		return nil, 0, found, err
+		return nil, nil, 0, found, err
 	}
 	for index := found.Index + 1; index <= last; index++ {
 		var entry raft.Log
 		if err := stores.Logs.GetLog(index, &entry); err != nil {
-			return nil, 0, found, warden.Recode(warden.CodeCorrupt, "reading the log", err)
+			return nil, nil, 0, found, warden.Recode(warden.CodeCorrupt, "reading the log", err)
 		}
 		if entry.Type == raft.LogCommand {
 			state.Apply(entry.Index, entry.Data)
@@ -113,12 +119,7 @@ func replay(stores *Stores) (state *State, term uint64, found Found, err error) 
 		found.Index, term = entry.Index, entry.Term
 	}
 	found.Time = time.Unix(0, state.View().Time())
-	return state, term, found, nil
-}
-
-func readAll(body io.ReadCloser) (*State, error) {
-	defer body.Close()
-	return ReadState(body)
+	return state, base, term, found, nil
 }
 
 func emptyLog(logs raft.LogStore) error {

@@ -3,7 +3,8 @@
 //
 // The package does not decide who may ask for a change (packages policy and control) or what should
 // run (packages orchestrator and scheduler). The rules in store/state refuse an invalid command
-// whoever proposed it. Package store/sealedlog encrypts everything that the store writes to disk.
+// whoever proposed it. Packages store/sealedlog and store/auditlog encrypt everything that the
+// store writes to disk.
 //
 // The store trusts its Transport to authenticate the other managers, and its Sealer to bind sealed
 // data to the place where the data is stored.
@@ -25,6 +26,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/auditlog"
 	"warden/store/sealedlog"
 	"warden/store/state"
 )
@@ -50,6 +52,8 @@ type Stores struct {
 	// Require marks the log so that a build that does not know the apply version refuses to open
 	// it. Require is nil if the log is only in memory.
 	Require func(version uint32) error
+	// Audit holds the segments of the audit log. If Audit is nil, Open sets it to files in memory.
+	Audit auditlog.Files
 }
 
 // Config holds the settings of a Store.
@@ -318,10 +322,10 @@ func (s *Store) Snapshot() error {
 	return nil
 }
 
-// Reseal encrypts the log, the stable values and the newest snapshot with the current primary key
-// of Config.Sealer, and removes the data that was sealed with older keys. The store keeps working
-// meanwhile. If the process is killed at any point, the next Open finds either the old or the new
-// files, and a keyring with both keys opens them.
+// Reseal encrypts the log, the stable values, the newest snapshot and the keys of the audit log's
+// segments with the current primary key of Config.Sealer, and removes the data that was sealed with
+// older keys. The store keeps working meanwhile. If the process is killed at any point, the next
+// Open finds either the old or the new files, and a keyring with both keys opens them.
 //
 // Reseal returns nil once a scan has found no stale data, which means that the older keys can
 // decrypt nothing on disk. If no data is stale, Reseal changes nothing.
@@ -350,28 +354,37 @@ func (s *Store) Reseal(ctx context.Context) error {
 		case <-stop:
 		}
 	}()
-	if err := s.stores.Reseal(ctx); err != nil {
+	err := s.stores.Reseal(ctx)
+	if err == nil {
+		err = s.Audit().Reseal(ctx)
+	}
+	if err != nil {
 		if s.closed() {
 			return warden.Errorf(warden.CodeUnavailable, op, "the store is closed")
 		}
 		return warden.Wrap(op, err)
 	}
-	n, err := s.stores.Stale()
+	n, err := s.Stale()
 	if err == nil && n > 0 {
 		err = warden.Hint(warden.Errorf(warden.CodeConflict, op, "%d records are still sealed under an older key: the key was rotated meanwhile", n), "reseal again")
 	}
 	return warden.Wrap(op, err)
 }
 
-// Stale counts the log entries, stable values and snapshots on disk that are not sealed with the
-// current primary key of Config.Sealer. 0 means that older keys can decrypt nothing on disk. Stale
-// reads the whole log file. It returns CodeUnsupported if the Sealer is not a Rotating, or the
-// error of a failed read.
+// Stale counts the log entries, stable values, snapshots and audit segments on disk that are not
+// sealed with the current primary key of Config.Sealer. 0 means that older keys can decrypt nothing
+// on disk. Stale reads the whole log file. It returns CodeUnsupported if the Sealer is not a
+// Rotating, or the error of a failed read.
 func (s *Store) Stale() (int, error) {
 	if s.stores.Stale == nil {
 		return 0, nil
 	}
-	return s.stores.Stale()
+	n, err := s.stores.Stale()
+	if err != nil {
+		return 0, err
+	}
+	segments, err := s.Audit().Stale()
+	return n + segments, err
 }
 
 func (s *Store) closed() bool {
