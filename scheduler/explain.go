@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"fmt"
-	"maps"
 	"math/bits"
 	"slices"
 	"strconv"
@@ -17,24 +16,22 @@ type refused struct {
 	at    int    // the index into Constraints, With or Generic of the group, or into needs
 	say   string // for unable, one node's problem; for elsewhere, the volume's location
 	zone  string // for otherZone and secretZone, the zone of the nodes
-	zones int    // if above 1, the number of zones that were merged into this entry
 	nodes int
 	free  int64 // for noCPU, noMemory and noGeneric, the largest free amount on any node
 	total int64 // the largest capacity of any node, or 0 if no node has reported one
 }
 
 // explain returns the reason why no node can take another task of the group, given the placements
-// so far. Each node is counted under the first filter that rejects it. The reason lists the filters
-// in order.
+// so far. Each node of the group's zone is counted under the first filter that rejects it. The
+// reason lists the filters in order. It says nothing about other zones, because the task's record
+// keeps the reason, and operators who are limited to the task's zone read it there.
 func (p *placer) explain(g *Group) warden.Reason {
 	var all []refused
-	for _, zone := range slices.Sorted(maps.Keys(p.zones)) {
-		if zone != g.Zone {
-			all = append(all, refused{by: otherZone, zone: zone, nodes: p.zones[zone].size()})
-		}
-	}
 	switch {
+	case len(p.nodes) == 0:
+		return Unfit(ClassNoNodes, "the cluster has no nodes")
 	case p.zones[g.Zone] == nil:
+		return Unfit(ClassZone, fmt.Sprintf("zone %q has no nodes", g.Zone))
 	case !secretsMayEnter(g):
 		all = append(all, refused{by: secretZone, zone: g.Zone, nodes: p.zones[g.Zone].size()})
 	default:
@@ -42,10 +39,9 @@ func (p *placer) explain(g *Group) warden.Reason {
 		all = p.refusals(g, p.fit, all)
 	}
 	if len(all) == 0 {
-		return Unfit(ClassNoNodes, "the cluster has no nodes")
+		return Unfit(ClassNoNodes, fmt.Sprintf("zone %q has no nodes", g.Zone))
 	}
 	last := all[len(all)-1]
-	all = mergeZones(all)
 	parts := make([]string, len(all))
 	for i, r := range all {
 		parts[i] = r.text(g)
@@ -197,24 +193,6 @@ func (p *placer) trouble(nodes, able set, says func(*Node) string) string {
 	return ""
 }
 
-// mergeZones merges the entries for nodes in other zones into one entry if there are more than
-// zonesMax of them.
-func mergeZones(all []refused) []refused {
-	const zonesMax = 3
-	n := 0
-	for n < len(all) && all[n].by == otherZone {
-		n++
-	}
-	if n <= zonesMax {
-		return all
-	}
-	for i := range all[1:n] {
-		all[0].nodes += all[1+i].nodes
-	}
-	all[0].zones = n
-	return append(all[:1], all[n:]...)
-}
-
 // text returns the number of rejected nodes and the reason, such as "2 nodes down".
 func (r refused) text(g *Group) string {
 	if r.by == elsewhere {
@@ -235,9 +213,6 @@ func (r refused) fault(g *Group) string {
 	}
 	switch r.by {
 	case otherZone:
-		if r.zones > 1 {
-			return fmt.Sprintf("in %d other zones, not %q", r.zones, g.Zone)
-		}
 		return fmt.Sprintf("in zone %q, not %q", r.zone, g.Zone)
 	case secretZone:
 		return fmt.Sprintf("in zone %q, which a secret of the service may not enter", r.zone)

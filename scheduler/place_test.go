@@ -104,13 +104,13 @@ func TestPlace(t *testing.T) {
 				})},
 			[]scheduler.Group{{ServiceID: "s", Zone: "pci", NanoCPUs: 1e9, MemoryBytes: 4 * gib,
 				Constraints: []scheduler.Constraint{must(t, "node.role==worker"), must(t, "node.labels.disk==ssd")}, TaskIDs: ids("t", 1)}},
-			`t0: no suitable node (2 nodes in zone "default", not "pci"; 1 node in zone "dmz", not "pci"; 1 node moving to another zone; 1 node paused or drained; 1 node down; ` +
+			`t0: no suitable node (1 node moving to another zone; 1 node paused or drained; 1 node down; ` +
 				`1 node without node.labels.disk==ssd; 1 node with 4096 tasks, which is the limit; 1 node with 0.5 CPUs free, 1 CPU needed; ` +
 				`1 node with 1 GiB of memory free, 4 GiB needed)`},
 		{"all nodes of the zone are drained",
 			[]scheduler.Node{node("a"), node("b", func(n *scheduler.Node) { n.Zone, n.Active = "pci", false }), node("c", func(n *scheduler.Node) { n.Zone, n.Active = "pci", false })},
 			[]scheduler.Group{{ServiceID: "s", Zone: "pci", TaskIDs: ids("t", 1)}},
-			`t0: no suitable node (1 node in zone "default", not "pci"; 2 nodes paused or drained): let one take tasks with ` + "`wardenctl node update --availability active host-b`"},
+			`t0: no suitable node (2 nodes paused or drained): let one take tasks with ` + "`wardenctl node update --availability active host-b`"},
 		{"a secret that may not enter",
 			[]scheduler.Node{node("a"), node("b")},
 			[]scheduler.Group{{ServiceID: "s", Zone: "default", SecretZones: [][]string{{}, {"default", "pci"}, {"pci"}}, TaskIDs: ids("t", 1)}},
@@ -163,12 +163,12 @@ func TestPlace(t *testing.T) {
 				{ServiceID: "s", Zone: "default", MemoryBytes: 9 * gib, Constraints: []scheduler.Constraint{must(t, "node.role==manager")}, TaskIDs: ids("w", 1)},
 				{ServiceID: "s", Zone: "default", MemoryBytes: 9 * gib, SecretZones: [][]string{{"pci"}}, TaskIDs: ids("x", 1)},
 				{ServiceID: "s", Zone: "pci", MemoryBytes: 9 * gib, TaskIDs: ids("y", 1)}},
-			`t0: no suitable node (1 node in zone "pci", not "default"; 1 node with 4 CPUs free, 9 CPUs needed)` + "\n" +
-				`u0: no suitable node (1 node in zone "pci", not "default"; 1 node with 4 CPUs free, 9 CPUs needed)` + "\n" +
-				`v0: no suitable node (1 node in zone "pci", not "default"; 1 node with 8 GiB of memory free, 9 GiB needed)` + "\n" +
-				`w0: no suitable node (1 node in zone "pci", not "default"; 1 node without node.role==manager)` + "\n" +
-				`x0: no suitable node (1 node in zone "pci", not "default"; 1 node in zone "default", which a secret of the service may not enter)` + "\n" +
-				`y0: no suitable node (1 node in zone "default", not "pci"; 1 node with 8 GiB of memory free, 9 GiB needed)`},
+			`t0: no suitable node (1 node with 4 CPUs free, 9 CPUs needed)` + "\n" +
+				`u0: no suitable node (1 node with 4 CPUs free, 9 CPUs needed)` + "\n" +
+				`v0: no suitable node (1 node with 8 GiB of memory free, 9 GiB needed)` + "\n" +
+				`w0: no suitable node (1 node without node.role==manager)` + "\n" +
+				`x0: no suitable node (1 node in zone "default", which a secret of the service may not enter)` + "\n" +
+				`y0: no suitable node (1 node with 8 GiB of memory free, 9 GiB needed)`},
 		{"no nodes", nil,
 			[]scheduler.Group{{ServiceID: "s", Zone: "default", TaskIDs: ids("t", 1)}},
 			"t0: no suitable node (the cluster has no nodes)"},
@@ -178,7 +178,7 @@ func TestPlace(t *testing.T) {
 				node("c", func(n *scheduler.Node) { n.Zone = "c" }), node("d", func(n *scheduler.Node) { n.Zone = "d" }),
 				node("e", func(n *scheduler.Node) { n.Ready = false })},
 			[]scheduler.Group{{ServiceID: "s", Zone: "default", TaskIDs: ids("t", 1)}},
-			`t0: no suitable node (4 nodes in 4 other zones, not "default"; 1 node down)`},
+			`t0: no suitable node (1 node down)`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			placed, unplaced := scheduler.Place(test.nodes, test.groups)
