@@ -134,7 +134,10 @@ type ListRequest struct {
 	Local bool `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"`
 	// For nodes only. If true, the reply contains only the leader's NodeState of each node, without
 	// the records. The references must then be IDs.
-	States        bool `protobuf:"varint,4,opt,name=states,proto3" json:"states,omitempty"`
+	States bool `protobuf:"varint,4,opt,name=states,proto3" json:"states,omitempty"`
+	// For config versions only. If true, the reply leaves out their data, so the caller needs no right
+	// to read the data, and the audit log records no read. Older managers send the data anyway.
+	NoData        bool `protobuf:"varint,5,opt,name=no_data,json=noData,proto3" json:"no_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -193,6 +196,13 @@ func (x *ListRequest) GetLocal() bool {
 func (x *ListRequest) GetStates() bool {
 	if x != nil {
 		return x.States
+	}
+	return false
+}
+
+func (x *ListRequest) GetNoData() bool {
+	if x != nil {
+		return x.NoData
 	}
 	return false
 }
@@ -5662,14 +5672,15 @@ const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\n" +
 	"exec.proto\x1a\x0eoperator.proto\x1a\n" +
-	"node.proto\"\x80\x01\n" +
+	"node.proto\"\x99\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
 	"\n" +
 	"references\x18\x02 \x03(\tR\n" +
 	"references\x12\x14\n" +
 	"\x05local\x18\x03 \x01(\bR\x05local\x12\x16\n" +
-	"\x06states\x18\x04 \x01(\bR\x06states\"\xd7\x01\n" +
+	"\x06states\x18\x04 \x01(\bR\x06states\x12\x17\n" +
+	"\ano_data\x18\x05 \x01(\bR\x06noData\"\xd7\x01\n" +
 	"\tListReply\x12+\n" +
 	"\aobjects\x18\x01 \x03(\v2\x11.warden.v1.ObjectR\aobjects\x12*\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x14.warden.v1.NodeStateR\x05nodes\x12\x14\n" +

@@ -12,6 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 	"warden/store"
 )
 
@@ -69,6 +70,12 @@ func (s *call) diagnosis(ctx context.Context, references []string) (*diagnosis, 
 		}
 		services = append(services, v.Service(id))
 	}
+	// The nodes send packets in the name of the first service's tasks.
+	if len(services) > 0 {
+		if err := s.require(policy.Deploy, services[0].GetSpec().GetTask().GetZone()); err != nil {
+			return nil, err
+		}
+	}
 	states, err := s.nodeStates(ctx, v)
 	if err != nil {
 		return nil, err
@@ -119,7 +126,7 @@ func (s *call) askNode(ctx context.Context, d *diagnosis, q question) checked {
 	defer cancel()
 	for began := time.Now(); ; warden.Sleep(ctx, startPause) {
 		reply, err := s.cfg.Cluster.CheckNetwork(ctx, q.nodeID, q.ask)
-		a.found, a.notes, a.lost = reply.GetFindings(), reply.GetNotes(), api.FromError(err)
+		a.found, a.notes, a.lost = withoutHidden(d.v, reply.GetFindings()), withoutHidden(d.v, reply.GetNotes()), api.FromError(err)
 		if warden.CodeOf(err) != warden.CodeUnavailable || d.isDown(q.nodeID) || time.Since(began) > startFor || ctx.Err() != nil {
 			return a
 		}

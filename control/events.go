@@ -36,9 +36,10 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 			return warden.Errorf(warden.CodeInvalid, op, "unknown kind %d", k)
 		}
 	}
-	w := s.cfg.Store.Watch(kinds...)
+	watched := watchedKinds(s.view(), kinds)
+	w := s.cfg.Store.Watch(watched...)
 	defer w.Close()
-	told := snapshot(s.view(), kinds)
+	told := snapshot(s.view(), watched)
 	for {
 		ch, err := w.Next(ctx)
 		if ctx.Err() != nil {
@@ -52,12 +53,12 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 			if err := send(&api.Event{TimeNs: time.Now().UnixNano(), Index: now.Index(), Action: "resync", Detail: "events were lost: read the lists again"}); err != nil {
 				return err
 			}
-			told = snapshot(now, kinds)
+			told = snapshot(now, watched)
 		}
 		var events []*api.Event
-		for _, k := range ch.Keys {
+		for _, k := range withFollowers(now, kinds, told, ch.Keys) {
 			after := now.Object(k.Kind, k.ID)
-			if e := event(told[k], after, k, now); e != nil {
+			if e := shownEvent(now, event(told[k], after, k, now)); e != nil && slices.Contains(kinds, k.Kind) {
 				events = append(events, e)
 			}
 			told[k] = after

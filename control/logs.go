@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 	"warden/store"
 )
 
@@ -44,15 +45,20 @@ func (s *call) logs(ctx context.Context, r *api.ControlLogsRequest, send func(*a
 	if r.Tail < -1 || r.Tail > warden.TailLogMax {
 		return warden.Errorf(warden.CodeInvalid, readingLogs, "the number of lines is -1 for all, or 0 to %d", warden.TailLogMax)
 	}
-	chosen, err := choose(s.view(), r.References)
+	v := s.view()
+	chosen, err := choose(v, r.References)
 	// The object may have just been created through another manager.
 	if warden.CodeOf(err) == warden.CodeNotFound {
-		if v, freshErr := s.fresh(ctx); freshErr == nil {
+		if fresh, freshErr := s.fresh(ctx); freshErr == nil {
+			v = fresh
 			chosen, err = choose(v, r.References)
 		}
 	}
 	if err != nil {
 		return err
+	}
+	if err := s.beforeLogs(ctx, v, chosen); err != nil {
+		return warden.Wrap(readingLogs, err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	l := &logCall{s: s, r: r, chosen: chosen, merge: newMerge(r.Follow), told: map[string]bool{}}
@@ -100,6 +106,21 @@ func choose(v *store.View, references []string) (c logChoice, err error) {
 	return c, nil
 }
 
+// beforeLogs refuses a caller who may not read the chosen logs.
+func (s *call) beforeLogs(ctx context.Context, v *store.View, c logChoice) error {
+	for _, id := range c.services {
+		if err := s.require(policy.Read, v.Service(id).GetSpec().GetTask().GetZone()); err != nil {
+			return err
+		}
+	}
+	for _, id := range c.tasks {
+		if err := s.require(policy.Read, v.Task(id).GetSpec().GetZone()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // in returns the chosen tasks and the tasks of the chosen services, newest first.
 func (c logChoice) in(v *store.View) []*api.Task {
 	found := map[string]*api.Task{}
@@ -138,12 +159,18 @@ type failedLog struct {
 	err  error
 }
 
+// tasks returns the chosen tasks whose logs the caller may read, newest first. A service that moves
+// has tasks in two zones.
+func (l *logCall) tasks(v *store.View) []*api.Task {
+	return slices.DeleteFunc(l.chosen.in(v), func(t *api.Task) bool { return !l.s.holds(policy.Read, t.GetSpec().GetZone()) })
+}
+
 // readTasks starts reading the logs of the existing tasks.
 func (l *logCall) readTasks(ctx context.Context) error {
-	tasks := slices.DeleteFunc(l.chosen.in(l.s.view()), func(t *api.Task) bool { return t.NodeId == "" })
+	tasks := slices.DeleteFunc(l.tasks(l.s.view()), func(t *api.Task) bool { return t.NodeId == "" })
 	if len(tasks) == 0 {
 		why := "no task has a node yet"
-		if waiting := l.chosen.in(l.s.view()); len(waiting) > 0 && waiting[0].GetStatus().GetMessage() != "" {
+		if waiting := l.tasks(l.s.view()); len(waiting) > 0 && waiting[0].GetStatus().GetMessage() != "" {
 			why += ": " + waiting[0].GetStatus().GetMessage()
 		}
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, readingLogs, "%s", why), "`wardenctl service logs -f` waits for the first one; see `wardenctl service ps`")
@@ -251,6 +278,9 @@ func (l *logCall) host(t *api.Task) string {
 	if n := l.s.view().Node(t.NodeId); n != nil {
 		return "node " + cmp.Or(n.Hostname, n.Id)
 	}
+	if !l.s.view().SeesAllZones() {
+		return "node " + t.NodeId + ", which has left the zone,"
+	}
 	return "node " + t.NodeId + ", which was removed,"
 }
 
@@ -306,7 +336,7 @@ func (l *logCall) followTasks(ctx context.Context) {
 	begun, known, ended := time.Now(), map[string]bool{}, map[string]time.Time{}
 	for first := true; ; first = false {
 		v := l.s.view()
-		tasks, placed := l.chosen.in(v), false
+		tasks, placed := l.tasks(v), false
 		there := map[string]bool{}
 		for _, t := range tasks {
 			there[t.Id] = true

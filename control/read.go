@@ -2,17 +2,20 @@ package control
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 	"warden/store"
 )
 
 // list returns redacted records of one kind. Some kinds have special references:
 //   - A secret version is referenced by its secret.
-//   - A config version is NAME[@VERSION], by default the current one. Its value is included.
+//   - A config version is NAME[@VERSION], by default the current one. Its value is included
+//     unless the request declines it.
 //   - An exposure is referenced by its node, or by the full ID of a removed node.
 //   - An address block is referenced by the ID of the node or network that owns it.
 //   - A volume is NODE/NAME, or NAME for the volumes of that name on all nodes.
@@ -25,11 +28,17 @@ func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, er
 		}
 	}
 	if r.States && r.Kind == api.Kind_KIND_NODE && len(r.References) <= referencesMax {
-		return &api.ListReply{Index: v.Index(), Nodes: s.cfg.Cluster.NodeStates(r.References)}, nil
+		return &api.ListReply{Index: v.Index(), Nodes: visibleStates(v, s.cfg.Cluster.NodeStates(r.References))}, nil
 	}
 	objects, err := find(v, r.Kind, r.References)
 	if err != nil {
 		return nil, err
+	}
+	withData := r.Kind == api.Kind_KIND_CONFIG_VERSION && len(r.References) > 0 && !r.NoData
+	if withData {
+		if err := s.beforeConfigData(ctx, v, objects); err != nil {
+			return nil, err
+		}
 	}
 	reply := &api.ListReply{Index: v.Index()}
 	var ids []string
@@ -41,7 +50,7 @@ func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, er
 			o = store.Wrap(sv)
 		}
 		// A full list omits the values, which together might not fit into the reply.
-		if cv := o.GetConfigVersion(); cv != nil && len(r.References) == 0 {
+		if cv := o.GetConfigVersion(); cv != nil && !withData {
 			cv = api.Shallow(cv)
 			cv.Data = nil
 			o = store.Wrap(cv)
@@ -78,6 +87,39 @@ func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, er
 			"name the objects that you want to see")
 	}
 	return reply, nil
+}
+
+// visibleStates empties the states of the nodes that the view hides, so that they look like the
+// state of an ID that no node has. Of a hidden manager it keeps what Status counts.
+func visibleStates(v *store.View, states []*api.NodeState) []*api.NodeState {
+	for i, st := range states {
+		if v.SeesAllZones() || v.Node(st.NodeId) != nil {
+			continue
+		}
+		states[i] = &api.NodeState{NodeId: st.NodeId}
+		if v.Whole().Node(st.NodeId).EffectiveRole() == api.Role_ROLE_MANAGER {
+			states[i].Leader, states[i].Reachable = st.Leader, st.Reachable
+		}
+	}
+	return states
+}
+
+// beforeConfigData refuses a caller who may not read the data of the config versions.
+func (s *call) beforeConfigData(ctx context.Context, v *store.View, versions []*api.Object) error {
+	for _, o := range versions {
+		config := v.Config(o.GetConfigVersion().GetSecretId())
+		if slices.ContainsFunc(config.Zones, func(zone string) bool { return s.holds(policy.Read, zone) }) {
+			continue
+		}
+		zone := "" // A config without zones needs the right in the whole cluster.
+		if i := slices.IndexFunc(config.Zones, func(zone string) bool { return v.Zone(zone) != nil }); i >= 0 {
+			zone = config.Zones[i]
+		}
+		if err := s.require(policy.Read, zone); err != nil {
+			return warden.Wrap("reading the content of config "+config.Name, err)
+		}
+	}
+	return nil
 }
 
 // referencesMax is the maximum number of references in one List call.

@@ -16,7 +16,8 @@ import (
 )
 
 // status answers from this replica. It asks the leader for information that only the leader holds,
-// such as liveness. If no leader answers, the reply says so.
+// such as liveness. If no leader answers, the reply says so. An operator who is limited to zones
+// gets the health of these zones, and learns whether the managers have a majority.
 func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusReply, error) {
 	st := s.cfg.Store
 	v := s.view()
@@ -36,26 +37,34 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 			}
 		}
 	}
-	if n := v.Node(r.LeaderId); n != nil {
+	if n := v.Whole().Node(r.LeaderId); n != nil {
 		r.LeaderHostname = n.Hostname
 	}
-	states, err := s.nodeStates(ctx, v)
+	nodes, hidden := v.Nodes(), hiddenManagers(v)
+	states, err := s.statesOf(ctx, slices.Concat(nodes, hidden))
 	if err != nil {
 		r.Unwell = append(r.Unwell, "no leader answers: "+err.Error())
 		// Otherwise the daemon names the cause, and these guesses would mislead.
-		if s.cfg.Obstacle == nil || s.cfg.Obstacle() == nil {
+		if v.SeesAllZones() && (s.cfg.Obstacle == nil || s.cfg.Obstacle() == nil) {
 			r.Notes = append(r.Notes, "if all managers have new addresses, give one of them to `wardenctl swarm reconnect`",
 				"if a majority of the managers is lost for good, stop this daemon and run `warden recover`")
 		}
 		r.Notes = append(r.Notes, fmt.Sprintf("only the leader knows which nodes are up; everything else here is this manager's copy of the state, at index %d", r.AppliedIndex))
 	}
-	r.Nodes = states
-	if s.cfg.Facts != nil {
+	r.Nodes = states[:len(nodes)]
+	if s.cfg.Facts != nil && v.SeesAllZones() {
 		r.Facts = s.cfg.Facts()
 	}
 	now := time.Now()
 	var silent, down []string
-	for i, n := range v.Nodes() {
+	for i, n := range hidden {
+		if r.Managers++; states[len(nodes)+i].Reachable {
+			r.ManagersReachable++
+		} else {
+			silent = append(silent, n.Hostname)
+		}
+	}
+	for i, n := range nodes {
 		state := states[i]
 		if n.EffectiveRole() == api.Role_ROLE_MANAGER && !n.WasManager {
 			r.Notes = append(r.Notes, fmt.Sprintf("%s (%s): joined as a manager, but has never connected. It does not count towards the majority. If it will never connect, remove it with `wardenctl node rm`", n.Hostname, n.Id))
@@ -76,11 +85,11 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	if len(down) > 0 && err == nil {
 		r.Unwell = append(r.Unwell, fmt.Sprintf("%d of %d workers ready; not ready: %s", r.WorkersReady, r.Workers, some(down)))
 	}
-	if err == nil {
+	if err == nil && v.SeesAllZones() {
 		r.Notes = append(r.Notes, rotations(v, states)...)
 		r.Notes = append(r.Notes, recovery(v, states)...)
 	}
-	r.Notes = append(r.Notes, oldManagers(v)...)
+	r.Notes = append(r.Notes, oldManagers(v.Whole())...)
 	report{r}.tasks(v)
 	if r.TasksWanted > r.TasksRunning {
 		r.Unwell = append(r.Unwell, fmt.Sprintf("%d of %d tasks running", r.TasksRunning, r.TasksWanted))
@@ -88,6 +97,9 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r.Unwell = append(r.Unwell, pausedUpdates(v)...)
 	r.Notes = append(r.Notes, sharedRoots(v)...)
 	r.Notes = append(r.Notes, tunnelNotes(c, v.Nodes())...)
+	if !v.SeesAllZones() {
+		return r, nil
+	}
 	report{r}.authority(v, now)
 	report{r}.earlyCA(v, now)
 	if r.Managers > 0 && r.Managers%2 == 0 {
@@ -97,6 +109,13 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 		r.Notes = append(r.Notes, "autolock is off: a manager's disk can be read without a key")
 	}
 	return r, nil
+}
+
+// hiddenManagers returns the managers that count towards the majority and that the view hides.
+func hiddenManagers(v *store.View) []*api.Node {
+	return slices.DeleteFunc(v.Whole().Managers(), func(n *api.Node) bool {
+		return v.Node(n.Id) != nil || n.EffectiveRole() != api.Role_ROLE_MANAGER || !n.WasManager
+	})
 }
 
 // oldManagers names the managers that an upgrade has not reached yet.
@@ -188,8 +207,13 @@ func atMost(lines []string) []string {
 // nodeStates asks the leader for the states of the nodes. If no leader answers, it returns this
 // manager's own view together with the error.
 func (s *call) nodeStates(ctx context.Context, v *store.View) ([]*api.NodeState, error) {
-	ids := make([]string, 0, 16)
-	for _, n := range v.Nodes() {
+	return s.statesOf(ctx, v.Nodes())
+}
+
+// statesOf is like nodeStates, for some of the nodes.
+func (s *call) statesOf(ctx context.Context, nodes []*api.Node) ([]*api.NodeState, error) {
+	ids := make([]string, 0, len(nodes))
+	for _, n := range nodes {
 		ids = append(ids, n.Id)
 	}
 	local := s.cfg.Cluster.NodeStates(ids)

@@ -20,7 +20,7 @@ func configCommand(c *cli) *cobra.Command {
 			Short: "Create a config from a file or standard input",
 			Long: fmt.Sprintf(`Create a config from a file, or from standard input ("-"). It has up to %s KiB of text or other data, which tasks receive unchanged.
 
-Everybody who can use wardenctl can read a config. Put passwords and keys into secrets.
+Every deployer in its zones can read a config. Put passwords and keys into secrets.
 
 With --template-driver golang the config is a template. For each task, the node replaces the placeholders that "service create --help" lists, and also
 {{env "NAME"}}, {{secret "TARGET"}} and {{config "TARGET"}}, which insert an environment variable, a secret or a config of the service. The node keeps the result like a secret.
@@ -60,14 +60,11 @@ the number of tasks that use each version. --pretty shows the content as text.`,
 		if err := configFiles.known(ctx, d, "inspect"); err != nil {
 			return nil, nil, nil, err
 		}
-		versions, err := listed(ctx, d, api.Kind_KIND_CONFIG_VERSION, false, (*api.Object).GetConfigVersion, ref)
+		version, err := configVersion(c, ctx, d, ref, format)
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		if len(versions) != 1 {
-			return nil, nil, nil, noObject("config", ref)
-		}
-		reply, err := d.list(ctx, api.Kind_KIND_CONFIG, false, versions[0].GetSecretId())
+		reply, err := d.list(ctx, api.Kind_KIND_CONFIG, false, version.GetSecretId())
 		if err != nil {
 			return nil, nil, nil, err
 		}
@@ -75,7 +72,7 @@ the number of tasks that use each version. --pretty shows the content as text.`,
 		if len(configs) != 1 {
 			return nil, nil, nil, noObject("config", ref)
 		}
-		return configs[0], versions[0], reply.GetUses(), nil
+		return configs[0], version, reply.GetUses(), nil
 	}
 	asJSON := c.reading(inspecting(c, &format, func(ctx context.Context, d *daemon, ref string) (dockerview.Object, error) {
 		config, version, uses, err := one(ctx, d, ref)
@@ -118,6 +115,10 @@ func prettyConfig(s *api.Secret, v *api.SecretVersion) string {
 	}
 	line("Created at", dockerview.Stamp(s.GetMeta().GetCreatedNs()))
 	line("Updated at", dockerview.Stamp(v.GetMeta().GetCreatedNs()))
+	if len(v.GetData()) == 0 {
+		line("Data", fmt.Sprintf("%d bytes that you may not read", v.GetSizeBytes()))
+		return b.String()
+	}
 	if !utf8.Valid(v.GetData()) || bytes.ContainsRune(v.GetData(), 0) {
 		line("Data", fmt.Sprintf("%d bytes that are not UTF-8 text; `wardenctl config inspect --format '{{.Spec.Data}}' %s@%d | base64 -d` writes them", len(v.GetData()), s.GetName(), v.GetVersion()))
 		return b.String()

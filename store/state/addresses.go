@@ -337,9 +337,10 @@ func overlappingBlocks(x *tx, s span, most int) (out []*api.AddressBlock) {
 // blockOwner names the node or network that owns the block, for use in messages.
 func blockOwner(x *tx, b *api.AddressBlock) string {
 	if n := as[*api.Node](x.find(api.Kind_KIND_NODE, b.GetNodeId())); n != nil {
-		return "node " + n.GetHostname()
+		return x.mention(n, n.GetHostname())
 	}
-	return "network " + as[*api.Network](x.find(api.Kind_KIND_NETWORK, b.GetNetworkId())).GetName()
+	n := as[*api.Network](x.find(api.Kind_KIND_NETWORK, b.GetNetworkId()))
+	return x.mention(n, n.GetName())
 }
 
 // releaseBlocks frees the blocks of a node or network.

@@ -152,7 +152,7 @@ func portFree(x *tx, next *api.Service, p *api.PortConfig) error {
 			}
 			for _, z := range s.Answers(o) {
 				if slices.Contains(zones, z) {
-					return warden.Hint(warden.Errorf(warden.CodeInUse, "", "port %d/%s is taken in zone %s: service %s publishes it", p.GetPublished(), p.GetProtocol().Word(), z, s.GetSpec().GetName()),
+					return warden.Hint(warden.Errorf(warden.CodeInUse, "", "port %d/%s is taken in zone %s: %s publishes it", p.GetPublished(), p.GetProtocol().Word(), z, x.mention(s, s.GetSpec().GetName())),
 						"choose another port, or publish only the target port: then the cluster chooses a free one")
 				}
 			}

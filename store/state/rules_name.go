@@ -98,10 +98,10 @@ func namesFree(x *tx, next *api.Service) error {
 				}
 				for _, alias := range o.GetAliases() {
 					if x.sameName(alias, name) {
-						return warden.Errorf(warden.CodeExists, "", "service %s has the alias %s in network %s", other, alias, a.GetNetworkName())
+						return warden.Errorf(warden.CodeExists, "", "%s has the alias %s in network %s", x.mention(s, other), alias, a.GetNetworkName())
 					}
 					if own := ownAlias(alias); own != "" && own != alias {
-						return warden.Hint(warden.Errorf(warden.CodeExists, "", "service %s has the alias %s in network %s, and DNS cannot tell %[2]s from %[4]s", other, alias, a.GetNetworkName(), own),
+						return warden.Hint(warden.Errorf(warden.CodeExists, "", "%s has the alias %s in network %s, and DNS cannot tell %[2]s from %[4]s", x.mention(s, other), alias, a.GetNetworkName(), own),
 							"choose another alias, or write "+alias+" to share the alias")
 					}
 				}

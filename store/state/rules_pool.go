@@ -85,18 +85,18 @@ func rulePools(x *tx, old, next *api.Cluster) error {
 // noHostIn refuses a prefix that contains the address of a node, because the other nodes could then
 // not reach that node. It scans all nodes.
 func noHostIn(x *tx, p netip.Prefix) error {
-	for name, at := range nodeAddresses(x) {
+	for n, at := range nodeAddresses(x) {
 		if p.Contains(at) {
-			return invalid("%s contains %s, the address of node %s", p, at, name)
+			return invalid("%s contains %s, the address of %s", p, at, x.mention(n, n.GetHostname()))
 		}
 	}
 	return nil
 }
 
-// nodeAddresses yields the host names and addresses of all nodes, including those in the command
+// nodeAddresses yields all nodes with each of their addresses, including the nodes in the command
 // that creates the cluster.
-func nodeAddresses(x *tx) func(yield func(string, netip.Addr) bool) {
-	return func(yield func(string, netip.Addr) bool) {
+func nodeAddresses(x *tx) func(yield func(*api.Node, netip.Addr) bool) {
+	return func(yield func(*api.Node, netip.Addr) bool) {
 		known := func(n *api.Node) bool {
 			all := []string{n.GetIp(), n.GetAddress()}
 			if x.version() >= warden.AddressesVersion {
@@ -108,7 +108,7 @@ func nodeAddresses(x *tx) func(yield func(string, netip.Addr) bool) {
 					to, _ := netip.ParseAddrPort(text)
 					at = to.Addr()
 				}
-				if at.IsValid() && !yield(n.GetHostname(), at.Unmap()) {
+				if at.IsValid() && !yield(n, at.Unmap()) {
 					return false
 				}
 			}
