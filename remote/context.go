@@ -1,0 +1,219 @@
+// Package remote is the operator's side of a cluster. It keeps contexts on the operator's machine,
+// connects to any manager of a context, and renews the context's key.
+//
+// [Folder.Login] makes a context. [Folder.Open] returns a [Client] to pass to
+// api.NewControlClient. The caller also runs [Client.Maintain], which renews the key. The package
+// leaves all decisions about rights to the managers.
+//
+// Invariants:
+//   - A key is on disk before any manager learns of it, so a kill at any point leaves a context
+//     that works.
+//   - A replaced key is never presented, because managers take that for a theft. See renew.go.
+//   - A key is proved only to a manager of the context's cluster.
+//   - No error contains a key.
+package remote
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/door"
+)
+
+const (
+	// FileMax limits the size of a context's file in bytes. It leaves room for UTF-16 and for all
+	// the old roots that a cluster keeps.
+	FileMax = 4 << 20
+	// AddressesMax limits the addresses of one login.
+	AddressesMax = 32
+
+	// format is the version of the file's layout.
+	format = 1
+	// listFresh is how long a stored list of managers outranks lists with a lower index. A manager
+	// that serves operators lags by at most warden.LeaseHold, so after listFresh every list that a
+	// manager sends is newer. The index alone cannot decide: a recovery can lower the index, and a
+	// false index would freeze the list.
+	listFresh = 10 * time.Minute
+)
+
+// Context is one login of an operator at a cluster. Its JSON form is the context's file.
+type Context struct {
+	Format    int
+	ClusterID string
+	Operator  string
+	// Addresses were typed at the login. They may be names, or lead through NAT or a load balancer.
+	Addresses []string
+	Last      string `json:",omitempty"` // the address that answered last
+
+	KeyID   string
+	Static  bool      // the key is never replaced
+	Expires time.Time // by the cluster's clock
+	Renewed time.Time // the login or the last renewal, by this machine's clock
+	Failed  time.Time `json:",omitzero"` // the last renewal that failed, by this machine's clock
+	Key     []byte    // the key to present, as PKCS #8
+	// NextKey is the successor of Key, until a manager has acknowledged its announcement.
+	NextKey []byte `json:",omitempty"`
+	// Unconfirmed is set while the cluster may still hold Key as the next key.
+	Unconfirmed bool `json:",omitempty"`
+
+	Root     []byte    // the newest root that the context knows, in DER
+	Managers List      // the last list that was accepted
+	Listed   time.Time // when Managers was stored, by this machine's clock
+}
+
+// List gives a list of managers its JSON form.
+type List struct{ *api.ManagerList }
+
+// MarshalJSON implements json.Marshaler.
+func (l List) MarshalJSON() ([]byte, error) { return protojson.Marshal(l.ManagerList) }
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (l *List) UnmarshalJSON(data []byte) error {
+	l.ManagerList = new(api.ManagerList)
+	return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, l.ManagerList)
+}
+
+// Format returns the content of the context's file, which includes the key.
+func Format(c *Context) ([]byte, error) {
+	data, err := json.MarshalIndent(c, "", "  ")
+	return append(data, '\n'), warden.Recode(warden.CodeInternal, "encoding the context", err)
+}
+
+// Parse is the inverse of Format. It also accepts CRLF, and UTF-8 or UTF-16 with a byte order mark.
+// Errors: CodeCorrupt, CodeTooLarge, CodeUnsupported.
+func Parse(data []byte) (*Context, error) {
+	if len(data) > FileMax {
+		return nil, warden.Errorf(warden.CodeTooLarge, "", "the file has more than %d bytes", FileMax)
+	}
+	c, text := new(Context), decode(data)
+	err := json.Unmarshal(text, c)
+	switch {
+	case c.Format > format:
+		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "a newer wardenctl has written the file"), "upgrade wardenctl")
+	case len(bytes.TrimSpace(text)) == 0:
+		err = errors.New("it is empty")
+	case err != nil: // The decoder's text could quote a part of the key.
+		err = errors.New("it is cut short, or is not the JSON of a context")
+	default:
+		err = c.check()
+	}
+	if err != nil {
+		return nil, warden.Errorf(warden.CodeCorrupt, "", "the file is damaged: %w", err)
+	}
+	return c, nil
+}
+
+// decode converts text from UTF-16 to UTF-8 if necessary, and drops a byte order mark.
+func decode(data []byte) []byte {
+	plain := unicode.UTF8
+	if len(data) > 1 && data[1] == 0 {
+		plain = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
+	}
+	text, _, _ := transform.Bytes(unicode.BOMOverride(plain.NewDecoder()), data) // Bad bytes become U+FFFD.
+	return text
+}
+
+func (c *Context) check() error {
+	if c.Format != format || c.ClusterID == "" || c.KeyID == "" {
+		return errors.New("it lacks Format, ClusterID or KeyID")
+	}
+	if _, err := ca.ParseKey(c.Key); err != nil {
+		return errors.New("the field Key is not a key")
+	}
+	if _, err := ca.ParseKey(c.NextKey); err != nil && len(c.NextKey) > 0 {
+		return errors.New("the field NextKey is not a key")
+	}
+	if _, err := x509.ParseCertificate(c.Root); err != nil {
+		return errors.New("the field Root is not a certificate")
+	}
+	if n := len(c.Endpoints()); n == 0 || len(c.Addresses) > AddressesMax {
+		return fmt.Errorf("it must have 1 to %d addresses", AddressesMax)
+	}
+	return nil
+}
+
+// Endpoints returns the addresses to dial, in order: the address that answered last, the managers'
+// own addresses, and the addresses of the login. An address of the login may still lead to a host
+// that is no longer a manager, so the list of managers comes first.
+func (c *Context) Endpoints() []string {
+	var all []string
+	for _, m := range c.Managers.GetManagers() {
+		all = append(all, m.GetAddress())
+	}
+	all = append(all, c.Addresses...)
+	if slices.Contains(all, c.Last) {
+		all = slices.Insert(all, 0, c.Last)
+	}
+	seen := map[string]bool{"": true}
+	return slices.DeleteFunc(all, func(address string) bool {
+		again := seen[address]
+		seen[address] = true
+		return again
+	})
+}
+
+// expect returns what a manager must prove. Any manager of the cluster may answer at any address,
+// because a load balancer chooses freely, and because the context may have missed new managers. The
+// pinned keys also vouch for a manager whose leaf has expired or has a distrusted issuer.
+func (c *Context) expect() (door.Expect, error) {
+	root, err := x509.ParseCertificate(c.Root)
+	want := door.Expect{Trust: ca.Trust{ClusterID: c.ClusterID, Root: root}, Loose: true}
+	want.Distrusted = append(sums(c.Managers.GetDistrustedIssuers()), sums(c.Managers.GetDistrustedKeys())...)
+	for _, o := range c.Managers.GetOldRoots() {
+		want.Old = append(want.Old, ca.OldRoot{Cert: o.GetCert(), Issuing: o.GetIssuingCert(), Handover: o.GetHandover(), Left: o.GetLeftNs() != 0})
+	}
+	for _, m := range c.Managers.GetManagers() {
+		for _, hash := range m.GetKeyHashes() {
+			want.KeyHashes = append(want.KeyHashes, sums(hash)...)
+		}
+	}
+	return want, warden.Recode(warden.CodeCorrupt, "parsing the root", err)
+}
+
+// sums splits concatenated SHA-256 sums.
+func sums(b []byte) (out [][32]byte) {
+	for ; len(b) >= sha256.Size; b = b[sha256.Size:] {
+		out = append(out, [32]byte(b))
+	}
+	return out
+}
+
+// learn takes a list that a verified manager has sent, unless the list is older than the stored
+// list. It reports whether the context has changed. A list that differs only in its index is stored
+// once in listFresh, so that most commands write nothing.
+func (c *Context) learn(l *api.ManagerList, now time.Time) bool {
+	stored, fresh := c.Managers.ManagerList, now.Sub(c.Listed).Abs() < listFresh
+	rotated := len(l.GetRootCert())+len(l.GetOldRoots())+len(stored.GetOldRoots()) > 0
+	switch {
+	case len(l.GetManagers()) == 0, fresh && l.GetIndex() < stored.GetIndex(), fresh && sameManagers(l, stored):
+		return false
+	case rotated:
+		if _, err := x509.ParseCertificate(l.GetRootCert()); err != nil || !l.HasRoot(c.Root) {
+			return false // The manager has not learned of a rotation yet.
+		}
+		c.Root = l.GetRootCert()
+	}
+	c.Managers, c.Listed = List{l}, now
+	return true
+}
+
+// sameManagers reports whether two lists differ at most in their index.
+func sameManagers(a, b *api.ManagerList) bool {
+	a = api.Shallow(a)
+	a.Index = b.GetIndex()
+	return proto.Equal(a, b)
+}

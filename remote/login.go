@@ -1,0 +1,152 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/internal/durable"
+	"warden/join"
+	"warden/tokens"
+)
+
+// Login makes a key, has a manager at one of the addresses accept the key for the invitation, and
+// stores the context as the current one. It returns the context's name. If name is empty, the
+// context is named after the operator. A context of the same operator at the same cluster is
+// replaced.
+//
+// The key is stored before it is sent, so a login that has failed or was killed can be repeated.
+// Repeating a login that has succeeded only stores the addresses and makes its context current.
+//
+// Errors: those of join.Login; CodeUsage; CodeExists if the name is taken.
+func (f Folder) Login(ctx context.Context, name string, invitation tokens.Token, addresses []string) (string, error) {
+	if len(addresses) == 0 || len(addresses) > AddressesMax {
+		return "", warden.Errorf(warden.CodeUsage, "logging in", "give 1 to %d addresses", AddressesMax)
+	}
+	if name != "" {
+		if err := CheckName(name); err != nil {
+			return "", err
+		}
+	}
+	if err := cmp.Or(f.prepare("logins"), f.prepare("contexts")); err != nil {
+		return "", err
+	}
+	unlock, err := lock(ctx, filepath.Join(string(f), "logins", "lock"), exclusive)
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+	pending := filepath.Join(string(f), "logins", invitation.ID)
+	if done := f.withKey(invitation.ID); done != "" {
+		name = done
+		_, err = f.update(ctx, name, invitation.ID, func(c *Context) bool { c.Addresses = addresses; return true })
+	} else {
+		name, err = f.login(ctx, name, pending, invitation, addresses)
+	}
+	if err != nil {
+		return "", err
+	}
+	return name, cmp.Or(durable.RemoveAll(pending), f.Use(name))
+}
+
+// withKey returns the name of the context whose key has this ID, or "".
+func (f Folder) withKey(id string) string {
+	names, _ := f.Names()
+	for _, name := range names {
+		if c, err := f.Read(name); err == nil && c.KeyID == id {
+			return name
+		}
+	}
+	return ""
+}
+
+// login stores a new context. pending is the file that keeps the key until then.
+func (f Folder) login(ctx context.Context, name, pending string, invitation tokens.Token, addresses []string) (string, error) {
+	der, _, err := readFile(pending, FileMax)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fileError("reading the key of an earlier attempt", err)
+	}
+	if _, unusable := ca.ParseKey(der); unusable != nil {
+		if der, err = newKey(); err != nil {
+			return "", err
+		}
+	}
+	// Write an existing key, too: the command that made the key may have been killed before the sync.
+	if err := durable.WriteFile(pending, der, 0o600); err != nil {
+		return "", err
+	}
+	grant, address, err := askInTurn(ctx, invitation, der, addresses)
+	if err != nil {
+		return "", err
+	}
+	key, now := grant.GetOperator().GetKeys()[0], time.Now()
+	c := &Context{
+		Format: format, ClusterID: grant.GetClusterId(), Operator: grant.GetOperator().GetName(), Addresses: addresses, Last: address,
+		KeyID: key.GetId(), Static: key.GetStatic(), Expires: time.Unix(0, key.GetExpiresNs()).UTC(), Renewed: now, Key: der,
+		Root: grant.GetChain()[0], Managers: List{grant.GetManagers()}, Listed: now,
+	}
+	if err := c.check(); err != nil {
+		return "", warden.Recode(warden.CodeInvalid, "checking the answer of "+address, err)
+	}
+	if name != "" {
+		return name, f.add(ctx, name, c)
+	}
+	if CheckName(c.Operator) == nil {
+		if err := f.add(ctx, c.Operator, c); warden.CodeOf(err) != warden.CodeExists {
+			return c.Operator, err
+		}
+	}
+	name = c.Operator + "@" + c.ClusterID[:min(12, len(c.ClusterID))]
+	return name, f.add(ctx, name, c)
+}
+
+// askInTurn tries the addresses until a manager grants the login or refuses the invitation. Unless
+// it is the last one, an address gets only a few seconds to accept the TCP connection.
+func askInTurn(ctx context.Context, invitation tokens.Token, der []byte, addresses []string) (*api.JoinGrant, string, error) {
+	key, err := ca.ParseKey(der)
+	if err != nil {
+		return nil, "", err
+	}
+	var failures []error
+	for i, address := range addresses {
+		var dialer net.Dialer
+		if i < len(addresses)-1 {
+			dialer.Timeout = loginConnect
+		}
+		grant, err := join.Login(ctx, address, invitation, key, func(ctx context.Context, address string) (net.Conn, error) {
+			return dialer.DialContext(ctx, "tcp", address)
+		})
+		if err == nil {
+			return grant, address, nil
+		}
+		if slices.Contains(finalForLogin, warden.CodeOf(err)) {
+			return nil, "", err
+		}
+		if failures = append(failures, err); ctx.Err() != nil {
+			break
+		}
+	}
+	// A host that has answered says more than a host that is down.
+	first := failures[max(0, slices.IndexFunc(failures, func(err error) bool { return !api.Transient(err) }))]
+	texts := make([]string, len(failures))
+	for i, err := range failures {
+		texts[i] = err.Error()
+	}
+	return nil, "", warden.Hint(warden.Errorf(warden.CodeOf(first), "", "%s", strings.Join(texts, "; ")),
+		cmp.Or(warden.HintOf(first), "repeat the command; the invitation stays valid for this machine"))
+}
+
+// loginConnect is how long a login waits for a TCP connection before it tries the next address.
+const loginConnect = 4 * time.Second
+
+// finalForLogin are the codes with which every manager would refuse a login.
+var finalForLogin = []warden.Code{warden.CodeUnknownToken, warden.CodeUsedUp, warden.CodeExpired, warden.CodeRevoked, warden.CodeTooLarge}
