@@ -308,7 +308,10 @@ type WhoAmIReply struct {
 	// The caller's IP address as the manager sees it.
 	Address string `protobuf:"bytes,9,opt,name=address,proto3" json:"address,omitempty"`
 	// The current managers and roots, with which a client keeps its context up to date.
-	Managers      *ManagerList `protobuf:"bytes,10,opt,name=managers,proto3" json:"managers,omitempty"`
+	Managers *ManagerList `protobuf:"bytes,10,opt,name=managers,proto3" json:"managers,omitempty"`
+	// The version and the executor of the manager that answered.
+	Version       string `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"`
+	Executor      string `protobuf:"bytes,12,opt,name=executor,proto3" json:"executor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -411,6 +414,20 @@ func (x *WhoAmIReply) GetManagers() *ManagerList {
 		return x.Managers
 	}
 	return nil
+}
+
+func (x *WhoAmIReply) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *WhoAmIReply) GetExecutor() string {
+	if x != nil {
+		return x.Executor
+	}
+	return ""
 }
 
 // RenewKeyRequest is one of the two steps in which operators replace their own key. The client
@@ -534,7 +551,7 @@ const file_operator_proto_rawDesc = "" +
 	"\x06remove\x18\x04 \x03(\v2\x10.warden.v1.GrantR\x06remove\x12\x1f\n" +
 	"\vremove_keys\x18\x05 \x03(\tR\n" +
 	"removeKeys\"\x0f\n" +
-	"\rWhoAmIRequest\"\xcc\x02\n" +
+	"\rWhoAmIRequest\"\x82\x03\n" +
 	"\vWhoAmIReply\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -548,7 +565,9 @@ const file_operator_proto_rawDesc = "" +
 	"\bhostname\x18\b \x01(\tR\bhostname\x12\x18\n" +
 	"\aaddress\x18\t \x01(\tR\aaddress\x122\n" +
 	"\bmanagers\x18\n" +
-	" \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\".\n" +
+	" \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\x12\x18\n" +
+	"\aversion\x18\v \x01(\tR\aversion\x12\x1a\n" +
+	"\bexecutor\x18\f \x01(\tR\bexecutor\".\n" +
 	"\x0fRenewKeyRequest\x12\x1b\n" +
 	"\tnext_hash\x18\x01 \x01(\fR\bnextHash\"9\n" +
 	"\rRenewKeyReply\x12(\n" +

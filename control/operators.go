@@ -74,9 +74,11 @@ func (s *call) removeOperator(ctx context.Context, r *api.ReferenceRequest) (*ap
 // whoAmI describes the caller from this manager's replica.
 func (s *call) whoAmI(context.Context, *api.WhoAmIRequest) (*api.WhoAmIReply, error) {
 	v := s.cfg.Store.View()
+	own := v.Node(s.cfg.NodeID).GetDescription()
 	reply := &api.WhoAmIReply{
 		Kind: s.actor.Kind, Name: s.actor.Name, Address: s.actor.Address, Grants: []*api.Grant{{Role: policy.Admin}},
 		ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID, Hostname: v.Node(s.cfg.NodeID).GetHostname(), Managers: s.cfg.Cluster.Managers(),
+		Version: own.GetVersion(), Executor: own.GetExecutor(),
 	}
 	if s.actor.Kind == policy.KindOperator {
 		o := v.Operator(s.actor.Id)

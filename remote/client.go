@@ -37,13 +37,12 @@ type Client struct {
 
 // Open returns a client for a context, given by name or by the path of an exported file. Open does
 // not dial. The options apply to each connection. Errors: those of Read.
-func (f Folder) Open(ctx context.Context, reference string, options ...grpc.DialOption) (*Client, error) {
+func (f Folder) Open(reference string, options ...grpc.DialOption) (*Client, error) {
 	c := &Client{folder: f, reference: reference, options: options, dialling: make(chan struct{}, 1), links: map[*link]bool{}}
-	_, unlock, err := c.read(ctx)
-	if err != nil {
+	var err error
+	if c.known, err = f.Read(reference); err != nil {
 		return nil, err
 	}
-	unlock()
 	return c, nil
 }
 
@@ -59,7 +58,7 @@ func (c *Client) Context() *Context {
 func (c *Client) read(ctx context.Context) (now *Context, unlock func(), err error) {
 	before := c.Context()
 	unlock = func() {}
-	if before != nil && IsPath(c.reference) {
+	if IsPath(c.reference) {
 		return before, unlock, nil
 	}
 	if c.folder.has(c.reference) {
@@ -71,7 +70,7 @@ func (c *Client) read(ctx context.Context) (now *Context, unlock func(), err err
 		}
 	}
 	now, err = c.folder.Read(c.reference)
-	if err == nil && before != nil && now.ClusterID != before.ClusterID {
+	if err == nil && now.ClusterID != before.ClusterID {
 		err = warden.Hint(warden.Errorf(warden.CodeWrongCluster, "", "context %s was replaced by one of another cluster", c.reference), "start the command again")
 	}
 	if err != nil {

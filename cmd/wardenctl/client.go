@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,29 +18,35 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/remote"
 )
 
 // pieceWindow is the flow-control window in bytes. It lets a manager send one or two pieces of a
 // list without waiting for an acknowledgement.
 const pieceWindow = 512 << 10
 
-// daemon is a connection to a daemon.
+var windows = []grpc.DialOption{grpc.WithInitialWindowSize(pieceWindow), grpc.WithInitialConnWindowSize(2 * pieceWindow)}
+
+// daemon is a connection to a daemon's socket, or to the managers of a context.
 type daemon struct {
 	control api.ControlClient
 	local   api.LocalClient
-	conn    *grpc.ClientConn
+	conn    io.Closer
+	context string         // the name or path of the context; empty at a socket
+	remote  *remote.Client // nil at a socket
 	to      endpoint
 	run     string      // the request ID of this run
 	changes atomic.Bool // a change was sent
 	done    sync.Map    // the changes that succeeded, by request ID
 	dialErr atomic.Pointer[error]
 
+	reads    bool          // the command is a list or inspects
 	patience time.Duration // bounds each wait for an answer; 0: the context alone does
 }
 
 // connect prepares the connection; nothing is dialled before the first call.
 func (c *cli) connect() (*daemon, error) {
-	to, err := c.endpoint()
+	chosen, err := c.chosenContext()
 	if err != nil {
 		return nil, err
 	}
@@ -48,42 +56,58 @@ func (c *cli) connect() (*daemon, error) {
 	if err := checkRequestID(c.requestID); err != nil {
 		return nil, err
 	}
-	d := &daemon{to: to, run: c.requestID}
-	d.conn, err = grpc.NewClient("passthrough:///localhost",
+	d := &daemon{run: c.requestID}
+	if chosen != remote.Default {
+		return d, d.useContext(chosen)
+	}
+	if d.to, err = c.endpoint(); err != nil {
+		return nil, err
+	}
+	return d, d.useSocket()
+}
+
+// useSocket makes d call the daemon at its endpoint.
+func (d *daemon) useSocket() error {
+	conn, err := grpc.NewClient("passthrough:///localhost", append(slices.Clip(windows),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(warden.MessageMax)),
-		grpc.WithInitialWindowSize(pieceWindow), grpc.WithInitialConnWindowSize(2*pieceWindow),
-		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			if err := checkText(req); err != nil {
-				return err
-			}
-			if d.patience > 0 {
-				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeout(ctx, d.patience)
-				defer cancel()
-			}
-			if isChange(method) {
-				return d.once(ctx, method, req, reply, conn, call, opts...)
-			}
-			return call(ctx, method, req, reply, conn, opts...)
-		}),
+		grpc.WithUnaryInterceptor(d.unary),
 		grpc.WithStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 			s, err := open(ctx, desc, conn, method, opts...)
 			return checkedStream{s}, err
 		}),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: cmp.Or(to.dialMax, 20*time.Second)}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: cmp.Or(d.to.dialMax, 20*time.Second)}),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			conn, err := to.dial(ctx)
+			conn, err := d.to.dial(ctx)
 			if err != nil {
 				d.dialErr.Store(&err)
 			}
 			return conn, err
-		}))
+		}))...)
 	if err != nil {
-		return nil, warden.Errorf(warden.CodeUsage, "reading --host", "%w", err)
+		return warden.Errorf(warden.CodeUsage, "reading --host", "%w", err)
 	}
-	d.control, d.local = api.NewControlClient(d.conn), api.NewLocalClient(d.conn)
-	return d, nil
+	d.conn, d.control, d.local = conn, api.NewControlClient(conn), api.NewLocalClient(conn)
+	return nil
+}
+
+// unary intercepts each call that has one answer.
+func (d *daemon) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	if err := checkText(req); err != nil {
+		return err
+	}
+	if d.patience > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, d.patience)
+		defer cancel()
+	}
+	if !isChange(method) {
+		return call(ctx, method, req, reply, conn, opts...)
+	}
+	if err := d.connectFirst(ctx); err != nil {
+		return err
+	}
+	return d.unknownOutcome(d.once(ctx, method, req, reply, conn, call, opts...))
 }
 
 // close ends the connection.
@@ -135,7 +159,11 @@ func (c *cli) call(f action, by bound) func(*cobra.Command, []string) error {
 			ctx, cancel = context.WithTimeout(ctx, c.timeout)
 			defer cancel()
 		}
-		err = f(ctx, d, args)
+		run := f
+		if d.reads = by == eachAnswer; d.remote != nil {
+			run = c.maintaining(f, by == nothing)
+		}
+		err = run(ctx, d, args)
 		if err != nil && by == nothing && (ctx.Err() != nil || cmd.Flags().Changed("timeout") && warden.CodeOf(api.FromError(err)) == warden.CodeTimeout) {
 			return nil // the daemon may notice the deadline before this process does
 		}

@@ -38,11 +38,17 @@ func (d *daemon) explain(ctx context.Context, err error) error {
 	if dialErr := d.dialErr.Load(); dialErr != nil && st.Code() == codes.Unavailable {
 		return d.to.unreachable(*dialErr)
 	}
+	if d.remote != nil && st.Code() == codes.Unavailable && len(st.Details()) == 0 {
+		return d.explainCut(err)
+	}
 	if st.Code() == codes.DeadlineExceeded && len(st.Details()) == 0 {
 		return warden.Hint(warden.Errorf(warden.CodeTimeout, "waiting for "+d.to.name, "no answer in time; the outcome is unknown"),
 			d.repeat("to wait longer, use --timeout"))
 	}
 	if st.Code() == codes.Unimplemented && len(st.Details()) == 0 {
+		if d.remote != nil {
+			return notUpgraded("this command")
+		}
 		if info, infoErr := d.local.Info(ctx, &api.InfoRequest{}); infoErr == nil {
 			return clusterhealth.NotServing(info)
 		}

@@ -40,9 +40,13 @@ func noObject(kind, ref string) error {
 }
 
 // self returns this daemon's node ID for the word "self", and any other reference as it is.
+// In a context, "self" is the manager that answers.
 func (d *daemon) self(ctx context.Context, reference string) (string, error) {
 	if reference != "self" {
 		return reference, nil
+	}
+	if d.remote != nil && !d.reads {
+		return "", warden.Hint(warden.Errorf(warden.CodeUsage, "", "in context %s, \"self\" could be any manager", d.context), "name the node; see `wardenctl node ls`")
 	}
 	info, err := d.local.Info(ctx, &api.InfoRequest{})
 	if err != nil {

@@ -1,14 +1,16 @@
 // Command wardenctl is the operator's command line. It turns arguments into calls on the Unix
-// socket of a Warden daemon, and prints the replies as Docker-like tables, templates and JSON.
+// socket of a Warden daemon, or on the managers of a context. It prints the replies as Docker-like
+// tables, templates and JSON.
 //
 // The daemon decides about names, limits, permissions and placement. The checks here only make a
-// mistyped command fail sooner. wardenctl keeps no state, and reads no configuration except --host,
-// WARDEN_HOST and the variables that --env names.
+// mistyped command fail sooner. The only state of wardenctl is its contexts (package remote). It
+// reads the variables WARDEN_HOST, WARDEN_CONTEXT and WARDEN_CONFIG, and those that --env names.
 //
 // wardenctl never takes a secret from an environment variable, and never echoes or prints one,
-// except for a newly created join token or unlock key. It escapes control characters in text from
-// nodes before the text reaches a table. Inspect shows only the fields that a view names. wardenctl
-// trusts the daemon behind the socket, and the files that it is told to read.
+// except for a newly created join token, invitation or unlock key, and an exported context. It
+// escapes control characters in text from nodes before the text reaches a table. Inspect shows only
+// the fields that a view names. wardenctl trusts the daemon that it calls, and the files that it is
+// told to read.
 //
 // Scripts rely on the commands, flags, output fields and exit codes, so these must keep working.
 // They are modelled on the docker command line.
@@ -28,6 +30,7 @@ import (
 
 	"warden"
 	"warden/internal/manpage"
+	"warden/remote"
 )
 
 func main() {
@@ -41,6 +44,7 @@ func main() {
 type cli struct {
 	console
 	host      string
+	context   string
 	timeout   time.Duration
 	requestID string // of this run: see changeID
 	noHelp    error  // the error if --help was given for an unknown command
@@ -69,7 +73,7 @@ func newRoot(c *cli) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "wardenctl",
 		Short: "Operate a Warden cluster",
-		Long: `Operate a Warden cluster through the Unix socket of one of its daemons.
+		Long: `Operate a Warden cluster through the Unix socket of one of its daemons, or from your own machine after "wardenctl login".
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		Example: `  wardenctl swarm init --autolock
@@ -103,11 +107,14 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		help(cmd, args)
 	})
 	root.PersistentFlags().StringVarP(&c.host, "host", "H", "", "`ADDRESS` of the daemon's socket, unix:///path or ssh://[USER@]HOST[:PORT][/path] (default WARDEN_HOST or unix://"+warden.DefaultSocket+")")
+	root.PersistentFlags().StringVarP(&c.context, "context", "c", "", "`NAME` of the context to use, or the path of an exported one (default WARDEN_CONTEXT or the current context)")
+	root.RegisterFlagCompletionFunc("context", contextNames(-1, remote.Default))
 	root.PersistentFlags().DurationVar(&c.timeout, "timeout", time.Minute, "stop waiting after this time, 0 for never; events and logs --follow end only if it is given")
 	root.PersistentFlags().StringVar(&c.requestID, "request-id", "", "repeat a command safely: with the same `ID`, a change is made only once (default: a random ID for each run)")
 	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), secretCommand(c), configCommand(c), volumeCommand(c), registryCommand(c), imageCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
-		operatorCommand(c), auditCommand(c), eventsCommand(c), statusCommand(c), versionCommand(c), dialStdioCommand(c), manpage.Command("wardenctl", version))
+		loginCommand(c), whoamiCommand(c), contextCommand(c), operatorCommand(c), auditCommand(c), eventsCommand(c), statusCommand(c), versionCommand(c), dialStdioCommand(c), manpage.Command("wardenctl", version))
 	addDockerFlags(root)
+	keepToHosts(c, root)
 	completes(c, root)
 	wrapLong(root)
 	root.SetHelpCommand(helpCommand())

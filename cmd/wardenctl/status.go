@@ -61,6 +61,7 @@ not run, with the reason. The exit code is 1 if something is unwell; a locked ma
 // health holds the status of the daemon and, if the daemon is a running manager, of the cluster.
 type health struct {
 	info       *api.InfoReply
+	context    string           // empty at a socket; in a context, info has only the manager's names and version
 	cluster    *api.StatusReply // nil: no running manager, or it did not answer
 	clusterErr error
 	nodes      []*api.Line // the nodes to show
@@ -76,7 +77,7 @@ func (d *daemon) health(ctx context.Context) (*health, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &health{info: info}
+	h := &health{info: info, context: d.context}
 	if info.GetState() != "running" || info.GetRole() != api.Role_ROLE_MANAGER {
 		return h, nil
 	}
@@ -160,6 +161,7 @@ func (h *health) write(w io.Writer, now time.Time) error {
 			fmt.Fprintf(tw, "%s:\t%s\n", name, clean(text))
 		}
 	}
+	line("Context", "%s", h.context)
 	line("State", "%s", info.GetState())
 	line("Node", "%s", info.GetHostname())
 	line("Node ID", "%s", info.GetNodeId())
@@ -177,7 +179,7 @@ func (h *health) write(w io.Writer, now time.Time) error {
 	if end := info.GetLeafNotAfterNs(); end != 0 {
 		line("Certificate", "%s", leafText(info, now))
 	}
-	if info.GetState() == "running" {
+	if info.GetState() == "running" && h.context == "" {
 		session := "none"
 		if info.GetSessionManager() != "" {
 			session = "with manager " + h.name(info.GetSessionManager())

@@ -1,0 +1,224 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/internal/durable"
+	"warden/remote"
+)
+
+func contextCommand(c *cli) *cobra.Command {
+	cmd := group("context", "Choose among the clusters that you have logged in to", "  wardenctl context ls\n  wardenctl context use prod",
+		contextListCommand(c), contextUseCommand(c), contextShowCommand(c), contextRemoveCommand(c), contextExportCommand(c), contextImportCommand(c))
+	cmd.Long = `Choose among the clusters that you have logged in to. "wardenctl login" makes a context. The built-in context "default" is the socket of the
+daemon on this machine.
+
+A command uses the first of these: --context, --host, WARDEN_HOST, WARDEN_CONTEXT, the current context. Contexts are stored in the folder
+WARDEN_CONFIG, or else in the folder "warden" among the user's settings.`
+	return cmd
+}
+
+// contextNames completes the names of the stored contexts and the names in builtIn. most limits the
+// arguments, unless it is negative.
+func contextNames(most int, builtIn ...string) cobra.CompletionFunc {
+	return func(_ *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if most >= 0 && len(given) >= most {
+			return nil, noFiles
+		}
+		names, _ := remote.UserFolder().Names()
+		return slices.DeleteFunc(slices.Concat(builtIn, names), func(name string) bool {
+			return !strings.HasPrefix(name, begun) || slices.Contains(given, name)
+		}), noFiles
+	}
+}
+
+func contextListCommand(c *cli) *cobra.Command {
+	var flags listFlags
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List contexts",
+		Long:    "List contexts. A star marks the context that commands use. The list comes from this machine's files; `wardenctl whoami` asks the cluster.",
+		Example: "  wardenctl context ls\n  wardenctl context ls --format '{{.Name}} {{.Addresses}}'",
+		Args:    takes(0, 0),
+		RunE: func(*cobra.Command, []string) error {
+			folder := remote.UserFolder()
+			names, err := folder.Names()
+			if err != nil {
+				return err
+			}
+			chosen, err := c.chosenContext()
+			if err != nil {
+				c.warn("%v", err)
+			}
+			if chosen != "" && chosen != remote.Default && !slices.Contains(names, chosen) {
+				names = append(names, chosen) // a path, or a context that is missing
+			}
+			l := listing{
+				fields: []string{"Name", "Current", "Operator", "Cluster", "Addresses", "Key", "Expires", "Error"},
+				shown:  []string{"Name", "Operator", "Cluster", "Addresses", "Key", "Expires", "Error"},
+				key:    "Name",
+			}
+			var rows []row
+			for _, name := range append([]string{remote.Default}, names...) {
+				r := row{"Name": name, "Current": name == chosen, "Operator": "", "Cluster": "", "Addresses": "", "Key": "", "Expires": "", "Error": ""}
+				if name == chosen && !flags.quiet && flags.format == "" {
+					r["Name"] = name + " *"
+				}
+				if name == remote.Default {
+					r["Addresses"] = cmp.Or(c.host, os.Getenv("WARDEN_HOST"), "unix://"+warden.DefaultSocket)
+				} else if stored, err := folder.Read(name); err != nil {
+					r["Error"] = err.Error()
+				} else {
+					r["Operator"], r["Cluster"], r["Addresses"] = stored.Operator, flags.id(stored.ClusterID), strings.Join(stored.Endpoints(), ",")
+					r["Key"], r["Expires"] = keyKind(stored.Static), moment(stored.Expires.UnixNano())
+				}
+				rows = append(rows, r)
+			}
+			l.rows = rowsOf(rows)
+			return flags.print(c, l)
+		},
+	}
+	cmd.Flags().StringVar(&flags.format, "format", "", "format the output with a Go `TEMPLATE`, such as \"table {{.Name}}\\t{{.Current}}\", or as \"json\"")
+	cmd.Flags().BoolVarP(&flags.quiet, "quiet", "q", false, "print only names")
+	cmd.Flags().BoolVar(&flags.noTrunc, "no-trunc", false, "do not shorten IDs")
+	return cmd
+}
+
+func contextUseCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use:               "use CONTEXT",
+		Short:             "Make a context the current one",
+		Example:           "  wardenctl context use prod\n  wardenctl context use default",
+		Args:              takes(1, 1),
+		ValidArgsFunction: contextNames(1, remote.Default),
+		RunE: func(_ *cobra.Command, args []string) error {
+			if err := remote.UserFolder().Use(args[0]); err != nil {
+				return err
+			}
+			fmt.Fprintln(c.stdout, args[0])
+			fmt.Fprintf(c.stderr, "Current context is now %q.\n", args[0])
+			c.warnOfOverride(args[0])
+			return nil
+		},
+	}
+}
+
+func contextShowCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use:     "show",
+		Short:   "Print the name of the context that commands use",
+		Example: "  wardenctl context show",
+		Args:    takes(0, 0),
+		RunE: func(*cobra.Command, []string) error {
+			chosen, err := c.chosenContext()
+			if err == nil {
+				fmt.Fprintln(c.stdout, clean(chosen))
+			}
+			return err
+		},
+	}
+}
+
+func contextRemoveCommand(c *cli) *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:     "rm CONTEXT...",
+		Aliases: []string{"remove"},
+		Short:   "Remove contexts and their keys from this machine",
+		Long: `Remove contexts and their keys from this machine. To use such a cluster again, you need a new invitation. The cluster keeps its record of a key until
+the key expires, or until an admin removes it with "wardenctl operator update --key-rm".`,
+		Example:           "  wardenctl context rm test\n  wardenctl context rm --force prod",
+		Args:              takes(1, -1),
+		ValidArgsFunction: contextNames(-1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			folder := remote.UserFolder()
+			return c.each(args, func(name string) (string, error) {
+				current, _ := folder.Current()
+				if _, unusable := folder.Read(name); name == current && unusable == nil && !force {
+					return "", warden.Hint(warden.Errorf(warden.CodeInUse, "removing context "+name, "it is the current context"),
+						"choose another with `wardenctl context use`, or add --force, after which commands use the context default")
+				}
+				return name, folder.Remove(cmd.Context(), name)
+			})
+		},
+	}
+	cmd.Flags().BoolVarP(&force, "force", "f", false, "remove the current context, too")
+	return cmd
+}
+
+func contextExportCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use:   "export CONTEXT [FILE|-]",
+		Short: "Write a context with a static key to a file, for CI",
+		Long: `Write a context with a static key to a file, for CI. FILE is CONTEXT.json by default, and "-" is standard output. The file holds the key: whoever
+reads it can act as the operator. To use the file, set WARDEN_CONTEXT to its path.
+
+A static key comes from "wardenctl operator invite --static". Other keys cannot be exported: they are replaced every day, so a copy would stop
+working and raise an alarm.`,
+		Example: "  wardenctl context export ci\n  WARDEN_CONTEXT=./ci.json wardenctl service ls",
+		Args:    takes(1, 2),
+		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			if len(given) == 1 {
+				return nil, files
+			}
+			return contextNames(1)(cmd, given, begun)
+		},
+		RunE: func(_ *cobra.Command, args []string) error {
+			if err := remote.CheckName(args[0]); err != nil {
+				return err
+			}
+			data, err := remote.UserFolder().Export(args[0])
+			if err != nil {
+				return err
+			}
+			path := append(args, args[0]+".json")[1]
+			if path == "-" {
+				_, err := c.stdout.Write(data)
+				return writeFailed(err)
+			}
+			if _, err := os.Lstat(path); err == nil {
+				return warden.Hint(warden.Errorf(warden.CodeExists, "exporting context "+args[0], "%s exists", path), "remove the file, or name another; \"-\" is standard output")
+			}
+			if err := durable.WriteFile(path, data, 0o600); err != nil {
+				return err
+			}
+			fmt.Fprintf(c.stderr, "Written to %s. The file holds the key: keep it secret.\n", clean(path))
+			return nil
+		},
+	}
+}
+
+func contextImportCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use:   "import CONTEXT FILE|-",
+		Short: "Store an exported context on this machine",
+		Long: `Store an exported context on this machine. FILE comes from "wardenctl context export", and "-" is standard input. An imported context keeps its
+list of managers up to date; a file that WARDEN_CONTEXT names is never written.`,
+		Example:           "  wardenctl context import ci ci.json\n  wardenctl --context ci service ls",
+		Args:              takes(2, 2),
+		ValidArgsFunction: fileNames,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			var data []byte
+			if args[1] == "-" {
+				data, err = readLimited("reading the context from standard input", c.stdin, remote.FileMax)
+			} else {
+				data, err = readFile("reading the context", args[1], remote.FileMax)
+			}
+			if err == nil {
+				err = remote.UserFolder().Import(cmd.Context(), args[0], data)
+			}
+			if err == nil {
+				fmt.Fprintln(c.stdout, args[0])
+			}
+			return err
+		},
+	}
+}

@@ -1,0 +1,177 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/remote"
+)
+
+// maintainMax bounds the time that the renewal of a key adds to a command.
+const maintainMax = 10 * time.Second
+
+// chosenContext returns the name or path of the context to use. As in Docker, the first of these
+// counts: --context, --host, WARDEN_HOST, WARDEN_CONTEXT, the current context. A host selects
+// remote.Default.
+func (c *cli) chosenContext() (string, error) {
+	switch variable := strings.TrimSpace(os.Getenv("WARDEN_CONTEXT")); {
+	case c.context != "" && c.host != "":
+		return "", warden.Errorf(warden.CodeUsage, "reading flags", "use either --context or --host, not both")
+	case c.context != "":
+		return c.context, nil
+	case c.host != "" || os.Getenv("WARDEN_HOST") != "":
+		return remote.Default, nil
+	case variable != "":
+		return variable, nil
+	}
+	return remote.UserFolder().Current()
+}
+
+// useContext makes d call the managers of a context.
+func (d *daemon) useContext(reference string) (err error) {
+	d.context, d.to = reference, endpoint{name: "the managers of context " + reference}
+	if d.remote, err = remote.UserFolder().Open(reference, windows...); err != nil {
+		return err
+	}
+	d.conn, d.control, d.local = d.remote, api.NewControlClient(overContext{d}), api.NewLocalClient(noHost{d})
+	return nil
+}
+
+// overContext gives the calls of a context the checks and request IDs that calls at a socket have.
+type overContext struct{ d *daemon }
+
+// Invoke implements grpc.ClientConnInterface.
+func (o overContext) Invoke(ctx context.Context, method string, request, reply any, opts ...grpc.CallOption) error {
+	return o.d.unary(ctx, method, request, reply, nil, func(ctx context.Context, method string, request, reply any, _ *grpc.ClientConn, opts ...grpc.CallOption) error {
+		return o.d.remote.Invoke(ctx, method, request, reply, opts...)
+	}, opts...)
+}
+
+// NewStream implements grpc.ClientConnInterface.
+func (o overContext) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	s, err := o.d.remote.NewStream(ctx, desc, method, opts...)
+	return checkedStream{s}, err
+}
+
+// noHost stands in for the service Local, which managers do not serve to operators. It answers Info
+// with what the manager has said about itself, and refuses all other calls.
+type noHost struct{ d *daemon }
+
+// Invoke implements grpc.ClientConnInterface.
+func (n noHost) Invoke(ctx context.Context, method string, _, reply any, _ ...grpc.CallOption) error {
+	if method != api.Local_Info_FullMethodName {
+		return needsHost("this command", n.d.context)
+	}
+	me, err := n.d.remote.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	proto.Merge(reply.(proto.Message), &api.InfoReply{
+		State: "running", Role: api.Role_ROLE_MANAGER, ClusterId: me.GetClusterId(), NodeId: me.GetNodeId(), Hostname: me.GetHostname(),
+		Address: n.d.remote.Address(), Version: me.GetVersion(), Executor: me.GetExecutor(),
+	})
+	return nil
+}
+
+// NewStream implements grpc.ClientConnInterface.
+func (n noHost) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
+	return nil, needsHost("this command", n.d.context)
+}
+
+// hostCommands need the socket of one host.
+var hostCommands = []string{"swarm init", "swarm join", "swarm leave", "swarm reconnect", "swarm reset-time", "swarm unlock"}
+
+// keepToHosts makes hostCommands refuse a context, before they ask for a key or write a file.
+func keepToHosts(c *cli, root *cobra.Command) {
+	for _, path := range hostCommands {
+		cmd, _, _ := root.Find(strings.Fields(path))
+		cmd.PreRunE = func(*cobra.Command, []string) error {
+			reference, err := c.chosenContext()
+			if err != nil || reference == remote.Default {
+				return err
+			}
+			return needsHost("`"+path+"`", reference)
+		}
+	}
+}
+
+func needsHost(what, reference string) error {
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "%s needs the socket of one host, but context %s leads to any manager", what, reference),
+		"add `--host ssh://HOST`, or `--context default` for this machine")
+}
+
+// maintain renews the context's key if a renewal is due. The result is a warning.
+func (d *daemon) maintain(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, maintainMax)
+	defer cancel()
+	return d.remote.Maintain(ctx)
+}
+
+// maintaining returns an action that runs f and also maintains the context. A short action is
+// followed by the maintenance, unless the action has reached no manager. An endless action has the
+// maintenance beside it, at the start and then every hour.
+func (c *cli) maintaining(f action, endless bool) action {
+	return func(ctx context.Context, d *daemon, args []string) error {
+		var warning error
+		defer func() {
+			if warning != nil {
+				c.warn("%v", warning)
+			}
+		}()
+		if !endless {
+			err := f(ctx, d, args)
+			if d.remote.Address() != "" && ctx.Err() == nil && !lost(err) {
+				warning = d.maintain(ctx)
+			}
+			return err
+		}
+		// Connect first, so that a refused key is presented only once.
+		if _, err := d.remote.Connect(ctx); err != nil {
+			return err
+		}
+		running, stop := context.WithCancel(ctx)
+		ended := make(chan struct{})
+		go func() { // ends with f and the maintenance that is under way
+			defer close(ended)
+			for again := true; again; again = warden.Sleep(running, time.Hour) {
+				warning = d.maintain(ctx)
+			}
+		}()
+		defer func() { stop(); <-ended }()
+		return f(ctx, d, args)
+	}
+}
+
+// explainCut explains a connection to a manager that has broken during a call.
+func (d *daemon) explainCut(err error) error {
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "using context "+d.context, "the connection to the manager at %s has ended: %w", d.remote.Address(), api.FromError(err)),
+		d.repeat("a repeated command uses any manager that answers"))
+}
+
+// connectFirst connects a context before a change is sent. If no manager answers, the user then
+// knows that nothing has changed.
+func (d *daemon) connectFirst(ctx context.Context) error {
+	if d.remote == nil {
+		return nil
+	}
+	_, err := d.remote.Connect(ctx)
+	return err
+}
+
+// unknownOutcome adds the hint about --request-id to the error of a change that was sent, but for
+// whose repetition no manager was left.
+func (d *daemon) unknownOutcome(err error) error {
+	if _, noManager := errors.AsType[*warden.Error](err); noManager && lost(err) {
+		return warden.Hint(err, d.repeat(warden.HintOf(err)))
+	}
+	return err
+}
