@@ -80,7 +80,8 @@ func (x *ExportAuditRequest) GetFollow() bool {
 // AuditLines is a piece of a stream of JSON lines.
 type AuditLines struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whole lines, each of which ends with a line feed.
+	// Whole lines, each of which ends with a line feed. The last line is a checkpoint. An export
+	// sends an empty piece every few seconds while it has nothing else to send.
 	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -124,7 +125,10 @@ func (x *AuditLines) GetData() []byte {
 }
 
 type CheckAuditRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of records over which each manager reports the root of its tree. With 0, the
+	// managers read no files and only report their number of records.
+	Size          uint64 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,8 +163,17 @@ func (*CheckAuditRequest) Descriptor() ([]byte, []int) {
 	return file_audit_export_proto_rawDescGZIP(), []int{2}
 }
 
+func (x *CheckAuditRequest) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 type CheckAuditReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One entry for each manager, sorted by host name.
+	Copies        []*AuditCopy `protobuf:"bytes,1,rep,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -195,6 +208,102 @@ func (*CheckAuditReply) Descriptor() ([]byte, []int) {
 	return file_audit_export_proto_rawDescGZIP(), []int{3}
 }
 
+func (x *CheckAuditReply) GetCopies() []*AuditCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+// AuditCopy is what one manager reports about its copy of the audit log.
+type AuditCopy struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	NodeId   string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Hostname string                 `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// The number of the last record that the manager has.
+	Size uint64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	// The root of the tree at the requested size. Empty if the manager has fewer records.
+	Root []byte `protobuf:"bytes,4,opt,name=root,proto3" json:"root,omitempty"`
+	// Why the manager's files are not intact. Empty if they are.
+	Damage string `protobuf:"bytes,5,opt,name=damage,proto3" json:"damage,omitempty"`
+	// Why the manager gave no answer. Empty if it answered.
+	Silence       string `protobuf:"bytes,6,opt,name=silence,proto3" json:"silence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditCopy) Reset() {
+	*x = AuditCopy{}
+	mi := &file_audit_export_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditCopy) ProtoMessage() {}
+
+func (x *AuditCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_audit_export_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditCopy.ProtoReflect.Descriptor instead.
+func (*AuditCopy) Descriptor() ([]byte, []int) {
+	return file_audit_export_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AuditCopy) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *AuditCopy) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *AuditCopy) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *AuditCopy) GetRoot() []byte {
+	if x != nil {
+		return x.Root
+	}
+	return nil
+}
+
+func (x *AuditCopy) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
+func (x *AuditCopy) GetSilence() string {
+	if x != nil {
+		return x.Silence
+	}
+	return ""
+}
+
 var File_audit_export_proto protoreflect.FileDescriptor
 
 const file_audit_export_proto_rawDesc = "" +
@@ -205,9 +314,18 @@ const file_audit_export_proto_rawDesc = "" +
 	"\x06follow\x18\x02 \x01(\bR\x06follow\" \n" +
 	"\n" +
 	"AuditLines\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\x13\n" +
-	"\x11CheckAuditRequest\"\x11\n" +
-	"\x0fCheckAuditReplyB\fZ\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"'\n" +
+	"\x11CheckAuditRequest\x12\x12\n" +
+	"\x04size\x18\x01 \x01(\x04R\x04size\"?\n" +
+	"\x0fCheckAuditReply\x12,\n" +
+	"\x06copies\x18\x01 \x03(\v2\x14.warden.v1.AuditCopyR\x06copies\"\x9a\x01\n" +
+	"\tAuditCopy\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
+	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x12\n" +
+	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
+	"\x04root\x18\x04 \x01(\fR\x04root\x12\x16\n" +
+	"\x06damage\x18\x05 \x01(\tR\x06damage\x12\x18\n" +
+	"\asilence\x18\x06 \x01(\tR\asilenceB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -222,19 +340,21 @@ func file_audit_export_proto_rawDescGZIP() []byte {
 	return file_audit_export_proto_rawDescData
 }
 
-var file_audit_export_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_audit_export_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_audit_export_proto_goTypes = []any{
 	(*ExportAuditRequest)(nil), // 0: warden.v1.ExportAuditRequest
 	(*AuditLines)(nil),         // 1: warden.v1.AuditLines
 	(*CheckAuditRequest)(nil),  // 2: warden.v1.CheckAuditRequest
 	(*CheckAuditReply)(nil),    // 3: warden.v1.CheckAuditReply
+	(*AuditCopy)(nil),          // 4: warden.v1.AuditCopy
 }
 var file_audit_export_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	4, // 0: warden.v1.CheckAuditReply.copies:type_name -> warden.v1.AuditCopy
+	1, // [1:1] is the sub-list for method output_type
+	1, // [1:1] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_audit_export_proto_init() }
@@ -248,7 +368,7 @@ func file_audit_export_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_audit_export_proto_rawDesc), len(file_audit_export_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

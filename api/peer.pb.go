@@ -779,7 +779,7 @@ var File_peer_proto protoreflect.FileDescriptor
 const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
+	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\n" +
 	"exec.proto\x1a\rcommand.proto\x1a\n" +
 	"node.proto\"\x12\n" +
 	"\x10RecipientRequest\"f\n" +
@@ -845,7 +845,7 @@ const file_peer_proto_rawDesc = "" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12%\n" +
 	"\x0eclose_sessions\x18\x02 \x03(\tR\rcloseSessions\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x12\x1b\n" +
-	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\xc5\x04\n" +
+	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\x8b\x05\n" +
 	"\x04Peer\x12=\n" +
 	"\aForward\x12\x19.warden.v1.ForwardRequest\x1a\x17.warden.v1.ForwardReply\x12:\n" +
 	"\x06Report\x12\x18.warden.v1.ReportRequest\x1a\x16.warden.v1.ReportReply\x126\n" +
@@ -856,7 +856,8 @@ const file_peer_proto_rawDesc = "" +
 	"\vRelayImages\x12\x1d.warden.v1.RelayImagesRequest\x1a\x16.warden.v1.ImagesReply\x12<\n" +
 	"\tRelayExec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x120\n" +
 	"\aPropose\x12\x12.warden.v1.Command\x1a\x11.warden.v1.Result\x12>\n" +
-	"\tRecipient\x12\x1b.warden.v1.RecipientRequest\x1a\x14.warden.v1.LockStateB\fZ\n" +
+	"\tRecipient\x12\x1b.warden.v1.RecipientRequest\x1a\x14.warden.v1.LockState\x12D\n" +
+	"\x0eCheckAuditCopy\x12\x1c.warden.v1.CheckAuditRequest\x1a\x14.warden.v1.AuditCopyB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -894,13 +895,15 @@ var file_peer_proto_goTypes = []any{
 	(*LogsRequest)(nil),         // 18: warden.v1.LogsRequest
 	(*ExecInput)(nil),           // 19: warden.v1.ExecInput
 	(*Command)(nil),             // 20: warden.v1.Command
-	(*LogChunk)(nil),            // 21: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 22: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 23: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 24: warden.v1.ImagesReply
-	(*ExecOutput)(nil),          // 25: warden.v1.ExecOutput
-	(*Result)(nil),              // 26: warden.v1.Result
-	(*LockState)(nil),           // 27: warden.v1.LockState
+	(*CheckAuditRequest)(nil),   // 21: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 22: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 23: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 24: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 25: warden.v1.ImagesReply
+	(*ExecOutput)(nil),          // 26: warden.v1.ExecOutput
+	(*Result)(nil),              // 27: warden.v1.Result
+	(*LockState)(nil),           // 28: warden.v1.LockState
+	(*AuditCopy)(nil),           // 29: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
 	13, // 0: warden.v1.RelayCheckRequest.request:type_name -> warden.v1.CheckNetworkRequest
@@ -922,17 +925,19 @@ var file_peer_proto_depIdxs = []int32{
 	19, // 16: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
 	20, // 17: warden.v1.Peer.Propose:input_type -> warden.v1.Command
 	0,  // 18: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	5,  // 19: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	10, // 20: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	21, // 21: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	22, // 22: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	23, // 23: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	24, // 24: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	25, // 25: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	26, // 26: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	27, // 27: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	19, // [19:28] is the sub-list for method output_type
-	10, // [10:19] is the sub-list for method input_type
+	21, // 19: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	5,  // 20: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	10, // 21: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	22, // 22: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	23, // 23: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	24, // 24: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	25, // 25: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	26, // 26: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	27, // 27: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	28, // 28: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	29, // 29: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	20, // [20:30] is the sub-list for method output_type
+	10, // [10:20] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -944,6 +949,7 @@ func file_peer_proto_init() {
 		return
 	}
 	file_objects_proto_init()
+	file_audit_export_proto_init()
 	file_exec_proto_init()
 	file_command_proto_init()
 	file_node_proto_init()

@@ -19,15 +19,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Peer_Forward_FullMethodName     = "/warden.v1.Peer/Forward"
-	Peer_Report_FullMethodName      = "/warden.v1.Peer/Report"
-	Peer_Relay_FullMethodName       = "/warden.v1.Peer/Relay"
-	Peer_RelayCheck_FullMethodName  = "/warden.v1.Peer/RelayCheck"
-	Peer_RelayDelete_FullMethodName = "/warden.v1.Peer/RelayDelete"
-	Peer_RelayImages_FullMethodName = "/warden.v1.Peer/RelayImages"
-	Peer_RelayExec_FullMethodName   = "/warden.v1.Peer/RelayExec"
-	Peer_Propose_FullMethodName     = "/warden.v1.Peer/Propose"
-	Peer_Recipient_FullMethodName   = "/warden.v1.Peer/Recipient"
+	Peer_Forward_FullMethodName        = "/warden.v1.Peer/Forward"
+	Peer_Report_FullMethodName         = "/warden.v1.Peer/Report"
+	Peer_Relay_FullMethodName          = "/warden.v1.Peer/Relay"
+	Peer_RelayCheck_FullMethodName     = "/warden.v1.Peer/RelayCheck"
+	Peer_RelayDelete_FullMethodName    = "/warden.v1.Peer/RelayDelete"
+	Peer_RelayImages_FullMethodName    = "/warden.v1.Peer/RelayImages"
+	Peer_RelayExec_FullMethodName      = "/warden.v1.Peer/RelayExec"
+	Peer_Propose_FullMethodName        = "/warden.v1.Peer/Propose"
+	Peer_Recipient_FullMethodName      = "/warden.v1.Peer/Recipient"
+	Peer_CheckAuditCopy_FullMethodName = "/warden.v1.Peer/CheckAuditCopy"
 )
 
 // PeerClient is the client API for Peer service.
@@ -63,6 +64,9 @@ type PeerClient interface {
 	// Recipient returns the unlock key to which a starting manager must seal its key file (invariant
 	// I9 in the security documentation).
 	Recipient(ctx context.Context, in *RecipientRequest, opts ...grpc.CallOption) (*LockState, error)
+	// CheckAuditCopy makes the called manager read its whole copy of the audit log. It requires apply
+	// version 7.
+	CheckAuditCopy(ctx context.Context, in *CheckAuditRequest, opts ...grpc.CallOption) (*AuditCopy, error)
 }
 
 type peerClient struct {
@@ -175,6 +179,16 @@ func (c *peerClient) Recipient(ctx context.Context, in *RecipientRequest, opts .
 	return out, nil
 }
 
+func (c *peerClient) CheckAuditCopy(ctx context.Context, in *CheckAuditRequest, opts ...grpc.CallOption) (*AuditCopy, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AuditCopy)
+	err := c.cc.Invoke(ctx, Peer_CheckAuditCopy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -208,6 +222,9 @@ type PeerServer interface {
 	// Recipient returns the unlock key to which a starting manager must seal its key file (invariant
 	// I9 in the security documentation).
 	Recipient(context.Context, *RecipientRequest) (*LockState, error)
+	// CheckAuditCopy makes the called manager read its whole copy of the audit log. It requires apply
+	// version 7.
+	CheckAuditCopy(context.Context, *CheckAuditRequest) (*AuditCopy, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -244,6 +261,9 @@ func (UnimplementedPeerServer) Propose(context.Context, *Command) (*Result, erro
 }
 func (UnimplementedPeerServer) Recipient(context.Context, *RecipientRequest) (*LockState, error) {
 	return nil, status.Error(codes.Unimplemented, "method Recipient not implemented")
+}
+func (UnimplementedPeerServer) CheckAuditCopy(context.Context, *CheckAuditRequest) (*AuditCopy, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckAuditCopy not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -410,6 +430,24 @@ func _Peer_Recipient_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_CheckAuditCopy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckAuditRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).CheckAuditCopy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_CheckAuditCopy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).CheckAuditCopy(ctx, req.(*CheckAuditRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -444,6 +482,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Recipient",
 			Handler:    _Peer_Recipient_Handler,
+		},
+		{
+			MethodName: "CheckAuditCopy",
+			Handler:    _Peer_CheckAuditCopy_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -27,8 +27,10 @@ func (t *Tree) Size() uint64 { return t.size }
 func (t *Tree) Last() tlog.Hash { return t.last }
 
 // Append adds a record. line is the record's JSON line without the line feed.
-func (t *Tree) Append(line []byte) {
-	t.last = tlog.RecordHash(line)
+func (t *Tree) Append(line []byte) { t.appendLeaf(tlog.RecordHash(line)) }
+
+func (t *Tree) appendLeaf(leaf tlog.Hash) {
+	t.last = leaf
 	h, n := t.last, bits.OnesCount64(t.size)
 	for range bits.TrailingZeros64(^t.size) {
 		n--

@@ -48,7 +48,8 @@ type Maker struct {
 	CA        *CA // if nil, a new CA is created, with its root key in the state
 }
 
-// NewRecord makes the record of a new cluster with its keys: root, issuing CA and keyset.
+// NewRecord makes the record of a new cluster with its keys: root, issuing CA, keyset and audit
+// key.
 func NewRecord(clusterID string, mk Maker) (*api.Cluster, *ca.Authority, error) {
 	const op = "creating the keys of the cluster"
 	if mk.CA == nil {
@@ -73,6 +74,9 @@ func NewRecord(clusterID string, mk Maker) (*api.Cluster, *ca.Authority, error) 
 		return nil, nil, warden.Wrap(op, err)
 	}
 	if c.Keyset, err = ks.Bytes(); err != nil {
+		return nil, nil, warden.Wrap(op, err)
+	}
+	if err := CompleteRecord(c); err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
 	au, err := ca.New(clusterID, c.RootCert, c.IssuingCert, mk.CA.issuingKey)

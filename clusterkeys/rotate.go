@@ -38,10 +38,10 @@ func (k *Keys) Resume(ctx context.Context) {
 }
 
 // RotateKeys replaces those keys of an evicted manager that the cluster can replace without an
-// operator. It replaces the issuing CA if the root key is available. It also replaces the cluster
-// keyset, and reseals the CA keys and the data key of every secret. Nodes then renew their leaves
-// automatically. done lists the completed steps, and todo the steps that are left to the operator.
-// Call it only on the leader.
+// operator. It replaces the issuing CA if the root key is available. It also replaces the audit key
+// and the cluster keyset, and reseals the CA keys and the data key of every secret. Nodes then
+// renew their leaves automatically. done lists the completed steps, and todo the steps that are
+// left to the operator. Call it only on the leader.
 //
 // since is the raft index of the eviction. Keys that were already rotated after that index are not
 // rotated again. This makes the call safe to retry if its answer is lost, which the resulting
@@ -79,6 +79,9 @@ func (k *Keys) RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (
 		done = append(done, "rotated the cluster keyset and sealed all secret versions with it")
 	} else {
 		done = append(done, fmt.Sprintf("rotated the cluster keyset and sealed %d secret versions with it", n))
+	}
+	if len(k.cfg.Store.View().Cluster().AuditKeys) > 0 {
+		done = append(done, "replaced the key that signs the audit log; `wardenctl audit key` prints the new key for auditors")
 	}
 	switch k.cfg.Store.View().Cluster().RootPlace {
 	case api.RootPlace_ROOT_PLACE_STATE:
@@ -122,11 +125,12 @@ func (k *Keys) rotateIssuing(ctx context.Context, actor *api.Actor) error {
 }
 
 // rotateKeyset adds a new primary key to the keyset, reseals everything under that key, and drops
-// the old keys. It is safe to run again after a crash, because the keyset keeps all old keys until
-// the last step.
+// the old keys. Its first command also replaces the audit key. It is safe to run again after a
+// crash, because the keyset keeps all old keys until the last step.
 func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int, err error) {
 	const op = "rotating the cluster keyset"
-	index := k.cfg.Store.View().ManagerEvicted()
+	v := k.cfg.Store.View()
+	index, recovered := v.ManagerEvicted(), followsRecovery(v)
 	err = k.changeCluster(ctx, actor, func(c *api.Cluster) error {
 		c.RotatedIndex = max(c.RotatedIndex, index)
 		old, err := secrets.ParseKeyset(c.Keyset)
@@ -141,8 +145,10 @@ func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int
 			return err
 		}
 		c.KeysetGeneration++
-		c.Keyset, err = next.Bytes()
-		return err
+		if c.Keyset, err = next.Bytes(); err != nil || recovered {
+			return err
+		}
+		return nextAuditKey(c)
 	})
 	if err != nil {
 		return 0, warden.Wrap(op, err)
@@ -211,12 +217,14 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 	return versions, err
 }
 
-// resealCA opens the CA keys with old, and seals them under the primary key of next.
+// resealCA opens the CA keys and the audit key with old, and seals them under the primary key of
+// next.
 func resealCA(c *api.Cluster, old, next *secrets.Keyset) error {
 	for _, k := range []struct {
 		sealed  *[]byte
 		purpose string
-	}{{&c.SealedRootKey, purposeRoot}, {&c.SealedIssuingKey, purposeIssuing}, {&c.SealedNextKey, purposeNext}, {&c.SealedRootKms, purposeKMS}} {
+	}{{&c.SealedRootKey, purposeRoot}, {&c.SealedIssuingKey, purposeIssuing}, {&c.SealedNextKey, purposeNext}, {&c.SealedRootKms, purposeKMS},
+		{&c.SealedAuditKey, purposeAudit}} {
 		if len(*k.sealed) == 0 {
 			continue
 		}

@@ -12,8 +12,8 @@ import (
 
 // Recovery returns the operations that make self the only manager, after the other managers have
 // been lost. The operations remove those managers permanently, revoke the join tokens, which those
-// managers knew, and note the recovery in the cluster's record. gone lists the removed managers.
-// Pure.
+// managers knew, and note the recovery in the cluster's record. The first operation writes that
+// record. gone lists the removed managers. Pure.
 //
 // Errors: CodeNotManager if self is not a manager in the state; CodeInvalid if there is no other
 // manager.

@@ -202,7 +202,7 @@ func Start(cfg Config) (*Manager, error) {
 		Refused: func(err error) { m.counts.refusal(warden.DoorNode, err) }, Cloned: m.alarms.Cloned, Logger: cfg.Logger,
 	})
 	m.members = membership.New(membership.Config{
-		NodeID: cfg.NodeID, Store: m.store, Reports: m.leader, Near: m.clocks.Near, Removed: m.hangUp, Logger: cfg.Logger,
+		NodeID: cfg.NodeID, Store: m.store, Reports: m.leader, Near: m.clocks.Near, Removed: m.hangUp, Complete: clusterkeys.CompleteRecord, Logger: cfg.Logger,
 	})
 	claim := func(nodeID string) string { c, _ := m.leader.Claim(nodeID); return c.Manager }
 	m.logs = &peers.Logs{Peers: m.peers, Own: m.dispatcher.Logs, Claim: claim}

@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterkeys"
 	"warden/control"
 	"warden/door"
 	"warden/peers"
@@ -46,6 +47,9 @@ func Recover(ctx context.Context, cfg Config, commit func(Recovered) error) (Rec
 	_, err := store.Recover(storeConfig(cfg, t), func(v *store.View, found store.Found) ([]*api.Operation, error) {
 		ops, gone, err := control.Recovery(v, cfg.NodeID, time.Now())
 		if err != nil {
+			return nil, err
+		}
+		if err := clusterkeys.NextEpoch(ops[0].GetPut().GetObject().GetCluster()); err != nil {
 			return nil, err
 		}
 		r = Recovered{Found: found, Self: peers.Info(v.Node(cfg.NodeID)), Gone: gone}

@@ -17,9 +17,12 @@ import (
 // TestRulesRise: a cluster of the first release gets the newer rules, and from then on no manager
 // that does not know them.
 func TestRulesRise(t *testing.T) {
-	c := newCluster(t, func(r *api.Cluster) { r.ApplyVersion = 1 })
+	c := newCluster(t, func(r *api.Cluster) { r.ApplyVersion, r.SealedAuditKey, r.AuditKeys = 1, nil, nil })
 	m := c.first.m
 	await(t, "the apply version rises", func() bool { return m.store.View().ApplyVersion() == warden.ApplyVersion })
+	if _, err := clusterkeys.AuditSigner(m.store.View().Cluster()); err != nil {
+		t.Errorf("AuditSigner(the upgraded cluster) = %v, want a key", err)
+	}
 
 	leaf := func(version uint32) (serves bool) { // of the last node that joined
 		for _, n := range m.store.View().Nodes() {

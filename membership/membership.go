@@ -42,7 +42,9 @@ type Config struct {
 	Near    func(id string) bool // reports whether a manager's clock agrees with this manager's
 	// Removed is called after a node is removed from raft, to close the connections to that node.
 	Removed func()
-	Logger  *slog.Logger
+	// Complete adds to the cluster's record what its raised apply version requires. It may be nil.
+	Complete func(*api.Cluster) error
+	Logger   *slog.Logger
 }
 
 // Members manages the membership of the managers in raft. Safe for concurrent use.

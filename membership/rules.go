@@ -41,6 +41,11 @@ func (m *Members) raiseRules(ctx context.Context) error {
 	}
 	next := api.Clone(v.Cluster())
 	next.ApplyVersion = known
+	if m.cfg.Complete != nil {
+		if err := m.cfg.Complete(next); err != nil {
+			return warden.Wrap("raising the apply version", err)
+		}
+	}
 	_, err := m.cfg.Store.Propose(ctx, m.command(store.Put(next, v.Cluster().Meta.Version)))
 	// The cluster's record was changed concurrently. The next round tries again.
 	if warden.CodeOf(err) == warden.CodeConflict {
