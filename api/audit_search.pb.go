@@ -30,9 +30,10 @@ type SearchAuditRequest struct {
 	// The earliest and the latest time of a record, both inclusive.
 	SinceNs int64 `protobuf:"varint,1,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
 	UntilNs int64 `protobuf:"varint,2,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
-	// The name or ID of the actor.
+	// The name or ID of an operator, a kind of actor, or "KIND:NAME" of any actor.
 	Operator string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
-	// The name or ID of an object, or the start of an ID.
+	// The name or ID of an object, or the start of its ID. It also selects what belongs to the
+	// object, such as the versions and exposures of a secret.
 	Object string `protobuf:"bytes,4,opt,name=object,proto3" json:"object,omitempty"`
 	Kind   Kind   `protobuf:"varint,5,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
 	Zone   string `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
@@ -41,7 +42,11 @@ type SearchAuditRequest struct {
 	// Selects only refusals.
 	Denied bool `protobuf:"varint,8,opt,name=denied,proto3" json:"denied,omitempty"`
 	// If not 0, only this many of the newest matching records are sent.
-	Tail          uint64 `protobuf:"varint,9,opt,name=tail,proto3" json:"tail,omitempty"`
+	Tail uint64 `protobuf:"varint,9,opt,name=tail,proto3" json:"tail,omitempty"`
+	// The kind of the object that the field object names.
+	ObjectKind Kind `protobuf:"varint,10,opt,name=object_kind,json=objectKind,proto3,enum=warden.v1.Kind" json:"object_kind,omitempty"`
+	// If true, the manager answers from its copy without asking the leader.
+	Local         bool `protobuf:"varint,11,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,6 +144,20 @@ func (x *SearchAuditRequest) GetTail() uint64 {
 	return 0
 }
 
+func (x *SearchAuditRequest) GetObjectKind() Kind {
+	if x != nil {
+		return x.ObjectKind
+	}
+	return Kind_KIND_UNSPECIFIED
+}
+
+func (x *SearchAuditRequest) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
+}
+
 // SearchAuditReply is a piece of the answer. A piece may be empty, which shows that a long search
 // is still running.
 type SearchAuditReply struct {
@@ -209,7 +228,7 @@ var File_audit_search_proto protoreflect.FileDescriptor
 
 const file_audit_search_proto_rawDesc = "" +
 	"\n" +
-	"\x12audit_search.proto\x12\twarden.v1\x1a\vaudit.proto\x1a\robjects.proto\"\xfb\x01\n" +
+	"\x12audit_search.proto\x12\twarden.v1\x1a\vaudit.proto\x1a\robjects.proto\"\xc3\x02\n" +
 	"\x12SearchAuditRequest\x12\x19\n" +
 	"\bsince_ns\x18\x01 \x01(\x03R\asinceNs\x12\x19\n" +
 	"\buntil_ns\x18\x02 \x01(\x03R\auntilNs\x12\x1a\n" +
@@ -219,7 +238,11 @@ const file_audit_search_proto_rawDesc = "" +
 	"\x04zone\x18\x06 \x01(\tR\x04zone\x12\x16\n" +
 	"\x06action\x18\a \x01(\tR\x06action\x12\x16\n" +
 	"\x06denied\x18\b \x01(\bR\x06denied\x12\x12\n" +
-	"\x04tail\x18\t \x01(\x04R\x04tail\"\xf0\x01\n" +
+	"\x04tail\x18\t \x01(\x04R\x04tail\x120\n" +
+	"\vobject_kind\x18\n" +
+	" \x01(\x0e2\x0f.warden.v1.KindR\n" +
+	"objectKind\x12\x14\n" +
+	"\x05local\x18\v \x01(\bR\x05local\"\xf0\x01\n" +
 	"\x10SearchAuditReply\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.warden.v1.AuditRecordR\arecords\x12H\n" +
 	"\thostnames\x18\x02 \x03(\v2*.warden.v1.SearchAuditReply.HostnamesEntryR\thostnames\x12\"\n" +
@@ -251,13 +274,14 @@ var file_audit_search_proto_goTypes = []any{
 }
 var file_audit_search_proto_depIdxs = []int32{
 	3, // 0: warden.v1.SearchAuditRequest.kind:type_name -> warden.v1.Kind
-	4, // 1: warden.v1.SearchAuditReply.records:type_name -> warden.v1.AuditRecord
-	2, // 2: warden.v1.SearchAuditReply.hostnames:type_name -> warden.v1.SearchAuditReply.HostnamesEntry
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	3, // 1: warden.v1.SearchAuditRequest.object_kind:type_name -> warden.v1.Kind
+	4, // 2: warden.v1.SearchAuditReply.records:type_name -> warden.v1.AuditRecord
+	2, // 3: warden.v1.SearchAuditReply.hostnames:type_name -> warden.v1.SearchAuditReply.HostnamesEntry
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_audit_search_proto_init() }

@@ -20,13 +20,10 @@ var eventKinds = []api.Kind{
 	api.Kind_KIND_NETWORK, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION, api.Kind_KIND_VOLUME,
 }
 
-// events streams the changes that this manager applies from now on. A watcher that falls too far
-// behind gets one "resync" event.
+// events streams the changes that this manager applies from now on, after any past events that the
+// request asks for. A watcher that falls too far behind gets one "resync" event.
 func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.Event) error) error {
 	const op = "watching events"
-	if r.SinceIndex != 0 {
-		return warden.Errorf(warden.CodeUnsupported, op, "past events are not stored")
-	}
 	kinds := r.Kinds
 	if len(kinds) == 0 {
 		kinds = eventKinds
@@ -36,14 +33,27 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 			return warden.Errorf(warden.CodeInvalid, op, "unknown kind %d", k)
 		}
 	}
+	if wantsPast(r) {
+		if err := s.catchUp(ctx); err != nil {
+			return err
+		}
+	}
 	watched := watchedKinds(s.view(), kinds)
 	w := s.cfg.Store.Watch(watched...)
 	defer w.Close()
-	told := snapshot(s.view(), watched)
+	start := s.view()
+	told := snapshot(start, watched)
+	live, stop, send := within(ctx, r, send)
+	defer stop()
+	if wantsPast(r) {
+		if err := s.pastEvents(ctx, r, kinds, start, send); err != nil {
+			return err
+		}
+	}
 	for {
-		ch, err := w.Next(ctx)
-		if ctx.Err() != nil {
-			return nil // the caller is gone
+		ch, err := w.Next(live)
+		if ctx.Err() != nil || err != nil && live.Err() != nil {
+			return nil // the caller is gone, or the requested period is over
 		}
 		if err != nil {
 			return warden.Wrap(op, err) // the manager stops
@@ -71,6 +81,9 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 			if err := send(e); err != nil {
 				return err
 			}
+		}
+		if live.Err() != nil {
+			return nil
 		}
 	}
 }

@@ -430,7 +430,7 @@ func TestEvents(t *testing.T) {
 	for _, c := range []struct {
 		req  *api.EventsRequest
 		code warden.Code
-	}{{&api.EventsRequest{SinceIndex: 1}, warden.CodeUnsupported}, {&api.EventsRequest{Kinds: []api.Kind{77}}, warden.CodeInvalid}} {
+	}{{&api.EventsRequest{Kinds: []api.Kind{77}}, warden.CodeInvalid}} {
 		err := w.As(root).Events(c.req, &stream[api.Event]{ctx: t.Context()})
 		wantError(t, fmt.Sprintf("Events(%v)", c.req), api.FromError(err), c.code)
 	}

@@ -35,15 +35,19 @@ var eventKinds = map[string]api.Kind{
 
 func eventsCommand(c *cli) *cobra.Command {
 	var (
-		raw    []string
-		format string
-		keys   = []string{"type", "event", "id", "name"}
+		raw          []string
+		format       string
+		since, until int64
+		keys         = []string{"type", "event", "id", "name"}
 	)
 	cmd := &cobra.Command{
-		Use:     "events",
-		Short:   "Show changes of the cluster as they happen",
-		Long:    "Show changes as this manager applies them, until you press Ctrl-C or --timeout ends.",
-		Example: "  wardenctl events\n  wardenctl events --filter type=node --filter type=task --format '{{.Type}} {{.Action}} {{.Name}}'",
+		Use:   "events",
+		Short: "Show changes of the cluster as they happen",
+		Long: `Show changes as this manager applies them, until you press Ctrl-C, or until --timeout or --until ends.
+
+With --since or --until, past events from the audit log come first. The log leaves out tasks and what nodes report about themselves, so these
+have no past events. "wardenctl audit ls" also shows who made a change.`,
+		Example: "  wardenctl events\n  wardenctl events --since 1h --until 0s\n  wardenctl events --filter type=node --filter type=task --format '{{.Type}} {{.Action}} {{.Name}}'",
 		Args:    takes(0, 0),
 		RunE: c.streaming(func(ctx context.Context, d *daemon, _ []string) error {
 			f, err := parseFilters(raw, keys...)
@@ -53,6 +57,15 @@ func eventsCommand(c *cli) *cobra.Command {
 			request, err := eventsRequest(f)
 			if err != nil {
 				return err
+			}
+			if request.SinceNs, request.UntilNs = since, until; since != 0 || until != 0 {
+				if err := checkPeriod(since, until); err != nil {
+					return err
+				}
+				// An older manager would ignore the times.
+				if err := d.needs(ctx, warden.AuditVersion, "showing past events"); err != nil {
+					return err
+				}
 			}
 			stream, err := d.control.Events(ctx, request)
 			if err != nil {
@@ -75,6 +88,7 @@ func eventsCommand(c *cli) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringArrayVarP(&raw, "filter", "f", nil, "show only events that match `KEY=VALUE` (repeatable); keys: "+strings.Join(keys, ", "))
+	periodFlags(cmd.Flags(), "events", &since, &until)
 	cmd.Flags().StringVar(&format, "format", "", "format the output with a Go `TEMPLATE`, such as \"{{.Type}} {{.ID}}\", or as \"json\"")
 	return cmd
 }
