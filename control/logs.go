@@ -106,19 +106,33 @@ func choose(v *store.View, references []string) (c logChoice, err error) {
 	return c, nil
 }
 
-// beforeLogs refuses a caller who may not read the chosen logs.
+// beforeLogs refuses a caller who may not read the chosen logs, and otherwise records the read. The
+// record of a task's log also names the service, so that a search for the service finds the record.
 func (s *call) beforeLogs(ctx context.Context, v *store.View, c logChoice) error {
-	for _, id := range c.services {
-		if err := s.require(policy.Read, v.Service(id).GetSpec().GetTask().GetZone()); err != nil {
-			return err
+	var read []*api.AuditObject
+	add := func(kind api.Kind, id, name, zone string) {
+		if !slices.ContainsFunc(read, func(o *api.AuditObject) bool { return o.Id == id }) {
+			read = append(read, &api.AuditObject{Kind: kind, Id: id, Name: name, Zones: []string{zone}})
 		}
 	}
 	for _, id := range c.tasks {
-		if err := s.require(policy.Read, v.Task(id).GetSpec().GetZone()); err != nil {
+		t := v.Task(id)
+		add(api.Kind_KIND_TASK, id, t.Name(), t.GetSpec().GetZone())
+	}
+	for _, id := range c.services {
+		spec := v.Service(id).GetSpec()
+		add(api.Kind_KIND_SERVICE, id, spec.GetName(), spec.GetTask().GetZone())
+	}
+	for _, id := range c.tasks {
+		t := v.Task(id)
+		add(api.Kind_KIND_SERVICE, t.ServiceId, t.ServiceName, t.GetSpec().GetZone())
+	}
+	for _, o := range read {
+		if err := s.require(policy.Read, o.Zones[0]); err != nil {
 			return err
 		}
 	}
-	return nil
+	return s.note(ctx, "read logs", read...)
 }
 
 // in returns the chosen tasks and the tasks of the chosen services, newest first.

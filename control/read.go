@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"slices"
+	"strconv"
 
 	"google.golang.org/protobuf/proto"
 
@@ -104,10 +105,15 @@ func visibleStates(v *store.View, states []*api.NodeState) []*api.NodeState {
 	return states
 }
 
-// beforeConfigData refuses a caller who may not read the data of the config versions.
+// beforeConfigData refuses a caller who may not read the data of the config versions, and otherwise
+// records the read.
 func (s *call) beforeConfigData(ctx context.Context, v *store.View, versions []*api.Object) error {
+	var read []*api.AuditObject
 	for _, o := range versions {
-		config := v.Config(o.GetConfigVersion().GetSecretId())
+		version := o.GetConfigVersion()
+		config := v.Config(version.GetSecretId())
+		read = append(read, &api.AuditObject{Kind: api.Kind_KIND_CONFIG, Id: config.Id, Name: config.Name, Zones: config.Zones,
+			Fields: []*api.AuditField{{Name: "secret_version", Values: []string{strconv.FormatUint(version.GetVersion(), 10)}}}})
 		if slices.ContainsFunc(config.Zones, func(zone string) bool { return s.holds(policy.Read, zone) }) {
 			continue
 		}
@@ -119,7 +125,7 @@ func (s *call) beforeConfigData(ctx context.Context, v *store.View, versions []*
 			return warden.Wrap("reading the content of config "+config.Name, err)
 		}
 	}
-	return nil
+	return s.note(ctx, "read config", read...)
 }
 
 // referencesMax is the maximum number of references in one List call.
