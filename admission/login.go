@@ -57,18 +57,18 @@ func (r *Registrar) Invited(a join.Admission) *api.Actor {
 // loggedIn returns the grant if the view shows the login, and an error if the token cannot be used.
 // It returns nil twice if the login can be proposed.
 func loggedIn(v *store.View, a join.Admission) (*api.JoinGrant, error) {
-	t, now := v.Token(a.TokenID), time.Now()
+	t := v.Token(a.TokenID)
 	if t == nil {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUnknownToken, "", "the invitation was removed"),
 			"ask an admin for a new invitation: `wardenctl operator invite NAME`")
 	}
 	o := v.Operator(t.OperatorId)
-	if key := o.Key(t.Id); key.Accepts(a.KeyHash[:]) && now.UnixNano() < key.ExpiresNs {
+	if key := o.Key(t.Id); key.Accepts(a.KeyHash[:]) {
 		own := api.Clone(o)
 		own.Keys = []*api.OperatorKey{key}
 		return &api.JoinGrant{ClusterId: v.Cluster().Id, Chain: [][]byte{v.Cluster().RootCert}, Managers: peers.List(v), Operator: own}, nil
 	}
 	rule := ruleOf(v, t)
 	rule.Uses, rule.UsesMax = t.Uses, t.UsesMax
-	return nil, rule.AdmitLogin(now)
+	return nil, rule.AdmitLogin(time.Now())
 }

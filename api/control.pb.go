@@ -4636,9 +4636,11 @@ type ManagerFacts struct {
 	// The total size of the messages that network_sets counts.
 	NetworkBytes uint64 `protobuf:"varint,22,opt,name=network_bytes,json=networkBytes,proto3" json:"network_bytes,omitempty"`
 	// The time from a change of the network state until a node has the change.
-	NetworkLag    *Histogram `protobuf:"bytes,23,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NetworkLag *Histogram `protobuf:"bytes,23,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`
+	// The number of open connections of operators, which connections does not count.
+	OperatorConnections uint64 `protobuf:"varint,24,opt,name=operator_connections,json=operatorConnections,proto3" json:"operator_connections,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ManagerFacts) Reset() {
@@ -4788,6 +4790,13 @@ func (x *ManagerFacts) GetNetworkLag() *Histogram {
 		return x.NetworkLag
 	}
 	return nil
+}
+
+func (x *ManagerFacts) GetOperatorConnections() uint64 {
+	if x != nil {
+		return x.OperatorConnections
+	}
+	return 0
 }
 
 type RaftFacts struct {
@@ -6051,7 +6060,7 @@ const file_control_proto_rawDesc = "" +
 	" \x03(\v2\x14.warden.v1.TaskCountR\x05tasks\x123\n" +
 	"\binstalls\x18\v \x03(\v2\x17.warden.v1.RenewalCountR\binstalls\x12\x1a\n" +
 	"\bconnects\x18\x14 \x01(\bR\bconnects\x12'\n" +
-	"\x0fnetwork_trouble\x18\x15 \x01(\bR\x0enetworkTrouble\"\x9a\x05\n" +
+	"\x0fnetwork_trouble\x18\x15 \x01(\bR\x0enetworkTrouble\"\xcd\x05\n" +
 	"\fManagerFacts\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\bR\x05lease\x123\n" +
@@ -6073,7 +6082,8 @@ const file_control_proto_rawDesc = "" +
 	"\fnetwork_sets\x18\x15 \x01(\x04R\vnetworkSets\x12#\n" +
 	"\rnetwork_bytes\x18\x16 \x01(\x04R\fnetworkBytes\x125\n" +
 	"\vnetwork_lag\x18\x17 \x01(\v2\x14.warden.v1.HistogramR\n" +
-	"networkLag\"\x84\x04\n" +
+	"networkLag\x121\n" +
+	"\x14operator_connections\x18\x18 \x01(\x04R\x13operatorConnections\"\x84\x04\n" +
 	"\tRaftFacts\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12!\n" +
 	"\fleader_known\x18\x02 \x01(\bR\vleaderKnown\x12\x18\n" +

@@ -100,6 +100,9 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	if !v.SeesAllZones() {
 		return r, nil
 	}
+	if err == nil {
+		r.Unwell = append(r.Unwell, s.keyAlarms(ctx, v)...)
+	}
 	report{r}.authority(v, now)
 	report{r}.earlyCA(v, now)
 	if r.Managers > 0 && r.Managers%2 == 0 {

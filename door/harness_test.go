@@ -111,6 +111,9 @@ type world struct {
 	records    map[string][32]byte
 	shut       map[string]error // what Judge says of a node, before the record
 	distrusted [][32]byte
+	// the IDs of operators, by the hash of a key
+	operatorOf map[[32]byte]string
+	keysExpire time.Time                                          // of all operators
 	judge      func(door string, id ca.Identity, live bool) error // nil: by records
 }
 
@@ -156,6 +159,7 @@ func newWorld(t testing.TB, l net.Listener, began time.Time, handlers map[string
 	w := &world{
 		pki: newPKI(t, warden.NewID(), began), self: warden.NewID(), listener: l, handlers: handlers, records: map[string][32]byte{}, shut: map[string]error{},
 		entered: make(chan *door.Conn, 1024), refused: make(chan refusal, 4096), served: make(chan error, 1),
+		operatorOf: map[[32]byte]string{}, keysExpire: time.Now().Add(time.Hour),
 	}
 	w.cert, w.certID = w.leaf(t, ca.RoleManager, w.self, warden.LeafTTLDefault, time.Now())
 	hold := func(ctx context.Context, c *door.Conn) { w.entered <- c; <-ctx.Done() }
@@ -172,11 +176,12 @@ func newWorld(t testing.TB, l net.Listener, began time.Time, handlers map[string
 			defer w.mu.Unlock()
 			return ca.Trust{Root: w.root, Distrusted: slices.Clone(w.distrusted)}
 		},
-		Judge:    w.judged,
-		Pinned:   w.pinned,
-		Refused:  func(d string, id ca.Identity, _ netip.Addr, err error) { w.refused <- refusal{d, id, err} },
-		Handlers: w.handlers,
-		Logger:   slog.New(slog.DiscardHandler),
+		Judge:     w.judged,
+		Pinned:    w.pinned,
+		Refused:   func(d string, id ca.Identity, _ netip.Addr, err error) { w.refused <- refusal{d, id, err} },
+		Handlers:  w.handlers,
+		Operators: w.operators(),
+		Logger:    slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { w.served <- w.server.Serve(ctx, l) }()

@@ -14,13 +14,13 @@ import (
 
 // Limits on alarms.
 const (
-	alarmsMax = 64               // alarms that a manager keeps, one per node
+	alarmsMax = 64               // alarms that a manager keeps, one per node or operator's key
 	alarmKept = 15 * time.Minute // how long an alarm lasts after it was last raised
 )
 
-// Alarms remembers the nodes whose key may be or have been in someone else's hands (I4). The alarms
-// are sent to the leader with each report, and appear in the status for alarmKept. The zero value
-// is ready to use. Safe for concurrent use.
+// Alarms remembers the nodes and operators whose key may be or have been in someone else's hands
+// (I4). The alarms are sent to the leader with each report, and appear in the status for alarmKept.
+// The zero value is ready to use. Safe for concurrent use.
 type Alarms struct {
 	Logger *slog.Logger // logs detected clones; may be nil; set it before the first use
 
@@ -39,10 +39,10 @@ func (a *Alarms) Raise(id ca.Identity, remote netip.Addr, now time.Time) {
 	a.raise(id.NodeID, fmt.Sprintf("a client at %s used a certificate of this node with a key that is not the recorded one", remote), now)
 }
 
-// ReplacedKey records that a client proved a key of the operator that a renewal has replaced. The
-// alarm has the operator's ID in the place of a node's.
-func (a *Alarms) ReplacedKey(operatorID, keyID string, remote netip.Addr, now time.Time) {
-	a.raise(operatorID, fmt.Sprintf("a client at %s used a replaced copy of key %s", remote, keyID), now)
+// ReplacedKey records that a client proved an operator's key that a renewal has replaced. The alarm
+// has the key's ID in the place of a node's ID.
+func (a *Alarms) ReplacedKey(keyID string, remote netip.Addr, now time.Time) {
+	a.raise(keyID, fmt.Sprintf("a client at %s used a replaced key", remote), now)
 }
 
 // Cloned notes that two daemons, at these IP addresses, were connected with one key of the node.

@@ -199,6 +199,10 @@ func (l *Leader) Describe(s *api.NodeState) {
 	}
 	if a := l.alarm(s.NodeId); a != "" {
 		s.Message = a
+		// For the alarm about an operator's key, package control adds the remedy.
+		if l.cfg.Store.View().Node(s.NodeId) != nil {
+			s.Message += fmt.Sprintf(". Remove the node with `wardenctl node rm --force --compromised %s`", s.NodeId)
+		}
 	}
 	if s.Raft != "" {
 		s.Reachable = l.reachable(s.NodeId)

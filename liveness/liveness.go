@@ -194,6 +194,7 @@ func (t *Table) Reported(id string) (Report, bool) {
 }
 
 // alarm returns a message for the newest alarm that any manager has raised about the node, or "".
+// The ID of an operator's key can take the place of nodeID.
 func (t *Table) alarm(nodeID string) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -208,7 +209,7 @@ func (t *Table) alarm(nodeID string) string {
 	if newest == nil {
 		return ""
 	}
-	return fmt.Sprintf("ALARM: %s at %s. Remove the node with `wardenctl node rm --force --compromised %s`", newest.What, warden.FormatTime(time.Unix(0, newest.TimeNs)), nodeID)
+	return fmt.Sprintf("ALARM: %s at %s", newest.What, warden.FormatTime(time.Unix(0, newest.TimeNs)))
 }
 
 // Facts counts nodes by liveness, sessions and alarms. The lock is held for one pass over the

@@ -43,6 +43,7 @@ func (m *Manager) Facts(f *api.Facts) {
 	}
 	if s := m.serving.Load(); s != nil {
 		mf.Handshakes, mf.Connections = uint64(s.Handshakes()), uint64(s.Live())
+		mf.OperatorConnections = uint64(s.Operators())
 	}
 	m.dispatcher.Facts(mf)
 	m.counts.rounds.Facts(mf)

@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/control"
 	"warden/door"
 	"warden/internal/allowance"
 	"warden/liveness"
@@ -25,10 +26,9 @@ const (
 	catchUpBurst = 4
 	// catchUpWait is how long a client with an unknown key waits for the leader's answer.
 	catchUpWait = 2 * time.Second
-	// Each expired or replaced key, and each invitation, gets notedBurst audit notes and log lines
-	// at once, and then one in notedEvery.
-	notedBurst = 4
-	notedEvery = time.Minute
+	// An expired or replaced key gets loggedBurst log lines at once, and then one in loggedEvery.
+	loggedBurst = 4
+	loggedEvery = time.Minute
 )
 
 // operatorKeeper decides who may use the operators' door. Safe for concurrent use.
@@ -37,24 +37,24 @@ type operatorKeeper struct {
 	store   *store.Store
 	lease   *liveness.Lease
 	alarms  *liveness.Alarms
-	report  func()                                           // asks for a report to the leader
-	catchUp func(context.Context) error                      // see liveness.Reporter.CatchUp
-	note    func(actor *api.Actor, action string, err error) // adds a refusal to the audit log
+	report  func()                      // asks for a report to the leader
+	catchUp func(context.Context) error // see liveness.Reporter.CatchUp
+	control *control.Server             // notes refusals in the audit log
 	// adds this manager's obstacle to an error
 	explain func(error) error
 	logger  *slog.Logger
 
 	asking chan struct{} // held by the one handshake that asks the leader
 	pace   *rate.Limiter
-	noted  allowance.Allowance // by key ID
+	logged allowance.Allowance // by key ID
 }
 
 func (m *Manager) newOperatorKeeper() *operatorKeeper {
 	return &operatorKeeper{
 		nodeID: m.cfg.NodeID, store: m.store, lease: &m.lease, alarms: &m.alarms, report: m.reporter.Ask, catchUp: m.reporter.CatchUp,
-		note: m.noteRefusal, explain: m.explain, logger: m.logger,
+		control: m.control, explain: m.explain, logger: m.logger,
 		asking: make(chan struct{}, 1), pace: rate.NewLimiter(rate.Every(catchUpEvery), catchUpBurst),
-		noted: allowance.Allowance{Burst: notedBurst, Period: notedEvery},
+		logged: allowance.Allowance{Burst: loggedBurst, Period: loggedEvery},
 	}
 }
 
@@ -82,9 +82,10 @@ func (k *operatorKeeper) admit(ctx context.Context, keyHash [32]byte, remote net
 	}
 	replaced := warden.CodeOf(err) == warden.CodeWrongKey
 	if replaced {
-		k.alarms.ReplacedKey(o.ID, o.KeyID, remote, time.Now())
+		k.alarms.ReplacedKey(o.KeyID, remote, time.Now())
 	}
-	if k.refused(actorOf(o, k.nodeID, remote), "connect", err) {
+	k.control.NoteRefusal(actorOf(o, k.nodeID, remote), "connect", err)
+	if ok, _ := k.logged.Spend(o.KeyID, "", time.Now()); ok {
 		k.logger.Warn("refused the key of an operator", "operator", o.Name, "key_id", o.KeyID, "remote", remote.String(), "code", warden.CodeOf(err), "reason", err)
 		if replaced {
 			k.report()
@@ -114,25 +115,15 @@ func (k *operatorKeeper) awaitLeader(ctx context.Context, since time.Time) error
 	return k.catchUp(ctx)
 }
 
-// refused notes in the audit log that a proven key or invitation was refused, and reports whether
-// it did. Beyond the key's allowance, a refusal counts only in the metrics.
-func (k *operatorKeeper) refused(actor *api.Actor, action string, err error) bool {
-	ok, _ := k.noted.Spend(action+" "+actor.KeyId+" "+string(warden.CodeOf(err)), "", time.Now())
-	if ok {
-		k.note(actor, action, err)
-	}
-	return ok
-}
-
 // refusedInvitation notes that the holder of an invitation was refused at a login or a join. actor
 // is nil if the invitation has been removed meanwhile.
 func (k *operatorKeeper) refusedInvitation(actor *api.Actor, login bool, err error) {
 	switch {
 	case actor == nil:
 	case login:
-		k.refused(actor, "log in", err)
+		k.control.NoteRefusal(actor, "log in", err)
 	default:
-		k.refused(actor, "join", err)
+		k.control.NoteRefusal(actor, "join", err)
 	}
 }
 
@@ -207,14 +198,4 @@ func inviteHint(name string) string {
 // actorOf returns the author of what an operator does through the manager via.
 func actorOf(o door.Operator, via string, remote netip.Addr) *api.Actor {
 	return &api.Actor{Kind: policy.KindOperator, Name: o.Name, Id: o.ID, KeyId: o.KeyID, KeyHash: o.KeyHash[:], Via: via, Address: remote.String()}
-}
-
-// noteRefusal commits an audit note about a refusal.
-func (m *Manager) noteRefusal(actor *api.Actor, action string, refusal error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	note := &api.AuditNote{Action: action, Code: string(warden.CodeOf(refusal))}
-	if _, err := m.peers.Propose(ctx, store.Command(actor, &api.Operation{Of: &api.Operation_Note{Note: note}})); err != nil {
-		m.logger.Warn("failed to note a refusal in the audit log", "operator", actor.Name, "action", action, "error", err)
-	}
 }

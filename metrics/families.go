@@ -61,7 +61,7 @@ var families = []family{
 	{name: "warden_manager_ready", help: "Whether this manager has caught up with a leader since it started. Until then it accepts only raft connections.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return truth(m.Ready) })},
 	{name: "warden_manager_lease", help: "Whether this manager has heard from the leader recently enough to send orders to nodes.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return truth(m.Lease) })},
 	{name: "warden_manager_sessions", help: "Sessions of nodes with this manager.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.Sessions) })},
-	{name: "warden_manager_alarms", help: "Nodes that presented a certificate with a key other than the recorded one to this manager in the last 15 minutes.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.Alarms) })},
+	{name: "warden_manager_alarms", help: "Nodes and operators that presented a key other than the recorded one to this manager in the last 15 minutes.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.Alarms) })},
 	{name: "warden_door_refusals_total", help: "Refused connections and refused messages on connections, by door and error code. Door none: the client had not chosen a door yet.", kind: counter, labels: []string{"door", "code"},
 		read: func(f *api.Facts, set func(float64, ...string)) {
 			for _, r := range f.GetManager().GetRefusals() {
@@ -69,7 +69,8 @@ var families = []family{
 			}
 		}},
 	{name: "warden_door_handshakes", help: "TLS handshakes in progress.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.Handshakes) })},
-	{name: "warden_door_connections", help: "Live authenticated connections.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.Connections) })},
+	{name: "warden_door_connections", help: "Live authenticated connections of nodes.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.Connections) })},
+	{name: "warden_door_operator_connections", help: "Live connections of operators.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.OperatorConnections) })},
 	{name: "warden_leaf_renewals_total", help: "Renewals of nodes' certificates that this manager started, by reason and result.", kind: counter, labels: []string{"reason", "result"},
 		read: func(f *api.Facts, set func(float64, ...string)) {
 			for _, r := range f.GetManager().GetRenewals() {
@@ -167,7 +168,7 @@ var families = []family{
 			}
 		}},
 	{name: "warden_leader_reachable_managers", help: "Managers with a vote that report to the leader, including the leader.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.ManagersReachable) })},
-	{name: "warden_leader_alarms", help: "Nodes about which any manager has raised an alarm.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.Alarms) })},
+	{name: "warden_leader_alarms", help: "Nodes and operators' keys about which any manager has raised an alarm.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.Alarms) })},
 	{name: "warden_leader_manager_lock_state", help: "State of each manager's own keys by its last report: 1 for the current state, 0 for the others.", kind: gauge, labels: []string{"node_id", "state"},
 		read: func(f *api.Facts, set func(float64, ...string)) {
 			for _, m := range f.GetLeader().GetManagers() {

@@ -23,6 +23,15 @@
 //     TestI4EvictionOfAHostileNode. Counted as: node evicted.
 //   - Demoted manager, old certificate, every door: TestAdversaries/DemotedManager, e2e TestDoors.
 //     Counted as: peer, raft, control wrong-role.
+//   - Stranger or node at the operators' door, operator at a node's door, invitation used to join:
+//     TestAdversaries/OperatorAtWrongDoors, manager TestFloodOfStrangers. Counted as: control
+//     denied, wrong-role; node, peer, raft unauthentic; join wrong-role.
+//   - Removed operator with open streams: TestAdversaries/OperatorRemoved. Counted as: control
+//     denied.
+//   - Holds an operator's replaced key: TestAdversaries/OperatorKeyReplaced. Counted as: control
+//     wrong-key, with an alarm.
+//   - Operator who stays at a manager that is cut off: TestAdversaries/OperatorAtCutOffManager.
+//     Counted as: control unavailable.
 //   - 10,000 half-open connections: TestAdversaries/Floods/HalfOpen. Counted as: none unavailable.
 //   - Slow-loris, garbage, giants without certificate: TestAdversaries/Floods/WithoutCertificate,
 //     e2e TestFloodWithoutACertificate. Counted as: none unavailable, invalid; node too-large; join

@@ -63,9 +63,13 @@ func TestAdversaries(t *testing.T) {
 	t.Run("AnotherZoneLabelOrID", a.claims)
 	t.Run("Descriptions", a.descriptions)
 	t.Run("HeldAfterEviction", a.heldAfterEviction)
+	t.Run("OperatorAtWrongDoors", a.wrongDoors)
+	t.Run("OperatorRemoved", a.removedOperator)
+	t.Run("OperatorKeyReplaced", a.replacedKey)
 	t.Run("OnTheNode", a.onTheNode)
 	t.Run("Floods", a.floods)
 	t.Run("DemotedManager", a.demotedManager)
+	t.Run("OperatorAtCutOffManager", a.cutOffManager)
 }
 
 func parse(t testing.TB, token string) tokens.Token {
