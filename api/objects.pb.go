@@ -3766,7 +3766,12 @@ type Token struct {
 	// admits no node. This field and the next require apply version 7.
 	OperatorId string `protobuf:"bytes,13,opt,name=operator_id,json=operatorId,proto3" json:"operator_id,omitempty"`
 	// For an invitation, the lifetime of a key that is never replaced, or 0 for a key that renews.
-	StaticNs      int64 `protobuf:"varint,14,opt,name=static_ns,json=staticNs,proto3" json:"static_ns,omitempty"`
+	StaticNs int64 `protobuf:"varint,14,opt,name=static_ns,json=staticNs,proto3" json:"static_ns,omitempty"`
+	// The operator who minted the token, and the key that the operator used. The store sets both, and
+	// revokes the token when the operator loses the key or the right to mint it. They are empty for a
+	// token from the local socket, and require apply version 7.
+	MinterId      string `protobuf:"bytes,15,opt,name=minter_id,json=minterId,proto3" json:"minter_id,omitempty"`
+	MinterKeyId   string `protobuf:"bytes,16,opt,name=minter_key_id,json=minterKeyId,proto3" json:"minter_key_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3897,6 +3902,20 @@ func (x *Token) GetStaticNs() int64 {
 		return x.StaticNs
 	}
 	return 0
+}
+
+func (x *Token) GetMinterId() string {
+	if x != nil {
+		return x.MinterId
+	}
+	return ""
+}
+
+func (x *Token) GetMinterKeyId() string {
+	if x != nil {
+		return x.MinterKeyId
+	}
+	return ""
 }
 
 // SecretReference says which secret or config a task gets as a file, and how.
@@ -7453,7 +7472,7 @@ const file_objects_proto_rawDesc = "" +
 	"\anode_id\x18\x04 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x05 \x01(\tR\tnetworkId\x12\x12\n" +
-	"\x04next\x18\x06 \x01(\rR\x04next\"\xff\x02\n" +
+	"\x04next\x18\x06 \x01(\rR\x04next\"\xc0\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12#\n" +
@@ -7472,7 +7491,9 @@ const file_objects_proto_rawDesc = "" +
 	"\troot_hash\x18\f \x01(\fR\brootHash\x12\x1f\n" +
 	"\voperator_id\x18\r \x01(\tR\n" +
 	"operatorId\x12\x1b\n" +
-	"\tstatic_ns\x18\x0e \x01(\x03R\bstaticNs\"\xa1\x02\n" +
+	"\tstatic_ns\x18\x0e \x01(\x03R\bstaticNs\x12\x1b\n" +
+	"\tminter_id\x18\x0f \x01(\tR\bminterId\x12\"\n" +
+	"\rminter_key_id\x18\x10 \x01(\tR\vminterKeyId\"\xa1\x02\n" +
 	"\x0fSecretReference\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x1f\n" +
 	"\vsecret_name\x18\x02 \x01(\tR\n" +

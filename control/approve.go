@@ -29,6 +29,9 @@ func (s *call) approveNode(ctx context.Context, r *api.ReferenceRequest) (*api.C
 		}
 		n := v.Node(id)
 		c.id, c.name = id, n.Hostname
+		if err := s.owns(v, n); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		now := time.Now()
 		if n.Approved(now) {
 			c.already = n.Meta

@@ -196,9 +196,9 @@ func (c caller) Exec(from grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput
 	if err != nil {
 		return api.Error(err)
 	}
-	s, err := c.server.decide(from.Context(), c.actor, api.Control_Exec_FullMethodName, first.GetStart())
+	s, err := c.server.decide(c.actor, api.Control_Exec_FullMethodName, first.GetStart())
 	if err == nil {
-		err = s.exec(from, first.GetStart())
+		err = s.recordDenial(api.Control_Exec_FullMethodName, first.GetStart(), s.exec(from, first.GetStart()))
 	}
 	return api.Error(err)
 }
@@ -257,9 +257,9 @@ func answer[Q, R proto.Message](ctx context.Context, c caller, method string, r 
 
 // stream authorises a streaming call and runs it on this manager.
 func stream[Q proto.Message, R any](c caller, method string, r Q, to grpc.ServerStreamingServer[R], do func(*call, context.Context, Q, func(*R) error) error) error {
-	s, err := c.server.decide(to.Context(), c.actor, method, r)
+	s, err := c.server.decide(c.actor, method, r)
 	if err == nil {
-		err = do(s, to.Context(), r, to.Send)
+		err = s.recordDenial(method, r, do(s, to.Context(), r, to.Send))
 	}
 	return api.Error(err)
 }

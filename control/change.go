@@ -89,7 +89,7 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 	v = s.narrow(v)
 	log := s.cfg.Logger.With("subject", s.actor.Kind+":"+s.actor.Name, "via", s.actor.Via, "request_id", string(s.request), "decision", "allow")
 	for attempt := range attemptsMax {
-		c, err := plan(v)
+		c, err := s.planAllowed(v, plan)
 		if err != nil || c.already != nil { // no command will show that v was fresh
 			if err := confirm(); err != nil {
 				return nil, err

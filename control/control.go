@@ -143,9 +143,14 @@ type unary func(s *call, ctx context.Context, req proto.Message) (proto.Message,
 // method's reply type. answer wipes any secret value in req.
 func (c caller) answer(ctx context.Context, method string, req, reply proto.Message, do unary) (proto.Message, error) {
 	defer wipe(req)
-	s, err := c.server.decide(ctx, c.actor, method, req)
+	s, err := c.server.decide(c.actor, method, req)
 	if err != nil {
 		return nil, err
+	}
+	run := do
+	do = func(s *call, ctx context.Context, req proto.Message) (proto.Message, error) {
+		reply, err := run(s, ctx, req)
+		return reply, s.recordDenial(method, req, err)
 	}
 	if s.request = c.forwarded; s.request != "" || here(method, req) {
 		return do(s, ctx, req)

@@ -1,8 +1,6 @@
 package control
 
 import (
-	"context"
-
 	"warden"
 	"warden/api"
 	"warden/policy"
@@ -10,14 +8,14 @@ import (
 
 // decide authorises one call. The action is the method. For an operator, this is only the first
 // check: the call must still check the zone of each record that it reads or changes.
-func (s *Server) decide(ctx context.Context, a *api.Actor, method string, req any) (*call, error) {
+func (s *Server) decide(a *api.Actor, method string, req any) (*call, error) {
 	if a == nil {
 		return nil, warden.Errorf(warden.CodeDenied, "calling "+method, "the caller is not authenticated")
 	}
 	c := &call{Server: s, actor: a}
 	if a.Kind == policy.KindOperator {
-		if err := c.permit(ctx, method, req); err != nil {
-			return nil, err
+		if err := c.permit(method, req); err != nil {
+			return nil, c.recordDenial(method, req, denied(err))
 		}
 		return c, nil
 	}
@@ -31,12 +29,8 @@ func (s *Server) decide(ctx context.Context, a *api.Actor, method string, req an
 }
 
 // permit looks up the operator's grants, and checks them against the policy's table of calls.
-func (s *call) permit(ctx context.Context, method string, req any) error {
+func (s *call) permit(method string, req any) error {
 	o, err := s.cfg.Store.View().Acting(s.actor)
-	// This replica may not have a key yet that was added a moment ago.
-	if err != nil && s.catchUp(ctx) == nil {
-		o, err = s.cfg.Store.View().Acting(s.actor)
-	}
 	if err != nil {
 		return err
 	}
@@ -60,7 +54,7 @@ func (s *call) require(right policy.Right, zone string) error {
 	if !s.limited() {
 		return nil
 	}
-	return policy.Require(s.actor.Name, s.grants, right, zone)
+	return denied(policy.Require(s.actor.Name, s.grants, right, zone))
 }
 
 // resourceOf names what a request is about, for the decision and the log.
@@ -74,6 +68,8 @@ func resourceOf(req any) string {
 		return r.GetSpec().GetName()
 	case *api.ResolveImageRequest:
 		return r.GetImage()
+	case *api.LogInRequest:
+		return r.GetRegistry()
 	}
 	return ""
 }

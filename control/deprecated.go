@@ -30,7 +30,7 @@ func actorOf(ctx context.Context) *api.Actor {
 // Deprecated: use Server.As, which needs no interceptor.
 func (s *Server) Intercept(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	defer wipe(req)
-	if _, err := s.decide(ctx, actorOf(ctx), info.FullMethod, req); err != nil {
+	if _, err := s.decide(actorOf(ctx), info.FullMethod, req); err != nil {
 		return nil, api.Error(err)
 	}
 	return handler(ctx, req)

@@ -69,15 +69,22 @@ type execution struct {
 	op    string    // for errors; names the task and its node once they are known
 }
 
-// open checks the request against the newest state, and offers the command to the task's node.
+// open checks the request against the newest state, records it in the audit log, and offers the
+// command to the task's node.
 func (e *execution) open(ctx context.Context) (*api.ExecCall, error) {
 	s := e.call
 	// An old replica may not know that the zone has forbidden exec.
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
+	if err := e.check(s.view()); err != nil {
+		return nil, err
+	}
+	if err := s.note(ctx, "exec", e.audited()...); err != nil {
+		return nil, err
+	}
 	for stop := time.Now().Add(execRetryFor); ; {
-		if err := e.check(s.cfg.Store.View()); err != nil {
+		if err := e.check(s.view()); err != nil {
 			return nil, err
 		}
 		relay, err := s.cfg.OpenExec(ctx, e.task.GetNodeId(), e.start)
@@ -87,6 +94,16 @@ func (e *execution) open(ctx context.Context) (*api.ExecCall, error) {
 		if time.Now().After(stop) || !warden.Sleep(ctx, execRetryPause) {
 			return nil, warden.Hint(err, "the command has not run; see `wardenctl node ls`")
 		}
+	}
+}
+
+// audited names the task and its service for the audit log. It leaves out the command, whose
+// arguments may be secret.
+func (e *execution) audited() []*api.AuditObject {
+	t, zones := e.task, []string{e.task.GetSpec().GetZone()}
+	return []*api.AuditObject{
+		{Kind: api.Kind_KIND_SERVICE, Id: t.GetServiceId(), Name: t.GetServiceName(), Zones: zones},
+		{Kind: api.Kind_KIND_TASK, Id: t.GetId(), Name: t.Name(), Zones: zones, Fields: []*api.AuditField{{Name: "node", Values: []string{t.GetNodeId()}}}},
 	}
 }
 
@@ -106,8 +123,11 @@ func (e *execution) check(v *store.View) error {
 	if e.op = "running a command in task " + t.Name(); node != nil {
 		e.op += " on node " + cmp.Or(node.GetHostname(), node.GetId())
 	}
+	if err := v.AuthoriseExec(e.call.actor, t); err != nil {
+		return denied(err)
+	}
 	if err := v.Zone(zone).GetTaskPolicy().CheckExec(zone); err != nil {
-		return err
+		return denial{err}
 	}
 	switch state := t.GetStatus().GetState(); {
 	case state.Ended():

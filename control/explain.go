@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store"
 )
 
 // explainPlacement reports which nodes would accept one more task of a service. It uses this
@@ -35,11 +36,17 @@ func (s *call) explainPlacement(ctx context.Context, r *api.ExplainPlacementRequ
 		if err := warden.CheckNameAnyCase("service", service.Spec.Name); err != nil {
 			return nil, err
 		}
+		if err := s.placeSpec(service.Spec); err != nil {
+			return nil, warden.Wrap(op, err)
+		}
 		if v.ServiceByName(service.Spec.Name) != nil {
 			return nil, warden.Errorf(warden.CodeExists, op, "a service named %s exists", service.Spec.Name)
 		}
 		if err := checkService(v, op, service.Spec, nil); err != nil {
 			return nil, err
+		}
+		if err := s.authorise(v, store.Put(service, 0)); err != nil {
+			return nil, warden.Wrap(op, err)
 		}
 		service.Ports = service.Spec.Ports
 	}

@@ -12,6 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 	"warden/store"
 	"warden/taskspec"
 )
@@ -40,7 +41,14 @@ func (s *call) resolveImage(ctx context.Context, r *api.ResolveImageRequest) (*a
 		return nil, err
 	}
 	v := s.view()
-	zone := v.Zone(cmp.Or(r.Zone, warden.DefaultZone))
+	name, err := s.zoneFor(policy.Deploy, r.Zone)
+	if name = cmp.Or(name, warden.DefaultZone); err == nil {
+		err = denied(v.AuthorisePull(s.actor, r.Image, name))
+	}
+	if err != nil {
+		return nil, warden.Wrap("looking up image "+warden.Clip(r.Image), err)
+	}
+	zone := v.Zone(name)
 	if zone == nil || !zone.TaskPolicy.Values().MayAllow(r.Image) {
 		return reply, nil
 	}
@@ -161,7 +169,10 @@ func (s *call) images(ctx context.Context, r *api.NodeImagesRequest) (*api.Image
 	}
 	op, ask := "listing the images of node "+v.Node(id).Hostname, &api.ImagesRequest{Prune: r.Prune}
 	if r.Prune {
-		op, ask.Keep = "removing images of node "+v.Node(id).Hostname, NeededImages(v, v.Node(id))
+		op, ask.Keep = "removing images of node "+v.Node(id).Hostname, NeededImages(v.Whole(), v.Node(id))
+		if err := s.owns(v, v.Node(id)); err != nil {
+			return nil, warden.Wrap(op, err)
+		}
 	}
 	reply, err := s.cfg.Cluster.NodeImages(ctx, id, ask)
 	return reply, warden.Wrap(op, err)

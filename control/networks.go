@@ -32,7 +32,10 @@ func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (
 	if err := checkLabels(op, r.Labels); err != nil {
 		return nil, err
 	}
-	zones := slices.Compact(slices.Sorted(slices.Values(r.Zones)))
+	zones, err := s.zonesFor(slices.Compact(slices.Sorted(slices.Values(r.Zones))))
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	if len(zones) == 0 {
 		zones = []string{warden.DefaultZone}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 	"warden/store"
 )
 
@@ -43,6 +44,9 @@ func (s *call) updateNode(ctx context.Context, r *api.UpdateNodeRequest) (*api.C
 		now := v.Node(id)
 		n := api.Clone(now)
 		c.id, c.name = id, n.Hostname
+		if err := s.mayUpdateNode(v, now, r); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		if r.Availability != api.Availability_AVAILABILITY_UNSPECIFIED {
 			n.Availability = r.Availability
 		}
@@ -78,6 +82,17 @@ func (s *call) updateNode(ctx context.Context, r *api.UpdateNodeRequest) (*api.C
 		reply.SilentManagers = s.cfg.Cluster.AwaitManagers(ctx, reply.Index)
 	}
 	return reply, nil
+}
+
+// mayUpdateNode checks the caller's grants for the node, its next zone and its next role. The check
+// comes first, because the plan of a demotion withholds a vote or hands leadership over.
+func (s *call) mayUpdateNode(v *store.View, now *api.Node, r *api.UpdateNodeRequest) error {
+	if !s.limited() {
+		return nil
+	}
+	asked := api.Clone(now)
+	asked.DesiredRole = cmp.Or(r.Role, now.DesiredRole)
+	return cmp.Or(s.authorise(v, store.Put(asked, now.Meta.Version)), s.require(policy.Maintain, cmp.Or(r.Zone, now.Zone)))
 }
 
 func relabel(n *api.Node, r *api.UpdateNodeRequest) (warnings []string, err error) {
@@ -201,13 +216,16 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 	reply.SilentManagers = s.cfg.Cluster.AwaitManagers(ctx, e.index)
 	if e.knew {
 		reply.AllSecrets = true
-		reply.Exposures, reply.OlderExposures = fitting(allSecrets(s.cfg.Store.View(), t.Id), exposuresBytesMax)
+		reply.Exposures, reply.OlderExposures = fitting(allSecrets(s.view(), t.Id), exposuresBytesMax)
 	} else if r.Compromised {
-		reply.Exposures, reply.OlderExposures = fitting(exposures(e.seen, s.cfg.Store.View().ExposuresByNode(t.Id)), exposuresBytesMax)
+		reply.Exposures, reply.OlderExposures = fitting(exposures(e.seen, s.view().ExposuresByNode(t.Id)), exposuresBytesMax)
 		reply.Todo = append(reply.Todo, changeLogins(reply.Exposures)...)
 		if slices.ContainsFunc(reply.Exposures, func(e *api.Exposure) bool { return e.Registry == "" }) {
 			reply.SecretsTodo = "rotate each listed secret with `wardenctl secret rotate`: the node may have seen its current value"
 			reply.Todo = append(reply.Todo, reply.SecretsTodo)
+		}
+		if !s.view().SeesAllZones() {
+			reply.Todo = append(reply.Todo, "tell an admin: the node may also have had secrets that you cannot see, which `wardenctl audit ls --object "+t.Id+"` shows")
 		}
 	}
 	return reply, nil
@@ -261,6 +279,10 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 		}
 		n := v.Node(id)
 		c.kind, c.id, c.name = api.Kind_KIND_TOMBSTONE, id, n.Hostname
+		// The check comes before mayRemove, which may withhold a vote or hand leadership over.
+		if err := s.authorise(v, store.Delete(n)); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		// Without WasManager, the node joined as a manager but never became one.
 		manager := n.WasManager && (n.Role == api.Role_ROLE_MANAGER || n.DesiredRole == api.Role_ROLE_MANAGER)
 		e = &eviction{knew: n.WasManager, seen: v.ExposuresByNode(id)}
@@ -289,7 +311,7 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 		return nil, err
 	}
 	e.index = done.Index
-	if t := s.cfg.Store.View().Tombstone(e.tombstone.Id); t.GetMeta().GetIndex() != e.index {
+	if t := s.view().Tombstone(e.tombstone.Id); t.GetMeta().GetIndex() != e.index {
 		return nil, warden.Errorf(warden.CodeNotFound, op, "it was removed, and another node now has its name")
 	}
 	return e, nil
@@ -324,7 +346,7 @@ func (s *call) evicted(ctx context.Context, ref string, gone error) (*eviction, 
 	if err != nil {
 		return nil, err
 	}
-	v := s.cfg.Store.View()
+	v := s.view()
 	for _, t := range v.Tombstones() {
 		if index == 0 || t.Meta.Index != index {
 			continue
@@ -383,7 +405,11 @@ func fitting(all []*api.Exposure, bytesMax int) (kept []*api.Exposure, left uint
 // the call is repeated on the next leader.
 func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, revoked int) error {
 	reply.Done = append(reply.Done, fmt.Sprintf("revoked %d outstanding join tokens", revoked))
-	done, todo, err := s.cfg.Cluster.RotateKeys(context.WithoutCancel(ctx), s.actor, reply.Index)
+	by := s.actor
+	if by.Kind == policy.KindOperator { // The rotation must end even if the operator is removed.
+		by = store.System("eviction", s.cfg.NodeID)
+	}
+	done, todo, err := s.cfg.Cluster.RotateKeys(context.WithoutCancel(ctx), by, reply.Index)
 	if code := warden.CodeOf(err); code == warden.CodeNotLeader || code == warden.CodeTimeout {
 		return warden.Hint(warden.Wrap("rotating the keys after node "+reply.Id+" was removed", err),
 			"the next leader completes this rotation. The removed manager could read every secret, and the root key if the cluster holds it: "+

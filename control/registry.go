@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -44,6 +45,10 @@ func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply
 	if err := warden.CheckText("the user", r.User, warden.LabelValueMax); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	zones, err := s.loginZones(ctx, registry, slices.Compact(slices.Sorted(slices.Values(r.Zones))))
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	warning, err := s.tryLogin(ctx, registry, r)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
@@ -51,7 +56,6 @@ func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply
 	value := sensitive.FormatLogin(r.User, r.Data)
 	defer clear(value)
 	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_SECRET)
-	zones := slices.Compact(slices.Sorted(slices.Values(r.Zones)))
 	reply, err := s.alter(ctx, func(v *store.View) (change, error) {
 		return planLogin(v, op, id, zones, &api.RegistryLogin{Registry: registry, User: r.User}, value)
 	})
@@ -61,10 +65,38 @@ func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply
 	if warning != "" {
 		reply.Warnings = append(reply.Warnings, warning)
 	}
-	if nodes := knewLogin(s.cfg.Store.View(), registry); len(nodes) > 0 {
+	if nodes := knewLogin(s.view(), registry); len(nodes) > 0 {
 		reply.Warnings = append(reply.Warnings, fmt.Sprintf("a password for this registry was on nodes that were removed as compromised (%s): if it was this one, change it at the registry", some(nodes)))
 	}
+	if v := s.view(); len(v.Login(registry).GetZones()) == 0 && slices.ContainsFunc(v.Operators(), deploysInZones) {
+		reply.Warnings = append(reply.Warnings, "the login names no zone, so only admins can deploy images of this registry: repeat the command with --zone for each zone that may use the login")
+	}
 	return reply, nil
+}
+
+// deploysInZones reports whether the operator may deploy, but not in all zones.
+func deploysInZones(o *api.Operator) bool {
+	return len(policy.ZonesWith(o.Grants, policy.Deploy)) > 0 && !policy.Holds(o.Grants, policy.Deploy, "")
+}
+
+// loginZones returns the zones that the login gets, or none if it keeps its zones. It refuses a
+// caller who may not store the login, so that the manager contacts no registry for such a caller.
+func (s *call) loginZones(ctx context.Context, registry string, asked []string) ([]string, error) {
+	if !s.limited() {
+		return asked, nil
+	}
+	v, err := s.fresh(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if now := v.Login(registry); now != nil {
+		return asked, cmp.Or(s.owns(v, now), s.requireAll(policy.Deploy, asked...))
+	}
+	if v.Whole().Login(registry) != nil {
+		return nil, warden.Hint(warden.Errorf(warden.CodeExists, "", "the cluster has a login for this registry that is not for your zones, and a registry has only one login"),
+			"ask an admin to add your zone to that login")
+	}
+	return s.zonesFor(asked)
 }
 
 // knewLogin returns the host names of the compromised nodes that had a password for the registry.

@@ -90,6 +90,15 @@ func (r request) changedSince(v *store.View, refused error) error {
 // Unlike effect, it asks the cluster, by proposing to delete ref. The object must not exist, so the
 // proposal can succeed only by returning a stored result.
 func (s *call) findEffect(ctx context.Context, kind api.Kind, ref string) (uint64, error) {
+	// The stored results are enough for an operator. The proposal would let any operator fill the
+	// log, and its refusal would reveal whether ref is the ID of a hidden object.
+	if s.actor.Kind == policy.KindOperator {
+		v, err := s.fresh(ctx)
+		if err != nil {
+			return 0, err
+		}
+		return s.request.effect(v).GetIndex(), nil
+	}
 	op := &api.Operation{Of: &api.Operation_Delete{Delete: &api.Delete{Kind: kind, Id: ref}}}
 	for n := range attemptsMax {
 		res, err := s.cfg.Store.Propose(ctx, &api.Command{Actor: s.actor, RequestId: s.request.attempt(n), Operations: []*api.Operation{op}})

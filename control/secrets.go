@@ -44,7 +44,10 @@ func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecre
 		return nil, err
 	}
 	id := s.request.newID(s.cfg.ClusterID, kind)
-	zones := slices.Compact(slices.Sorted(slices.Values(r.Zones)))
+	zones, err := s.zonesFor(slices.Compact(slices.Sorted(slices.Values(r.Zones))))
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG, TemplateDriver: r.TemplateDriver}
 		if err := checkTemplate(v, op, record, r.Data); err != nil {
@@ -151,6 +154,9 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 		next := api.Clone(now)
 		next.CurrentVersion++
 		c.id, c.name = id, now.Name
+		if err := s.authorise(v, store.Put(next, now.Meta.Version)); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		if err := noLogin(op, now); err != nil {
 			return c, err
 		}
@@ -172,14 +178,14 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 	})
 	// An earlier run of this call may have created the last version, and its reply was lost.
 	if err != nil && full != "" {
-		if res := s.request.effect(s.cfg.Store.View()); res != nil {
+		if res := s.request.effect(s.view()); res != nil {
 			done, err = &api.ChangeReply{Id: full, Index: res.Index}, nil
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	v := s.cfg.Store.View()
+	v := s.view()
 	reply := &api.RotateSecretReply{Id: done.Id, Index: done.Index, Version: rotatedAt(v, done.Id, done.Index)}
 	if reply.Version == 0 {
 		return nil, doneBefore(done.Index, nil)
@@ -294,6 +300,9 @@ func (s *call) removeFile(ctx context.Context, kind, versions api.Kind, r *api.R
 		version, err := findVersion(v, op, kind, name, n)
 		if err != nil {
 			return "", err
+		}
+		if err := s.owns(v, version); err != nil {
+			return "", warden.Wrap(op, err)
 		}
 		return version.Id, mayRemove(v, op, v.File(version.SecretId), n)
 	})

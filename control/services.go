@@ -51,6 +51,9 @@ func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (
 	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_SERVICE)
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		spec := api.Clone(r.Spec)
+		if err := s.placeSpec(spec); err != nil {
+			return change{}, warden.Wrap(op, err)
+		}
 		c, err := create(v, op, spec.Name, &api.Service{Id: id, Spec: spec})
 		if err != nil || c.already != nil {
 			return c, err
@@ -80,6 +83,9 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 		}
 		now := v.Service(id)
 		c.id, c.name = id, now.Spec.Name
+		if err := s.owns(v, now); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		next := api.Clone(now)
 		// Clearing the status resumes a paused update.
 		next.Spec, next.UpdateStatus, next.Previous = api.Clone(r.Spec), nil, nil
@@ -91,6 +97,9 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 			return c, warden.Hint(warden.Errorf(warden.CodeConflict, op, "somebody else changed it: it has version %d, and this update is based on version %d", now.Meta.Version, r.Version),
 				"read it again, and repeat the update")
 		}
+		if err := s.placeSpec(next.Spec); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		if err := checkService(v, op, next.Spec, now.Spec.Task); err != nil {
 			return c, err
 		}
@@ -101,8 +110,8 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 		return c, nil
 	})
 	if stale { // an earlier call with this request ID may have changed the version
-		if res := s.request.effect(s.cfg.Store.View()); res != nil {
-			id, err := s.cfg.Store.View().Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		if res := s.request.effect(s.view()); res != nil {
+			id, err := s.view().Resolve(api.Kind_KIND_SERVICE, r.Reference)
 			return &api.ChangeReply{Id: id, Version: r.Version + 1, Index: res.Index}, err
 		}
 	}
@@ -121,6 +130,9 @@ func (s *call) scaleService(ctx context.Context, r *api.ScaleServiceRequest) (*a
 			return c, err
 		}
 		now := v.Service(id)
+		if err := s.owns(v, now); err != nil {
+			return c, warden.Wrap("scaling service "+r.Reference, err)
+		}
 		if now.Spec.Mode.Global() {
 			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, "scaling service "+r.Reference, "it has one task on each node that fits"), "choose the nodes with `wardenctl service update --constraint-add`")
 		}
@@ -155,16 +167,19 @@ func (s *call) rollBackService(ctx context.Context, r *api.ReferenceRequest) (*a
 		}
 		now := v.Service(id)
 		c.id, c.name = id, now.Spec.Name
+		c.ops = []*api.Operation{{Of: &api.Operation_RollBack{RollBack: &api.RollBack{ServiceId: id, Expect: now.Meta.Version}}}}
+		if err := s.authorise(v, c.ops...); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		has := func(id string, version uint64) bool { return v.FileVersion(id, version) != nil }
 		if _, err := now.BeforeUpdate(has, func(id string) uint64 { return v.File(id).GetCurrentVersion() }); err != nil {
 			return c, warden.Hint(warden.Wrap(op, err), "change what is wrong with `wardenctl service update "+now.Spec.Name+"`")
 		}
-		c.ops = []*api.Operation{{Of: &api.Operation_RollBack{RollBack: &api.RollBack{ServiceId: id, Expect: now.Meta.Version}}}}
 		return c, nil
 	})
 	// perhaps an earlier call with this request ID has done it
 	if warden.CodeOf(err) == warden.CodeNotFound && id != "" {
-		if res := s.request.effect(s.cfg.Store.View()); res != nil {
+		if res := s.request.effect(s.view()); res != nil {
 			return &api.ChangeReply{Id: id, Version: res.Versions[0], Index: res.Index}, nil
 		}
 	}
@@ -185,6 +200,9 @@ func (s *call) rebalanceService(ctx context.Context, r *api.ReferenceRequest) (*
 		}
 		now := v.Service(id)
 		c.id, c.name = id, now.Spec.Name
+		if err := s.owns(v, now); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		if err := now.MayRebalance(); err != nil {
 			return c, warden.Wrap(op, err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 	"warden/store"
 	"warden/tokens"
 )
@@ -41,17 +42,20 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 	var token tokens.Token
 	_, err := s.commit(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_TOKEN, id: id, action: "create token", name: r.Role.Word()}
-		if r.Zone != "" && v.Zone(r.Zone) == nil {
-			return c, noZone(op, r.Zone)
+		zone, err := s.tokenZone(v, r)
+		if err != nil {
+			return c, warden.Wrap(op, err)
 		}
-		var err error
+		if zone != "" && v.Zone(zone) == nil {
+			return c, noZone(op, zone)
+		}
 		if token, err = tokens.Mint(sha256.Sum256(v.Cluster().GetRootCert())); err != nil {
 			return c, err
 		}
 		token.ID = id
 		key, now := token.Key(), time.Now()
 		t := &api.Token{
-			Id: id, Role: r.Role, Zone: r.Zone, Hostname: r.Hostname, Cidr: r.Cidr, ExpiresNs: now.Add(ttl).UnixNano(), UsesMax: r.UsesMax,
+			Id: id, Role: r.Role, Zone: zone, Hostname: r.Hostname, Cidr: r.Cidr, ExpiresNs: now.Add(ttl).UnixNano(), UsesMax: r.UsesMax,
 			Key: key[:], RootHash: token.RootHash[:],
 		}
 		reply.ExpiresNs, reply.Revoked = t.ExpiresNs, 0
@@ -65,7 +69,7 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 			return c, usedBefore(op)
 		} else {
 			if r.Rotate {
-				c.ops = store.RevokeTokens(v, now.UnixNano(), func(o *api.Token) bool { return o.Role == r.Role })
+				c.ops = store.RevokeTokens(v, now.UnixNano(), func(o *api.Token) bool { return o.Role == r.Role && s.owns(v, o) == nil })
 				reply.Revoked = uint32(len(c.ops))
 			}
 			if left := len(v.OutstandingTokens(now.UnixNano())) - len(c.ops); left >= warden.TokensMax {
@@ -82,6 +86,14 @@ func (s *call) createToken(ctx context.Context, r *api.CreateTokenRequest) (*api
 	}
 	reply.Addresses = s.managerAddresses()
 	return reply, token.Text().Use(func(b []byte) error { reply.Token = string(b); return nil })
+}
+
+// tokenZone returns the zone of the token that the request asks for, or "" for the default zone.
+func (s *call) tokenZone(v *store.View, r *api.CreateTokenRequest) (string, error) {
+	if r.Role != api.Role_ROLE_WORKER { // No zone would help a limited operator.
+		return r.Zone, s.authorise(v, store.Put(&api.Token{Role: r.Role}, 0))
+	}
+	return s.zoneFor(policy.Maintain, r.Zone)
 }
 
 // checkTokenTTL checks the lifetime of a join token or an invitation.
@@ -120,6 +132,9 @@ func (s *call) revokeToken(ctx context.Context, r *api.ReferenceRequest) (*api.C
 		}
 		now := v.Token(id)
 		c.id, c.name = id, now.Role.Word()
+		if err := s.owns(v, now); err != nil {
+			return c, err
+		}
 		if now.RevokedNs != 0 {
 			warnings = []string{"it was revoked at " + warden.FormatTime(time.Unix(0, now.RevokedNs))}
 			c.already = now.Meta

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 	"warden/store"
 	"warden/taskspec"
 )
@@ -29,7 +30,13 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 		if v.ApplyVersion() < warden.ContainersVersion {
 			return c, upgradeFirst(op, "older managers do not know volumes")
 		}
+		if r.Node == "" && s.limited() { // The default is a manager, which takes none of their tasks.
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the node is missing"), "name the node that is to have it: --node NODE")
+		}
 		node, err := nodeOf(v, cmp.Or(r.Node, s.actor.Via))
+		if err == nil {
+			err = s.require(policy.Deploy, node.Zone)
+		}
 		if err != nil {
 			return c, warden.Wrap(op, err)
 		}
@@ -76,6 +83,9 @@ func (s *call) removeVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*a
 		volume := found[0]
 		node = v.Node(volume.NodeId)
 		c.id, c.name, name = volume.Id, volume.Name, volume.Name
+		if err := s.owns(v, volume); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		if away, err = s.mayRemoveVolume(v, op, volume, node, r.Force); err != nil {
 			return c, err
 		}
@@ -99,7 +109,7 @@ func (s *call) removeVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*a
 		err = s.cfg.Cluster.DeleteVolume(ctx, node.Id, name)
 		away = r.Force && (warden.CodeOf(err) == warden.CodeUnavailable || warden.CodeOf(err) == warden.CodeUnsupported) && ctx.Err() == nil
 	}
-	if err != nil && s.cfg.Store.View().Volume(node.Id, name) == nil { // another call was faster
+	if err != nil && s.view().Whole().Volume(node.Id, name) == nil { // another call was faster
 		return reply, nil
 	}
 	if err != nil && !away {
@@ -136,7 +146,7 @@ func (s *call) mayRemoveVolume(v *store.View, op string, volume *api.Volume, nod
 // keepVolume handles a removal that the node refused or did not finish. If the volume is still in
 // use on the node, keepVolume clears the removal mark.
 func (s *call) keepVolume(ctx context.Context, op string, node *api.Node, name string, why error) error {
-	again := s.cfg.Store.View().Volume(node.Id, name)
+	again := s.view().Whole().Volume(node.Id, name)
 	if warden.CodeOf(why) != warden.CodeInUse || !again.GetRemoving() {
 		return warden.Hint(warden.Errorf(warden.CodeOf(why), op, "node %s has not deleted the data: %w", node.Hostname, why), finishRemoval(again, node))
 	}
@@ -153,7 +163,7 @@ func finishRemoval(v *api.Volume, node *api.Node) string {
 
 // forgetVolume removes the record of a volume that is marked.
 func (s *call) forgetVolume(ctx context.Context, op, nodeID, name string) error {
-	volume := s.cfg.Store.View().Volume(nodeID, name)
+	volume := s.view().Whole().Volume(nodeID, name)
 	if volume == nil { // another call was faster
 		return nil
 	}

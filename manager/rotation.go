@@ -9,6 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterkeys"
+	"warden/store"
 )
 
 const (
@@ -70,10 +71,10 @@ func waits(r *api.RootRotation, mayCome bool, leads, now time.Time) bool {
 	return r.GetOnDeadline() == api.OnDeadline_ON_DEADLINE_WAIT || now.Before(deadline) || mayCome && min(now.Sub(deadline), now.Sub(leads)) < rotationGrace
 }
 
-// expel removes the late nodes in the name of the operator who requested the rotation. It spares a
-// node that has been issued a leaf under the new root, and a manager that the majority needs.
+// expel removes the late nodes. It acts as the system, because the operator who requested the
+// rotation may be gone by the deadline. It spares a node that has been issued a leaf under the new root, and a manager that the majority needs.
 func (m *Manager) expel(ctx context.Context, r *api.RootRotation, late []*api.Node) error {
-	operator := m.control.As(&api.Actor{Kind: r.ActorKind, Name: r.ActorName, Via: m.cfg.NodeID})
+	system := m.control.As(store.System("rotation", m.cfg.NodeID))
 	for _, n := range late {
 		v := m.store.View() // Get a new view, because the last removal may have taken long.
 		if v.Cluster().GetRootRotation().GetGeneration() != r.Generation {
@@ -88,10 +89,10 @@ func (m *Manager) expel(ctx context.Context, r *api.RootRotation, late []*api.No
 		if n.Id == m.cfg.NodeID && m.members.CanRemoveManager(n.Id) == nil {
 			return cmp.Or(m.members.StepDown(ctx), warden.Errorf(warden.CodeNotLeader, "removing this manager", "this manager handed leadership over"))
 		}
-		_, err := operator.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: n.Id, Force: true})
+		_, err := system.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: n.Id, Force: true})
 		switch err = api.FromError(err); {
 		case err == nil:
-			m.logger.Warn("removed a node that missed the deadline of the root rotation", "node_id", n.Id, "hostname", n.Hostname)
+			m.logger.Warn("removed a node that missed the deadline of the root rotation", "node_id", n.Id, "hostname", n.Hostname, "requested_by", r.ActorKind+":"+r.ActorName)
 		case api.Transient(err) && warden.CodeOf(err) != warden.CodeNoQuorum:
 			return err
 		default:

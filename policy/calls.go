@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"warden"
 	"warden/api"
@@ -123,7 +124,7 @@ func Permit(name string, grants []*api.Grant, action, zone string) error {
 	case n.scope == anyOperator, Holds(grants, n.right, ""), n.scope == inZone && len(ZonesWith(grants, n.right)) > 0:
 		return nil
 	case n.scope == inCluster:
-		return missing(name, n.what, n.right, "")
+		return Refuse(name, n.what, n.right, "")
 	}
 	if warden.CheckName("zone", zone) != nil {
 		zone = ""
@@ -131,7 +132,7 @@ func Permit(name string, grants []*api.Grant, action, zone string) error {
 	if own := ZonesWith(grants, View); zone == "" && len(own) == 1 {
 		zone = own[0]
 	}
-	return missing(name, n.what, n.right, cmp.Or(zone, "ZONE"))
+	return Refuse(name, n.what, n.right, cmp.Or(zone, "ZONE"))
 }
 
 // Require returns nil if the grants give the operator with the name the right in the zone. An empty
@@ -151,12 +152,12 @@ func Require(name string, grants []*api.Grant, right Right, zone string) error {
 	default:
 		what += " in zone " + warden.Clip(zone)
 	}
-	return missing(name, what, right, warden.Clip(zone))
+	return Refuse(name, what, right, warden.Clip(zone))
 }
 
-// missing returns the refusal for an operator who lacks the right in the zone. It names the least
-// powerful role that would help.
-func missing(name, what string, right Right, zone string) error {
+// Refuse returns the refusal for an operator who lacks the right in the zone. what completes the
+// sentence "alice may not …". The refusal names the least powerful role that would help.
+func Refuse(name, what string, right Right, zone string) error {
 	grant := &api.Grant{Role: Admin}
 	if i := slices.IndexFunc(roles, func(r Role) bool { return slices.Contains(r.Rights, right) && (zone != "" || !r.Zoned) }); i >= 0 {
 		if grant.Role = roles[i].Name; roles[i].Zoned {
@@ -177,4 +178,19 @@ func ZonesWith(grants []*api.Grant, right Right) (zones []string) {
 	}
 	slices.Sort(zones)
 	return slices.Compact(zones)
+}
+
+// OwnZone returns the zone for a new object whose request names none. That is the only zone in which
+// the grants give the right. It returns "" if they give the right in all zones or in none, so that
+// the usual default applies. Errors: CodeInvalid if there are several such zones.
+func OwnZone(grants []*api.Grant, right Right) (string, error) {
+	switch zones := ZonesWith(grants, right); {
+	case Holds(grants, right, "") || len(zones) == 0:
+		return "", nil
+	case len(zones) == 1:
+		return zones[0], nil
+	default:
+		return "", warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the zone is missing, and you have grants for several"),
+			"add --zone with one of these: "+strings.Join(zones, ", "))
+	}
 }

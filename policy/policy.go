@@ -26,6 +26,7 @@ const (
 	// a local user, identified by the kernel (SO_PEERCRED); Name is the decimal uid
 	KindUID      = "uid"
 	KindNode     = "node"     // Name is the node ID in the leaf
+	KindSystem   = "system"   // a part of a manager that acts on its own
 	KindOperator = "operator" // Name is the name in the operator's record
 )
 
@@ -75,6 +76,8 @@ func Decide(s Subject, action, resource string) Decision {
 		return deny("the caller is not identified")
 	case s.Kind == KindUID:
 		return allow("%s may %s%s: it has access to the local socket", s, action, of(resource))
+	case s.Kind == KindSystem && action == control+"RemoveNode":
+		return allow("%s may %s%s: a root rotation expels the nodes that miss its deadline", s, action, of(resource))
 	case s.Kind == KindNode:
 		return deny("a node may not %s%s: nodes may not use the control API", action, of(resource))
 	case s.Kind == KindOperator:

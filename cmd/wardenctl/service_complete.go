@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 	"warden/servicespec"
 )
 
@@ -42,6 +43,12 @@ func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *a
 	if err := u.chooseInit(spec.GetTask(), opt.Current.GetTask(), opt.ApplyVersion); err != nil {
 		return nil, err
 	}
+	if t := spec.GetTask(); u.create && t.GetZone() == "" {
+		var err error
+		if t.Zone, err = d.ownZone(ctx, opt.ApplyVersion); err != nil {
+			return nil, warden.Wrap("creating service "+spec.GetName(), err)
+		}
+	}
 	if !u.asIs && (u.create || u.given("image")) {
 		u.resolver.c, u.resolver.d = c, d
 		opt.Images = &u.resolver
@@ -52,4 +59,20 @@ func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *a
 		c.warn("%s", w.Text)
 	}
 	return spec, err
+}
+
+// ownZone returns the only zone in which the caller may deploy, or "" if the caller is not limited
+// to zones. Errors: CodeInvalid if there are several such zones.
+func (d *daemon) ownZone(ctx context.Context, applyVersion uint32) (string, error) {
+	if applyVersion < warden.OperatorsVersion {
+		return "", nil
+	}
+	me, err := d.control.WhoAmI(ctx, &api.WhoAmIRequest{})
+	if err != nil {
+		return "", err
+	}
+	if seen := policy.ZonesWith(me.GetGrants(), policy.View); len(seen) == 1 && !policy.Holds(me.GetGrants(), policy.Deploy, "") {
+		return seen[0], nil // The refusal of a viewer then names the right zone.
+	}
+	return policy.OwnZone(me.GetGrants(), policy.Deploy)
 }

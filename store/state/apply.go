@@ -133,7 +133,11 @@ func (x *tx) run() error {
 			return err
 		}
 	}
+	guard := x.guard()
 	for _, o := range x.cmd.GetOperations() {
+		if err := guard.operation(o); err != nil {
+			return err
+		}
 		var version uint64
 		var err error
 		switch of := o.GetOf().(type) {
@@ -215,6 +219,7 @@ func (x *tx) run() error {
 			return err
 		}
 	}
+	guard.dropRollbacks(x)
 	return nil
 }
 

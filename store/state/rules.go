@@ -251,6 +251,7 @@ func ruleToken(x *tx, old, next *api.Token) error {
 		}
 		return frozen(old, next, func(c *api.Token) { c.RevokedNs = old.GetRevokedNs() })
 	}
+	noteMinter(x, next)
 	switch ttl := next.GetExpiresNs() - x.now; {
 	case !tokenIDPattern.MatchString(next.GetId()):
 		return invalid("its ID is not 12 characters of 0-9 and a-z")

@@ -29,6 +29,7 @@ func ruleOperator(x *tx, old, next *api.Operator) error {
 		return err
 	}
 	if old != nil {
+		revokeAfterwards(x, old.GetId())
 		return frozen(old, next, func(c *api.Operator) { c.Grants, c.Keys = old.GetGrants(), old.GetKeys() })
 	}
 	return firstError(
@@ -64,6 +65,7 @@ func checkGrants(x *tx, grants []*api.Grant) error {
 // ruleDeleteOperator removes the operator's invitations, which could otherwise add a key to a later
 // operator with the same ID.
 func ruleDeleteOperator(x *tx, old *api.Operator) error {
+	revokeAfterwards(x, old.GetId())
 	for _, t := range list[*api.Token](x.txn, api.Kind_KIND_TOKEN, byID+"_prefix", "") {
 		if t.GetOperatorId() == old.GetId() {
 			x.remove(api.Kind_KIND_TOKEN, t)

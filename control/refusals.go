@@ -1,0 +1,122 @@
+package control
+
+import (
+	"cmp"
+	"errors"
+	"path"
+	"slices"
+
+	"warden/api"
+	"warden/store"
+)
+
+// attempted says how the audit log names a refused call: by the action that its success would have,
+// and by the kind of object that its request names.
+type attempted struct {
+	action string
+	kind   api.Kind
+}
+
+// attempts has a row for each method of the API.
+var attempts = map[string]attempted{
+	"List":             {action: "list"},
+	"Browse":           {action: "list"},
+	"Status":           {action: "read status"},
+	"Events":           {action: "watch events"},
+	"Logs":             {"read logs", api.Kind_KIND_SERVICE},
+	"Exec":             {"exec", api.Kind_KIND_TASK},
+	"RevocationList":   {action: "read revocation list"},
+	"ExplainPlacement": {"explain placement", api.Kind_KIND_SERVICE},
+	"DiagnoseNetwork":  {action: "diagnose network"},
+	"ResolveImage":     {action: "resolve image"},
+	"Images":           {"manage images", api.Kind_KIND_NODE},
+	"CreateService":    {"create service", api.Kind_KIND_SERVICE},
+	"UpdateService":    {"update service", api.Kind_KIND_SERVICE},
+	"ScaleService":     {"scale service", api.Kind_KIND_SERVICE},
+	"RemoveService":    {"remove service", api.Kind_KIND_SERVICE},
+	"RollBackService":  {"roll back service", api.Kind_KIND_SERVICE},
+	"RebalanceService": {"rebalance service", api.Kind_KIND_SERVICE},
+	"CreateSecret":     {"create secret", api.Kind_KIND_SECRET},
+	"RotateSecret":     {"rotate secret", api.Kind_KIND_SECRET},
+	"RemoveSecret":     {"remove secret", api.Kind_KIND_SECRET},
+	"LogIn":            {"store registry login", api.Kind_KIND_SECRET},
+	"CreateConfig":     {"create config", api.Kind_KIND_CONFIG},
+	"RotateConfig":     {"rotate config", api.Kind_KIND_CONFIG},
+	"RemoveConfig":     {"remove config", api.Kind_KIND_CONFIG},
+	"CreateNetwork":    {"create network", api.Kind_KIND_NETWORK},
+	"RemoveNetwork":    {"remove network", api.Kind_KIND_NETWORK},
+	"CreateVolume":     {"create volume", api.Kind_KIND_VOLUME},
+	"RemoveVolume":     {"remove volume", api.Kind_KIND_VOLUME},
+	"CreateToken":      {"create token", api.Kind_KIND_TOKEN},
+	"RevokeToken":      {"revoke token", api.Kind_KIND_TOKEN},
+	"UpdateNode":       {"update node", api.Kind_KIND_NODE},
+	"ApproveNode":      {"approve node", api.Kind_KIND_NODE},
+	"RemoveNode":       {"remove node", api.Kind_KIND_NODE},
+	"CreateZone":       {"create zone", api.Kind_KIND_ZONE},
+	"UpdateZone":       {"update zone", api.Kind_KIND_ZONE},
+	"RemoveZone":       {"remove zone", api.Kind_KIND_ZONE},
+	"UpdateCluster":    {action: "update cluster"},
+	"RotateUnlockKey":  {action: "rotate unlock key"},
+	"RotateDEK":        {action: "rotate DEKs"},
+	"RequestIssuing":   {action: "request issuing CA"},
+	"RotateCA":         {action: "rotate CA"},
+	"RotateIssuing":    {action: "rotate issuing CA"},
+	"RotateTunnelKeys": {action: "rotate tunnel keys"},
+	"ResetTime":        {action: "reset time"},
+	"InviteOperator":   {"invite operator", api.Kind_KIND_OPERATOR},
+	"UpdateOperator":   {"update operator", api.Kind_KIND_OPERATOR},
+	"RemoveOperator":   {"remove operator", api.Kind_KIND_OPERATOR},
+	"WhoAmI":           {action: "show caller"},
+	"RenewKey":         {action: "renew key"},
+	"SearchAudit":      {action: "read audit log"},
+	"ExportAudit":      {action: "export audit log"},
+	"CheckAudit":       {action: "verify audit log"},
+}
+
+// recordDenial queues a note for the audit log if err is a denial, and returns err. Only the
+// manager that made the decision sees a denial, because forwarding keeps only an error's code and
+// texts. The apply records its own refusals. Each refusal therefore gets one record.
+func (s *call) recordDenial(method string, req any, err error) error {
+	if _, ok := errors.AsType[denial](err); !ok {
+		return err
+	}
+	a := attempts[path.Base(method)]
+	var objects []*api.AuditObject
+	if a.kind != api.Kind_KIND_UNSPECIFIED {
+		objects = append(objects, s.named(a.kind, req))
+	}
+	s.refused(cmp.Or(a.action, "call"), err, objects...)
+	return err
+}
+
+// named describes the object that the request names. The description never reaches the caller.
+func (s *call) named(kind api.Kind, req any) *api.AuditObject {
+	o := &api.AuditObject{Kind: kind, Name: resourceOf(req)}
+	v := s.view().Whole()
+	if _, existing := req.(interface{ GetReference() string }); existing {
+		if id, err := v.Resolve(kind, o.Name); err == nil {
+			o = describeStored(v.Object(kind, id), o)
+		}
+	}
+	if zone := zoneOf(req); v.Zone(zone) != nil && !slices.Contains(o.Zones, zone) {
+		o.Zones = append(slices.Clone(o.Zones), zone)
+	}
+	return o
+}
+
+// describeStored completes o with the ID, the name and the zones of the stored object.
+func describeStored(stored *api.Object, o *api.AuditObject) *api.AuditObject {
+	_, record := store.Unwrap(stored)
+	o.Id, o.Name = record.GetId(), cmp.Or(nameOf(stored), stored.GetNode().GetHostname(), stored.GetTask().GetServiceName(), o.Name)
+	switch r := record.(type) {
+	case *api.Service:
+		o.Zones = []string{r.GetSpec().GetTask().GetZone()}
+	case *api.Task:
+		o.Zones = []string{r.GetSpec().GetZone()}
+	case *api.Node:
+		o.Zones = []string{r.GetZone()}
+	case interface{ GetZones() []string }:
+		o.Zones = r.GetZones()
+	}
+	return o
+}
