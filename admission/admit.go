@@ -110,7 +110,7 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	v := r.cfg.Store.View()
 	if n := joined(v, a.TokenID, a.KeyHash); n != nil {
 		if a.Withdraw {
-			return r.withdraw(ctx, n)
+			return r.withdraw(ctx, n, a)
 		}
 		return r.grant(ctx, n, a)
 	}
@@ -172,7 +172,8 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 		return nil, warden.Wrap(op, err)
 	}
 	res, err := r.cfg.Propose(ctx, &api.Command{
-		Actor: &api.Actor{Kind: "node", Name: n.Id, Via: r.cfg.NodeID},
+		Actor:  r.joiner(n, a),
+		Action: "join node",
 		// A concurrent repeat of this join is detected by its key, which no two nodes can share.
 		RequestId: warden.NewID(),
 		Operations: []*api.Operation{
@@ -200,13 +201,23 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	return r.grant(ctx, first, a) // Package join logs the join, or the loss of the reply.
 }
 
+// joiner returns the node as the author of what it asks for at the join door.
+func (r *Registrar) joiner(n *api.Node, a join.Admission) *api.Actor {
+	actor := &api.Actor{Kind: "node", Name: n.Id, Via: r.cfg.NodeID}
+	if a.IP.IsValid() {
+		actor.Address = a.IP.String()
+	}
+	return actor
+}
+
 // withdraw cancels the join of a node that could not finish joining.
-func (r *Registrar) withdraw(ctx context.Context, n *api.Node) (*api.JoinGrant, error) {
+func (r *Registrar) withdraw(ctx context.Context, n *api.Node, a join.Admission) (*api.JoinGrant, error) {
 	if r.cfg.Store.View().ApplyVersion() < warden.WithdrawVersion {
 		return nil, warden.Errorf(warden.CodeUnsupported, "taking back the join of node "+n.Id, "a manager runs an earlier version, which does not support this")
 	}
 	_, err := r.cfg.Propose(ctx, &api.Command{
-		Actor:      &api.Actor{Kind: "node", Name: n.Id, Via: r.cfg.NodeID},
+		Actor:      r.joiner(n, a),
+		Action:     "withdraw join",
 		RequestId:  warden.NewID(),
 		Operations: []*api.Operation{{Of: &api.Operation_WithdrawJoin{WithdrawJoin: &api.WithdrawJoin{NodeId: n.Id}}}},
 	})
@@ -240,7 +251,7 @@ func (r *Registrar) grant(ctx context.Context, n *api.Node, a join.Admission) (*
 		if err := issueFirst(authority, next, a, v); err != nil {
 			return nil, err
 		}
-		res, err := r.cfg.Propose(ctx, r.command(store.Put(next, n.Meta.Version)))
+		res, err := r.cfg.Propose(ctx, r.command("renew certificate", store.Put(next, n.Meta.Version)))
 		if err != nil && warden.CodeOf(err) != warden.CodeConflict {
 			return nil, err
 		}

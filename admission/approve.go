@@ -41,7 +41,7 @@ func (r *Registrar) approve(ctx context.Context, a join.Admission) (*api.JoinGra
 		}
 		next := api.Clone(n)
 		next.ApprovedNs = now.UnixNano()
-		res, err := r.cfg.Propose(ctx, store.Command(&api.Actor{Kind: "node", Name: n.Id, Via: r.cfg.NodeID},
+		res, err := r.cfg.Propose(ctx, store.NamedCommand("approve node", r.joiner(n, a),
 			&api.Operation{Of: &api.Operation_UseToken{UseToken: &api.UseToken{TokenId: t.Id}}}, store.Put(next, n.Meta.Version)))
 		if err == nil {
 			return grant, nil

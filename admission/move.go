@@ -14,7 +14,7 @@ import (
 func (r *Registrar) Move(ctx context.Context, n *api.Node) error {
 	next := api.Clone(n)
 	next.Zone = n.NextZone
-	res, err := r.cfg.Propose(ctx, r.command(store.Put(next, n.Meta.Version)))
+	res, err := r.cfg.Propose(ctx, r.command("finish move", store.Put(next, n.Meta.Version)))
 	if err != nil && warden.CodeOf(err) != warden.CodeConflict {
 		return warden.Wrap("moving node "+n.Id+" to zone "+n.NextZone, err)
 	}

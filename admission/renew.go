@@ -64,7 +64,7 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		if _, err := issueInto(authority, next, parsed, v, knownVersion(n), time.Now()); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
-		res, err := r.cfg.Propose(ctx, r.command(store.Put(next, n.Meta.Version)))
+		res, err := r.cfg.Propose(ctx, r.command("renew certificate", store.Put(next, n.Meta.Version)))
 		if warden.CodeOf(err) == warden.CodeConflict {
 			if err := r.Seen(ctx, res); err != nil {
 				return nil, err
@@ -115,7 +115,7 @@ func (r *Registrar) Prove(ctx context.Context, id ca.Identity) error {
 		next := api.Clone(n)
 		next.KeyHash, next.NextKeyHash = n.NextKeyHash, nil
 		next.LeafNotBeforeNs, next.LeafNotAfterNs = id.NotBefore.UnixNano(), id.NotAfter.UnixNano()
-		res, err := r.cfg.Propose(ctx, r.command(store.Put(next, n.Meta.Version)))
+		res, err := r.cfg.Propose(ctx, r.command("confirm node key", store.Put(next, n.Meta.Version)))
 		if err != nil && warden.CodeOf(err) != warden.CodeConflict {
 			return err
 		}
@@ -139,6 +139,6 @@ func (r *Registrar) Seen(ctx context.Context, res *api.Result) error {
 }
 
 // command returns a command whose author is this manager's renewal component.
-func (r *Registrar) command(op *api.Operation) *api.Command {
-	return store.Command(store.System("renewal", r.cfg.NodeID), op)
+func (r *Registrar) command(action string, op *api.Operation) *api.Command {
+	return store.NamedCommand(action, store.System("renewal", r.cfg.NodeID), op)
 }

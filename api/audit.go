@@ -14,8 +14,12 @@ const (
 	AuditRetentionMax     = 3660 * 24 * time.Hour
 )
 
-// AuditRetention returns the time for which the audit log keeps a record.
+// AuditRetention returns the time for which the audit log keeps a record, or 0 if the cluster
+// has no audit log yet.
 func (c *Cluster) AuditRetention() time.Duration {
+	if c.GetApplyVersion() < warden.AuditVersion {
+		return 0
+	}
 	return cmp.Or(time.Duration(c.GetAuditRetentionNs()), AuditRetentionDefault)
 }
 

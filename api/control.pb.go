@@ -3840,9 +3840,11 @@ type StatusReply struct {
 	// The IP prefixes for task addresses and virtual IPs.
 	AddressPools []string `protobuf:"bytes,25,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`
 	// The first of the two UDP ports that the tunnels use, or 0 for the default.
-	DataPathPort  uint32 `protobuf:"varint,40,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DataPathPort uint32 `protobuf:"varint,40,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
+	// How long the audit log keeps a record, or 0 if the cluster has no audit log yet.
+	AuditRetentionNs int64 `protobuf:"varint,85,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
@@ -4053,6 +4055,13 @@ func (x *StatusReply) GetAddressPools() []string {
 func (x *StatusReply) GetDataPathPort() uint32 {
 	if x != nil {
 		return x.DataPathPort
+	}
+	return 0
+}
+
+func (x *StatusReply) GetAuditRetentionNs() int64 {
+	if x != nil {
+		return x.AuditRetentionNs
 	}
 	return 0
 }
@@ -5988,7 +5997,7 @@ const file_control_proto_rawDesc = "" +
 	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\x04R\x04slot\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xa2\a\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xd0\a\n" +
 	"\vStatusReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6017,7 +6026,8 @@ const file_control_proto_rawDesc = "" +
 	"\x15services_host_network\x18\x17 \x01(\rR\x13servicesHostNetwork\x124\n" +
 	"\x16services_network_unset\x18\x18 \x01(\rR\x14servicesNetworkUnset\x12#\n" +
 	"\raddress_pools\x18\x19 \x03(\tR\faddressPools\x12$\n" +
-	"\x0edata_path_port\x18( \x01(\rR\fdataPathPort\"\xfa\x01\n" +
+	"\x0edata_path_port\x18( \x01(\rR\fdataPathPort\x12,\n" +
+	"\x12audit_retention_ns\x18U \x01(\x03R\x10auditRetentionNs\"\xfa\x01\n" +
 	"\x05Facts\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12(\n" +

@@ -75,7 +75,7 @@ func (c *cluster) signedBy(o *orgCA, place api.RootPlace) *api.RotateCARequest {
 }
 
 func (c *cluster) try(r *api.RotateCARequest) error {
-	return c.keys.changeCluster(c.t.Context(), tester, func(record *api.Cluster) error { return c.keys.NextCA(c.t.Context(), record, r, tester) })
+	return c.keys.changeCluster(c.t.Context(), tester, "update cluster", func(record *api.Cluster) error { return c.keys.NextCA(c.t.Context(), record, r, tester) })
 }
 
 // nodeChain returns the chain that a node of this version gets.

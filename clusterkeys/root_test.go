@@ -20,7 +20,7 @@ func (c *cluster) record() *api.Cluster { return c.store.View().Cluster() }
 
 func (c *cluster) rotate(r *api.RotateCARequest, want warden.Code) {
 	c.t.Helper()
-	err := c.keys.changeCluster(c.t.Context(), tester, func(record *api.Cluster) error { return c.keys.NextCA(c.t.Context(), record, r, tester) })
+	err := c.keys.changeCluster(c.t.Context(), tester, "update cluster", func(record *api.Cluster) error { return c.keys.NextCA(c.t.Context(), record, r, tester) })
 	if warden.CodeOf(err) != want {
 		c.t.Fatalf("NextCA() = %v, want code %q", err, want)
 	}
@@ -28,7 +28,7 @@ func (c *cluster) rotate(r *api.RotateCARequest, want warden.Code) {
 
 func (c *cluster) change(f func(*api.Cluster) error) {
 	c.t.Helper()
-	if err := c.keys.changeCluster(c.t.Context(), tester, f); err != nil {
+	if err := c.keys.changeCluster(c.t.Context(), tester, "update cluster", f); err != nil {
 		c.t.Fatal(err)
 	}
 }

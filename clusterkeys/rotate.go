@@ -94,14 +94,14 @@ func (k *Keys) RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (
 
 // changeCluster applies change to a copy of the cluster's record and proposes the result. It
 // retries if the record was changed concurrently.
-func (k *Keys) changeCluster(ctx context.Context, actor *api.Actor, change func(*api.Cluster) error) error {
+func (k *Keys) changeCluster(ctx context.Context, actor *api.Actor, action string, change func(*api.Cluster) error) error {
 	for {
 		now := k.cfg.Store.View().Cluster()
 		next := api.Clone(now)
 		if err := change(next); err != nil {
 			return err
 		}
-		_, err := k.cfg.Store.Propose(ctx, store.Command(actor, store.Put(next, now.Meta.Version)))
+		_, err := k.cfg.Store.Propose(ctx, store.NamedCommand(action, actor, store.Put(next, now.Meta.Version)))
 		if warden.CodeOf(err) != warden.CodeConflict {
 			return err
 		}
@@ -112,7 +112,7 @@ func (k *Keys) changeCluster(ctx context.Context, actor *api.Actor, change func(
 // it sets IssuingExposed in the record instead. In both cases it discards the pending key of the
 // next issuing CA, because the evicted manager knew that key.
 func (k *Keys) rotateIssuing(ctx context.Context, actor *api.Actor) error {
-	return warden.Wrap("rotating the issuing CA", k.changeCluster(ctx, actor, func(c *api.Cluster) error {
+	return warden.Wrap("rotating the issuing CA", k.changeCluster(ctx, actor, "rotate issuing CA", func(c *api.Cluster) error {
 		c.SealedNextKey, c.IssuingCsr = nil, nil
 		err := nextIssuing(ctx, c, time.Now())
 		if err == nil || c.ApplyVersion < warden.RootsVersion {
@@ -131,7 +131,7 @@ func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int
 	const op = "rotating the cluster keyset"
 	v := k.cfg.Store.View()
 	index, recovered := v.ManagerEvicted(), followsRecovery(v)
-	err = k.changeCluster(ctx, actor, func(c *api.Cluster) error {
+	err = k.changeCluster(ctx, actor, "rotate keyset", func(c *api.Cluster) error {
 		c.RotatedIndex = max(c.RotatedIndex, index)
 		old, err := secrets.ParseKeyset(c.Keyset)
 		if err != nil {
@@ -187,7 +187,7 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 				return versions, err
 			}
 			next.KeysetGeneration = v.Cluster().KeysetGeneration
-			_, err := k.cfg.Store.Propose(ctx, store.Command(actor, store.Put(next, sv.Meta.Version)))
+			_, err := k.cfg.Store.Propose(ctx, store.NamedCommand("reseal secret", actor, store.Put(next, sv.Meta.Version)))
 			switch warden.CodeOf(err) {
 			case "":
 				versions++
@@ -198,7 +198,7 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 			again = true
 		}
 	}
-	err = k.changeCluster(ctx, actor, func(c *api.Cluster) error {
+	err = k.changeCluster(ctx, actor, "finish keyset rotation", func(c *api.Cluster) error {
 		ks, err := secrets.ParseKeyset(c.Keyset)
 		if err != nil {
 			return err
@@ -270,7 +270,7 @@ func (k *Keys) AgeDEKs(ctx context.Context, now time.Time) error {
 	}
 	next := api.Clone(c)
 	next.DekGeneration++
-	_, err := k.cfg.Store.Propose(ctx, store.Command(k.system("housekeeping"), store.Put(next, c.Meta.Version)))
+	_, err := k.cfg.Store.Propose(ctx, store.NamedCommand("rotate DEKs", k.system("housekeeping"), store.Put(next, c.Meta.Version)))
 	if err == nil {
 		k.cfg.Logger.Info("asked every manager to replace its DEK: the current DEKs have reached their maximum age", "dek_generation", next.DekGeneration)
 	}

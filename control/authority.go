@@ -56,7 +56,7 @@ func (s *call) rotateCA(ctx context.Context, r *api.RotateCARequest) (*api.Chang
 	}
 	action := "rotate CA"
 	if r.Amends(s.cfg.Store.View().Cluster()) {
-		action = "store the root's revocation list or chain"
+		action = "amend root CA"
 	}
 	return s.changeCluster(ctx, action, func(c *api.Cluster) (bool, error) {
 		v, sameRoot := s.cfg.Store.View(), bytes.Equal(r.RootCert, c.RootCert)

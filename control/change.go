@@ -31,20 +31,12 @@ type change struct {
 	kind    api.Kind
 	id      string
 	action  string
+	audited string // the action for the audit log, if action is worded for error messages
 	name    string
 	already *api.Meta // there is nothing to do: the object is as the caller wants it
 	create  bool      // the change creates the object with this ID
 	// check, if not nil, reports whether the state contains the result of these operations.
 	check func(v *store.View) bool
-}
-
-// audited returns the action for the audit log. The action of a change that creates an object is
-// worded for error messages and includes the name.
-func (c change) audited() string {
-	if c.create {
-		return "create " + store.Noun(c.kind)
-	}
-	return c.action
 }
 
 // version returns the version that the command gave the object, or 0 if the command removed it. The
@@ -108,7 +100,7 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 			}
 			return reply, nil
 		}
-		res, err := s.cfg.Store.Propose(ctx, &api.Command{Actor: s.actor, RequestId: s.request.attempt(attempt), Action: c.audited(), Operations: c.ops})
+		res, err := s.cfg.Store.Propose(ctx, &api.Command{Actor: s.actor, RequestId: s.request.attempt(attempt), Action: cmp.Or(c.audited, c.action), Operations: c.ops})
 		planned := v.Index()
 		v = s.view()
 		if warden.CodeOf(err) == warden.CodeConflict {
@@ -142,7 +134,7 @@ func (s *call) alter(ctx context.Context, plan func(v *store.View) (change, erro
 // has created the object, the change refers to that object.
 func create(v *store.View, op, name string, record store.Record, more ...*api.Operation) (change, error) {
 	kind, _ := store.Unwrap(store.Wrap(record))
-	c := change{kind: kind, id: record.GetId(), action: op, name: name, create: true, ops: append([]*api.Operation{store.Put(record, 0)}, more...)}
+	c := change{kind: kind, id: record.GetId(), action: op, audited: "create " + store.Noun(kind), name: name, create: true, ops: append([]*api.Operation{store.Put(record, 0)}, more...)}
 	if o := v.Object(kind, c.id); o != nil {
 		if nameOf(o) != name {
 			return c, usedBefore(op)

@@ -44,6 +44,17 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 				c.PlacementStrategy, changed = to, true
 			}
 		}
+		if retention := time.Duration(r.AuditRetentionNs); retention != 0 {
+			if err := api.CheckAuditRetention(retention); err != nil {
+				return false, warden.Wrap(op, err)
+			}
+			if c.ApplyVersion < warden.AuditVersion {
+				return false, upgradeFirst(op, "older managers keep no audit log")
+			}
+			if retention != c.AuditRetention() {
+				c.AuditRetentionNs, changed = r.AuditRetentionNs, true
+			}
+		}
 		if r.DataPathPort != 0 && api.DataPathOf(r.DataPathPort) != api.DataPathOf(c.DataPathPort) {
 			if err := moveDataPath(op, c, s.cfg.Store.View().Nodes(), r.DataPathPort); err != nil {
 				return false, err

@@ -140,7 +140,7 @@ func (s *call) tryLogin(ctx context.Context, registry string, r *api.LogInReques
 // planLogin returns the change that stores the login and replaces any older one.
 func planLogin(v *store.View, op, id string, zones []string, login *api.RegistryLogin, value []byte) (change, error) {
 	name := taskspec.LoginName(login.Registry)
-	c := change{kind: api.Kind_KIND_SECRET, id: id, action: op, name: name}
+	c := change{kind: api.Kind_KIND_SECRET, id: id, action: "store registry login", name: name}
 	if v.ApplyVersion() < warden.ContainersVersion {
 		return c, upgradeFirst(op, "older managers do not know logins")
 	}

@@ -67,11 +67,15 @@ func (s *call) mayResetTime(c *api.Cluster, force bool, now time.Time) error {
 	return nil
 }
 
-// revokedByReset says how many join tokens and approvals a reset of the time revokes. Pure.
+// revokedByReset says how many join tokens, invitations and approvals a reset of the time revokes. Pure.
 func revokedByReset(v *store.View) string {
-	tokens, approvals := 0, 0
+	tokens, invitations, approvals := 0, 0, 0
 	for _, t := range v.Tokens() {
-		if t.GetRevokedNs() == 0 {
+		switch {
+		case t.GetRevokedNs() != 0:
+		case t.GetOperatorId() != "":
+			invitations++
+		default:
 			tokens++
 		}
 	}
@@ -80,7 +84,11 @@ func revokedByReset(v *store.View) string {
 			approvals++
 		}
 	}
-	return fmt.Sprintf("revoked all join tokens (%d) and all approvals of nodes (%d)", tokens, approvals)
+	text := fmt.Sprintf("revoked all join tokens (%d) and all approvals of nodes (%d)", tokens, approvals)
+	if invitations > 0 {
+		text += fmt.Sprintf(", and all invitations of operators (%d)", invitations)
+	}
+	return text
 }
 
 // replaceCA puts a new issuing CA into c, and a new root if the present one is not valid yet. If

@@ -25,7 +25,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r := &api.StatusReply{
 		ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID, LeaderId: st.Leader(), AppliedIndex: st.AppliedIndex(), CommitIndex: st.CommitIndex(),
 		Autolock: c.GetAutolock(), Services: uint32(len(v.Services())), Secrets: uint32(len(v.Secrets())), Networks: uint32(len(v.Networks())), AddressPools: c.GetAddressPools(),
-		DataPathPort: c.GetDataPathPort(),
+		DataPathPort: c.GetDataPathPort(), AuditRetentionNs: int64(c.AuditRetention()),
 	}
 	if v.ApplyVersion() >= warden.NetworksVersion {
 		for _, sv := range v.Services() {

@@ -26,7 +26,7 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 	}
 	var warnings []string
 	reply, err := s.alter(ctx, func(v *store.View) (change, error) {
-		c := change{kind: api.Kind_KIND_VOLUME, id: r.Name, action: op, name: r.Name, create: true}
+		c := change{kind: api.Kind_KIND_VOLUME, id: r.Name, action: op, audited: "create volume", name: r.Name, create: true}
 		if v.ApplyVersion() < warden.ContainersVersion {
 			return c, upgradeFirst(op, "older managers do not know volumes")
 		}
@@ -72,7 +72,7 @@ func (s *call) removeVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*a
 	var node *api.Node
 	name, away := "", false
 	reply, err := s.commit(ctx, func(v *store.View) (change, error) {
-		c := change{kind: api.Kind_KIND_VOLUME, id: r.Reference, action: op, name: r.Reference}
+		c := change{kind: api.Kind_KIND_VOLUME, id: r.Reference, action: "remove volume", name: r.Reference}
 		found, err := volumesOf(v, r.Reference, r.Node)
 		if err != nil {
 			return c, err
@@ -152,7 +152,7 @@ func (s *call) keepVolume(ctx context.Context, op string, node *api.Node, name s
 	}
 	next := api.Clone(again)
 	next.Removing = false
-	_, err := s.cfg.Store.Propose(ctx, store.Command(s.actor, store.Put(next, again.Meta.Version)))
+	_, err := s.cfg.Store.Propose(ctx, store.NamedCommand("keep volume", s.actor, store.Put(next, again.Meta.Version)))
 	return errors.Join(warden.Errorf(warden.CodeInUse, op, "something on node %s uses it: %w", node.Hostname, why), err)
 }
 
@@ -167,7 +167,7 @@ func (s *call) forgetVolume(ctx context.Context, op, nodeID, name string) error 
 	if volume == nil { // another call was faster
 		return nil
 	}
-	_, err := s.cfg.Store.Propose(ctx, store.Command(s.actor, store.Delete(volume)))
+	_, err := s.cfg.Store.Propose(ctx, store.NamedCommand("remove volume", s.actor, store.Delete(volume)))
 	if code := warden.CodeOf(err); code == warden.CodeNotFound {
 		return nil
 	}

@@ -107,8 +107,9 @@ type Daemon struct {
 	addresses addresses
 
 	// op serialises init, join, leave, unlock and changes of role. It is held across their I/O.
-	op     sync.Mutex
-	sealer *autolock.Sealer // encrypts the running manager's state; guarded by op
+	op      sync.Mutex
+	sealer  *autolock.Sealer // encrypts the running manager's state; guarded by op
+	unlocks []*api.AuditNote // attempts to unlock that are not yet in the audit log; guarded by op
 
 	mu       sync.Mutex // guards all below; never held across I/O
 	state    string

@@ -108,7 +108,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	}
 	err = manager.Bootstrap(ctx, manager.Config{
 		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Sealer: id.Keyring, Logger: d.logger,
-	}, &api.Command{Actor: actor, RequestId: warden.NewID(), Operations: []*api.Operation{
+	}, &api.Command{Actor: actor, RequestId: warden.NewID(), Action: "create cluster", Operations: []*api.Operation{
 		put(&api.Object{Of: &api.Object_Cluster{Cluster: cluster}}),
 		put(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: warden.NewID(), Name: warden.DefaultZone}}}),
 		put(&api.Object{Of: &api.Object_Node{Node: node}}),

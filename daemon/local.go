@@ -54,12 +54,16 @@ func (d *Daemon) awaitReady(ctx context.Context) error {
 }
 
 // Unlock starts a locked manager with the unlock key, and then wipes that key from memory.
-func (l *local) Unlock(_ context.Context, r *api.UnlockRequest) (*api.UnlockReply, error) {
-	reply, err := l.d.unlock(r)
+func (l *local) Unlock(ctx context.Context, r *api.UnlockRequest) (*api.UnlockReply, error) {
+	actor, err := l.d.actorOf(ctx)
+	if err != nil {
+		return nil, api.Error(err)
+	}
+	reply, err := l.d.unlock(actor, r)
 	return reply, api.Error(err)
 }
 
-func (d *Daemon) unlock(r *api.UnlockRequest) (*api.UnlockReply, error) {
+func (d *Daemon) unlock(actor *api.Actor, r *api.UnlockRequest) (_ *api.UnlockReply, err error) {
 	const op = "unlocking"
 	d.op.Lock()
 	defer d.op.Unlock()
@@ -72,6 +76,7 @@ func (d *Daemon) unlock(r *api.UnlockRequest) (*api.UnlockReply, error) {
 		}
 		return nil, warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster")
 	}
+	defer func() { d.noteUnlock(actor, err) }()
 	if len(r.SealedKey) > warden.UnlockKeyTextMax+courier.Overhead {
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "an unlock key has at most %d bytes", warden.UnlockKeyTextMax)
 	}

@@ -53,7 +53,7 @@ func (m *Manager) readdress(ctx context.Context, n *api.Node, address string) er
 	defer cancel()
 	next := api.Clone(n)
 	next.Address = address
-	res, err := m.peers.Propose(ctx, m.command("address", store.Put(next, n.Meta.Version)))
+	res, err := m.peers.Propose(ctx, m.command("address", "announce address", store.Put(next, n.Meta.Version)))
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,8 @@ import (
 func (m *Manager) housekeeping(ctx context.Context) error {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
+	ager := &auditAger{store: m.store, actor: store.System("housekeeping", m.cfg.NodeID)}
+	ager.begin()
 	for {
 		select {
 		case <-ctx.Done():
@@ -33,6 +35,9 @@ func (m *Manager) housekeeping(ctx context.Context) error {
 		}
 		if err := m.noteCertificates(ctx); err != nil && ctx.Err() == nil {
 			m.logger.Warn("failed to note the certificates of nodes", "error", err)
+		}
+		if err := ager.step(ctx); err != nil && ctx.Err() == nil {
+			m.logger.Warn("failed to apply the retention of the audit log", "error", err)
 		}
 	}
 }
@@ -59,7 +64,7 @@ func (m *Manager) noteCertificates(ctx context.Context) error {
 	}
 	for some := range slices.Chunk(ops, notedAtOnce) {
 		// After a conflict, the next round tries again.
-		if _, err := m.store.Propose(ctx, m.command("housekeeping", some...)); err != nil && warden.CodeOf(err) != warden.CodeConflict {
+		if _, err := m.store.Propose(ctx, m.command("housekeeping", "note certificates", some...)); err != nil && warden.CodeOf(err) != warden.CodeConflict {
 			return err
 		}
 	}
@@ -77,7 +82,7 @@ func (m *Manager) forgetTokens(ctx context.Context) error {
 		if t.ExpiresNs > before && (t.RevokedNs == 0 || t.RevokedNs > before) {
 			continue
 		}
-		_, err := m.store.Propose(ctx, m.command("housekeeping", store.Delete(t)))
+		_, err := m.store.Propose(ctx, m.command("housekeeping", "remove token", store.Delete(t)))
 		if err != nil && warden.CodeOf(err) != warden.CodeConflict {
 			return err
 		}
@@ -103,11 +108,11 @@ func (m *Manager) connectNodes(ctx context.Context) error {
 	if len(ops) == 0 {
 		return nil
 	}
-	_, err := m.store.Propose(ctx, m.command("housekeeping", ops...))
+	_, err := m.store.Propose(ctx, m.command("housekeeping", "", ops...))
 	return err
 }
 
 // command returns a command whose author is the named component of this manager.
-func (m *Manager) command(part string, ops ...*api.Operation) *api.Command {
-	return store.Command(store.System(part, m.cfg.NodeID), ops...)
+func (m *Manager) command(part, action string, ops ...*api.Operation) *api.Command {
+	return store.NamedCommand(action, store.System(part, m.cfg.NodeID), ops...)
 }

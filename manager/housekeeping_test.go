@@ -19,7 +19,7 @@ func TestConnectNodes(t *testing.T) {
 	has, waits := c.join(api.Role_ROLE_WORKER, "has"), c.join(api.Role_ROLE_WORKER, "waits")
 	propose := func(ops ...*api.Operation) {
 		t.Helper()
-		if _, err := m.store.Propose(t.Context(), m.command("test", ops...)); err != nil {
+		if _, err := m.store.Propose(t.Context(), m.command("test", "", ops...)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -46,7 +46,7 @@ func TestNoteCertificates(t *testing.T) {
 	noted := api.Clone(m.store.View().Node(w.id))
 	old := api.Clone(noted)
 	old.Issued = nil
-	if _, err := m.store.Propose(t.Context(), m.command("test", store.Put(old, old.Meta.Version))); err != nil {
+	if _, err := m.store.Propose(t.Context(), m.command("test", "", store.Put(old, old.Meta.Version))); err != nil {
 		t.Fatal(err)
 	}
 	var versions []uint64

@@ -20,7 +20,7 @@ func TestTidyImages(t *testing.T) {
 	m, now := c.first.m, time.Now()
 	propose := func(op *api.Operation) {
 		t.Helper()
-		if _, err := m.store.Propose(t.Context(), m.command("test", op)); err != nil {
+		if _, err := m.store.Propose(t.Context(), m.command("test", "", op)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -57,7 +57,7 @@ func (m *Manager) endRotation(ctx context.Context, leads time.Time) error {
 			return nil
 		}
 	}
-	_, err := m.store.Propose(ctx, m.command("rotation", clusterkeys.EndRotation(v, now)...))
+	_, err := m.store.Propose(ctx, m.command("rotation", "finish root rotation", clusterkeys.EndRotation(v, now)...))
 	if err == nil {
 		m.logger.Info("ended the root rotation: the old root has left", "nodes_not_reached", len(late))
 	}

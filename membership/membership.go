@@ -124,7 +124,7 @@ func (m *Members) follow(ctx context.Context) error {
 		case !is && n.Role == api.Role_ROLE_MANAGER && n.DesiredRole == api.Role_ROLE_WORKER:
 			next := api.Clone(n)
 			next.Role, next.Address = api.Role_ROLE_WORKER, ""
-			if _, err := m.cfg.Store.Propose(ctx, m.command(store.Put(next, n.Meta.Version))); err != nil {
+			if _, err := m.cfg.Store.Propose(ctx, m.command("finish demotion", store.Put(next, n.Meta.Version))); err != nil {
 				return warden.Wrap("demoting "+n.Id, err)
 			}
 			m.cfg.Logger.Info("demoted a manager", "node_id", n.Id)
@@ -333,6 +333,6 @@ func (m *Members) NodeStates(ids []string) []*api.NodeState {
 	return out
 }
 
-func (m *Members) command(op *api.Operation) *api.Command {
-	return store.Command(store.System("membership", m.cfg.NodeID), op)
+func (m *Members) command(action string, op *api.Operation) *api.Command {
+	return store.NamedCommand(action, store.System("membership", m.cfg.NodeID), op)
 }

@@ -46,7 +46,7 @@ func (m *Members) raiseRules(ctx context.Context) error {
 			return warden.Wrap("raising the apply version", err)
 		}
 	}
-	_, err := m.cfg.Store.Propose(ctx, m.command(store.Put(next, v.Cluster().Meta.Version)))
+	_, err := m.cfg.Store.Propose(ctx, m.command("raise apply version", store.Put(next, v.Cluster().Meta.Version)))
 	// The cluster's record was changed concurrently. The next round tries again.
 	if warden.CodeOf(err) == warden.CodeConflict {
 		return nil

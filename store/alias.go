@@ -25,6 +25,9 @@ type (
 // ReservedNetworks lists the names that no network can have. See [state.ReservedNetworks].
 var ReservedNetworks = state.ReservedNetworks
 
+// WitnessMax is the longest interval that one WitnessTime can add. See [state.WitnessMax].
+const WitnessMax = state.WitnessMax
+
 // NewState returns an empty state. See [state.New].
 func NewState() *State { return state.New() }
 

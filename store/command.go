@@ -12,6 +12,14 @@ func Command(actor *api.Actor, ops ...*api.Operation) *api.Command {
 	return &api.Command{Actor: actor, RequestId: warden.NewID(), Operations: ops}
 }
 
+// NamedCommand is like Command, and names the action for the audit log, such as "join node".
+// docs/audit-records.md lists the actions. A command of tasks or of nodes' reports needs no action.
+func NamedCommand(action string, actor *api.Actor, ops ...*api.Operation) *api.Command {
+	cmd := Command(actor, ops...)
+	cmd.Action = action
+	return cmd
+}
+
 // System returns the actor for commands that a part of a manager proposes on its own initiative.
 // via is the node ID of that manager.
 func System(part, via string) *api.Actor { return &api.Actor{Kind: "system", Name: part, Via: via} }

@@ -56,7 +56,7 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 	// other managers, because they stop being members.
 	index := found.Index + 1
 	data, err := proto.Marshal(&api.Command{
-		Actor: &api.Actor{Kind: "system", Name: "recovery"}, RequestId: warden.NewID(), TimeNs: time.Now().UnixNano(), Operations: ops,
+		Actor: &api.Actor{Kind: "system", Name: "recovery"}, RequestId: warden.NewID(), TimeNs: time.Now().UnixNano(), Action: "recover cluster", Operations: ops,
 	})
 	if err != nil {
 		return found, warden.Recode(warden.CodeInternal, op, err)

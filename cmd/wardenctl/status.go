@@ -235,6 +235,9 @@ func (h *health) writeCounts(line func(string, string, ...any), st *api.StatusRe
 	line("Networks", "%d", st.GetNetworks())
 	line("Address pools", "%s", strings.Join(st.GetAddressPools(), ", "))
 	line("Data path", "UDP ports %s", api.DataPathOf(st.GetDataPathPort()))
+	if keep := st.GetAuditRetentionNs(); keep != 0 {
+		line("Audit log", "keeps records for %s", warden.FormatSpan(time.Duration(keep)))
+	}
 	line("Tasks", "%d of %d running", st.GetTasksRunning(), st.GetTasksWanted())
 }
 
@@ -319,6 +322,7 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"Networks", st.GetNetworks()},
 		{"AddressPools", dockerview.List(st.GetAddressPools())},
 		{"DataPathPort", api.DataPathOf(st.GetDataPathPort()).Ports()[0]},
+		{"AuditRetention", st.GetAuditRetentionNs()},
 		{"ServicesOnHostNetwork", st.GetServicesHostNetwork()},
 		{"ServicesWithoutNetworkField", st.GetServicesNetworkUnset()},
 		{"Problems", dockerview.List(problemLines(st.GetProblems()))},

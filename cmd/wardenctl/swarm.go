@@ -24,6 +24,7 @@ func swarmUpdateCommand(c *cli) *cobra.Command {
 		pools  []string
 		place  api.PlacementStrategy
 		port   uint32
+		keep   time.Duration
 	)
 	cmd := &cobra.Command{
 		Use:   "update",
@@ -37,6 +38,9 @@ be read without it. ` + rotationReach + `
 
 --addr-pool-add gives the cluster more addresses for tasks and virtual IPs. Existing addresses stay.
 
+--audit-retention says how long the audit log keeps a record, from 7d to 3660d. Only time during which the cluster has a leader counts, so a jump of
+the clock prunes nothing. After you shorten the retention, the older records are removed within minutes: export them first.
+
 --data-path-port moves the traffic between nodes to this UDP port and the next one. Open both ports in all firewalls first. Open connections
 continue: each node creates a new tunnel key on a new port, and keeps its old port until its peers have reached the new one.
 
@@ -46,7 +50,7 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 		Args:    takes(0, 0),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
-				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place, DataPathPort: port}
+				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place, DataPathPort: port, AuditRetentionNs: int64(keep)}
 				if len(pools) > 0 {
 					if err := d.needs(ctx, warden.NetworksVersion, "--addr-pool-add"); err != nil {
 						return err
@@ -62,11 +66,16 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 						return err
 					}
 				}
+				if keep != 0 {
+					if err := d.needs(ctx, warden.AuditVersion, "--audit-retention"); err != nil {
+						return err
+					}
+				}
 				if cmd.Flags().Changed("autolock") {
 					return updateAutolock(c, ctx, d, request, lock)
 				}
-				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 {
-					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --addr-pool-add, --data-path-port or --placement-strategy")
+				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 {
+					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --addr-pool-add, --audit-retention, --data-path-port or --placement-strategy")
 				}
 				reply, err := d.control.UpdateCluster(ctx, request)
 				if err != nil {
@@ -80,6 +89,7 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 	}
 	flagOf(cmd.Flags(), &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d", parseDuration)
 	cmd.Flags().BoolVar(&lock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
+	flagOf(cmd.Flags(), &keep, "audit-retention", "duration", "how long the audit log keeps a record, such as 90d (a new cluster has 400d)", parseDuration)
 	dataPathFlag(cmd.Flags(), &port, "")
 	flagOf(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", parseStrategy)
 	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil, "`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")

@@ -23,9 +23,9 @@ The time of a cluster never goes back by itself. If the clock of the only manage
 ahead and has been corrected, every change fails with [clock]. Check that the clocks of the managers are
 right, then run this command on one of them.
 
-The command sets the cluster's time to the leader's clock, and revokes all join tokens and approvals. It
-rotates the issuing CA, so every node gets a new certificate. Removed nodes stay removed. If the cluster's
-time is not ahead, nothing changes.`,
+The command sets the cluster's time to the leader's clock, and revokes all join tokens, invitations and
+approvals. It rotates the issuing CA, so every node gets a new certificate. Removed nodes stay removed. If
+the cluster's time is not ahead, nothing changes.`,
 		Example: "  wardenctl swarm reset-time",
 		Args:    takes(0, 0),
 		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
