@@ -44,7 +44,7 @@ func TestAuditKeyIsReplacedOnce(t *testing.T) {
 func TestAuditKeyRules(t *testing.T) {
 	c := newCluster(t)
 	put := func(change func(*api.Cluster)) error {
-		return c.keys.changeCluster(t.Context(), tester, func(next *api.Cluster) error { change(next); return nil })
+		return c.keys.changeCluster(t.Context(), tester, "update cluster", func(next *api.Cluster) error { change(next); return nil })
 	}
 	for i := range audit.KeysMax + 1 {
 		if err := put(func(r *api.Cluster) { NextEpoch(r) }); err != nil {

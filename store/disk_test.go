@@ -166,6 +166,12 @@ func (p *peers) config(m *peer) store.Config {
 // bootstrap starts all managers as one cluster and returns the leader.
 func (p *peers) bootstrap(change func(*store.Config)) *peer {
 	p.t.Helper()
+	return p.bootstrapWith(storetest.Genesis(p.id, p.all[0].id), change)
+}
+
+// bootstrapWith is like bootstrap, and takes the operations of the first command.
+func (p *peers) bootstrapWith(genesis []*api.Operation, change func(*store.Config)) *peer {
+	p.t.Helper()
 	first := p.all[0]
 	config := func(m *peer) store.Config {
 		cfg := p.config(m)
@@ -174,7 +180,7 @@ func (p *peers) bootstrap(change func(*store.Config)) *peer {
 		}
 		return cfg
 	}
-	s, err := store.Bootstrap(config(first), storetest.Command(storetest.Genesis(p.id, first.id)...))
+	s, err := store.Bootstrap(config(first), storetest.Command(genesis...))
 	if err != nil {
 		p.t.Fatal(err)
 	}
