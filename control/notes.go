@@ -61,14 +61,19 @@ func (s *Server) NoteRefusal(actor *api.Actor, action string, err error, objects
 // Note queues a note about the actor for the audit log and returns at once. SendNotes commits the
 // note, usually within a second. Equal notes are counted, and the notes about one actor have a
 // budget, so a flood costs a bounded amount of memory and disk. The caller must have authenticated
-// the actor. Queued notes are lost if the daemon stops.
+// the actor. Queued notes are lost if the daemon is killed, or stops without a leader.
 func (s *Server) Note(actor *api.Actor, n *api.AuditNote) { s.notes.add(time.Now(), actor, n) }
 
-// SendNotes commits the queued notes, in at most one command a second. It returns nil when ctx
-// ends.
+// SendNotes commits the queued notes, in at most one command a second. When ctx ends, it spends up
+// to a second on the notes that are left, and returns nil.
 func (s *Server) SendNotes(ctx context.Context) error {
+	sender := store.System("audit", s.cfg.NodeID)
+	var cmd *api.Command // taken from the queue and not yet committed
 	for ctx.Err() == nil {
-		cmd, waiting := s.notes.next(time.Now(), store.System("audit", s.cfg.NodeID))
+		waiting := true
+		if cmd == nil {
+			cmd, waiting = s.notes.next(time.Now(), sender)
+		}
 		if cmd == nil && !waiting {
 			select {
 			case <-ctx.Done():
@@ -76,9 +81,19 @@ func (s *Server) SendNotes(ctx context.Context) error {
 			}
 			continue
 		}
-		for cmd != nil && !s.sendNotes(ctx, cmd) && warden.Sleep(ctx, notesEvery) {
+		if cmd != nil && s.sendNotes(ctx, cmd) {
+			cmd = nil
 		}
 		warden.Sleep(ctx, notesEvery)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	// The budgets do not apply any longer: each round sees them refilled.
+	for now := time.Now(); s.cfg.Store.Leader() != "" && (cmd == nil || s.sendNotes(ctx, cmd)); {
+		now = now.Add(notesBurst * noteRefill)
+		if cmd, _ = s.notes.next(now, sender); cmd == nil {
+			break
+		}
 	}
 	return nil
 }

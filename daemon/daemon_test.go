@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -118,6 +119,9 @@ func TestLockedStart(t *testing.T) {
 	if err := unlock([]byte(unlockKey)); code(err) != warden.CodeInvalid {
 		t.Errorf("unlock of an unlocked manager: %v", err)
 	}
+	await(t, "the audit log has the attempts to unlock", func() bool {
+		return p.unlocks(made.NodeId) == "[wrong-unlock] 0, [invalid] 4, [too-large] 0, [] 0, "
+	})
 	if _, err := p.local.Leave(t.Context(), &api.LeaveRequest{}); code(err) != warden.CodeInUse {
 		t.Errorf("a manager's leave without force: %v", err)
 	}
@@ -130,6 +134,20 @@ func TestLockedStart(t *testing.T) {
 	if _, err := p.ctl.CreateZone(t.Context(), &api.CreateZoneRequest{Name: "pci"}); code(err) != warden.CodeUninitialized {
 		t.Errorf("control after the leave: %v", err)
 	}
+}
+
+// unlocks returns the code and the count of each audit record about an unlock of the node by this
+// user.
+func (p *place) unlocks(nodeID string) (text string) {
+	stream, err := p.ctl.SearchAudit(p.t.Context(), &api.SearchAuditRequest{Action: "unlock manager", Object: nodeID, Operator: fmt.Sprint("uid:", os.Getuid())})
+	for err == nil {
+		var reply *api.SearchAuditReply
+		reply, err = stream.Recv()
+		for _, r := range reply.GetRecords() {
+			text += fmt.Sprintf("[%s] %d, ", r.Code, r.Count)
+		}
+	}
+	return text
 }
 
 func textOf(key autolock.UnlockKey) (text string) {

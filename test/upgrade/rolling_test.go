@@ -153,7 +153,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return nil
 	})
-	for _, args := range []string{"network create front", "service create --name shop --publish 8080:80 host true"} {
+	for _, args := range []string{"network create front", "service create --name shop --publish 8080:80 host true", "swarm update --audit-retention 30d"} {
 		if out, stderr, code := m[1].Try(strings.Fields(args)...); code == 0 || !strings.Contains(stderr, "when all managers are upgraded") {
 			t.Errorf("beside old managers, %s = exit %d, %s%s", args, code, out, stderr)
 		}
@@ -198,6 +198,23 @@ func TestRollingUpgrade(t *testing.T) {
 	if out := m[0].Ctl("network", "inspect", "front"); !strings.Contains(out, "10.") {
 		t.Errorf("a network has no addresses once all managers are new:\n%s", out)
 	}
+	// The audit log begins with the command that raised the version, on every manager alike.
+	var logs []string
+	for _, h := range m {
+		h.Tool = ""
+		testcluster.Await(t, time.Minute, func() error {
+			out, stderr, _ := h.Try("audit", "ls", "--local", "--format", "{{.Number}} {{.Action}} {{.Time}} {{.RequestID}}")
+			if !strings.HasPrefix(out, "1 raise apply version ") || !strings.Contains(out, " create network ") || strings.Contains(out, " create service ") {
+				return fmt.Errorf("the audit log of %s is\n%s%s", h.Name, out, stderr)
+			}
+			logs = append(logs, out[:strings.Index(out, " create network ")])
+			return nil
+		})
+	}
+	if len(slices.Compact(logs)) != 1 {
+		t.Errorf("the managers have different audit logs: %q", logs)
+	}
+	m[1].Tool, m[2].Tool = c.old, c.old
 	late := c.HostOf(c.old, "late")
 	if _, stderr, code := late.Try("swarm", "join", "--token", manager, m[0].Address); code == 0 || !strings.Contains(stderr, "too old to be a manager") {
 		t.Errorf("a manager of the first release joins = exit %d, %s", code, stderr)
