@@ -10,9 +10,9 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// exportLineMax bounds the memory that one line of an export can take. Each line that a manager
-// writes fits into a gRPC message.
-const exportLineMax = 4 << 20
+// exportLineMax bounds the memory that one line of an export can take. The room beyond LineMax
+// lets Verify recognise a record that a tool has reformatted.
+const exportLineMax = 4 * LineMax
 
 // lines reads the lines of an export as editors and shells save it. It ignores carriage returns
 // before a line feed, byte order marks and empty lines, and it converts UTF-16.

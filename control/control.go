@@ -82,6 +82,8 @@ type Config struct {
 	// OpenExec offers a command to a node, and returns the call once the node has accepted the
 	// command. If the field is nil, Exec is refused.
 	OpenExec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)
+	// Audit may be left empty.
+	Audit AuditConfig
 }
 
 // Server answers calls. Safe for concurrent use.

@@ -1,0 +1,152 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/audit"
+	"warden/remote"
+)
+
+const (
+	// followSilence is how long a followed export waits for a piece before it connects again. An
+	// idle manager sends an empty piece every 5 seconds.
+	followSilence = 20 * time.Second
+	// The pause before another attempt grows from followPauseMin to followPauseMax.
+	followPauseMin = 250 * time.Millisecond
+	followPauseMax = 4 * time.Second
+)
+
+func auditExportCommand(c *cli) *cobra.Command {
+	request := &api.ExportAuditRequest{}
+	cmd := &cobra.Command{
+		Use:   "export",
+		Short: "Print the audit log as JSON lines, with signed checkpoints",
+		Long: `Print the audit log as JSON lines. Each line is a record or a signed checkpoint. "wardenctl audit verify FILE" checks the output on any machine. The export itself gets a record.
+
+With --follow, the command goes on with new records. If the manager is lost, it connects again and continues with the next record. Without --follow, --timeout bounds each wait for the manager, not the whole export.`,
+		Example: "  wardenctl audit export > audit.jsonl\n  wardenctl audit export --follow --from 1201 >> audit.jsonl",
+		Args:    takes(0, 0),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if request.Follow {
+				return c.streaming(func(ctx context.Context, d *daemon, _ []string) error { return c.followAudit(ctx, d, request.From) })(cmd, args)
+			}
+			return c.reading(func(ctx context.Context, d *daemon, _ []string) error {
+				return d.exportAudit(ctx, request, c.timeout, func(piece []byte) error {
+					_, err := c.stdout.Write(piece)
+					return writeFailed(err)
+				})
+			})(cmd, args)
+		},
+	}
+	cmd.Flags().Uint64Var(&request.From, "from", 0, "begin with the record that has this `NUMBER` (default: the oldest record that is kept)")
+	cmd.Flags().BoolVarP(&request.Follow, "follow", "f", false, "go on with new records until interrupted")
+	return cmd
+}
+
+// exportAudit passes the pieces of an export to take. patience bounds each wait for a piece, unless
+// it is 0. The time that take needs does not count.
+func (d *daemon) exportAudit(ctx context.Context, r *api.ExportAuditRequest, patience time.Duration, take func([]byte) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silent := warden.Hint(warden.Errorf(warden.CodeTimeout, "waiting for "+d.to.name, "no answer for %s", patience), "to wait longer, use --timeout")
+	var stream grpc.ServerStreamingClient[api.AuditLines]
+	receive := func() (_ *api.AuditLines, err error) {
+		if patience > 0 {
+			defer time.AfterFunc(patience, func() { cancel(silent) }).Stop()
+		}
+		if stream == nil {
+			if stream, err = d.control.ExportAudit(ctx, r); err != nil {
+				return nil, err
+			}
+		}
+		return stream.Recv()
+	}
+	for {
+		piece, err := receive()
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil && context.Cause(ctx) == silent:
+			return silent
+		case err == nil && len(piece.Data) > 0:
+			err = take(piece.Data)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// followAudit prints the log until ctx ends. Once the export has begun, it survives the loss of the
+// connection: it appends a new export that begins with the next record.
+func (c *cli) followAudit(ctx context.Context, d *daemon, from uint64) error {
+	var last *audit.Checkpoint // the last line that was printed
+	var pause time.Duration    // 0 while the export runs
+	attempt := func(d *daemon) error {
+		return d.explain(ctx, d.exportAudit(ctx, &api.ExportAuditRequest{From: from, Follow: true}, followSilence, func(piece []byte) error {
+			lines := bytes.TrimSuffix(piece, []byte("\n"))
+			now, err := audit.ParseCheckpoint(lines[bytes.LastIndexByte(lines, '\n')+1:])
+			if err != nil {
+				return warden.Recode(warden.CodeCorrupt, "reading the export from "+d.to.name, err)
+			}
+			if last != nil && now.Serial == 0 {
+				if err := continuesExport(last, now); err != nil {
+					return err
+				}
+				if now.Key.String() != last.Key.String() {
+					c.warn("the cluster has a new audit key, %s; auditors need it to verify the records from %d on", now.Key.Name(), from)
+				}
+			}
+			last, from, pause = now, now.Size+1, 0
+			_, err = c.stdout.Write(piece)
+			return writeFailed(err)
+		}))
+	}
+	if c.host == "" { // A later `context use` must not change where the export continues.
+		c.context = cmp.Or(d.context, remote.Default)
+	}
+	err := attempt(d)
+	for last != nil && ctx.Err() == nil && (err == nil || api.Transient(err) || warden.CodeOf(err) == warden.CodeLocked || warden.CodeOf(err) == warden.CodeLimited) {
+		if pause == 0 {
+			c.warn("the export was interrupted (%v); trying again from record %d", err, from)
+		}
+		if pause = min(max(2*pause, followPauseMin), followPauseMax); !warden.Sleep(ctx, pause) {
+			break
+		}
+		// A new connection, because the old one may lead to a manager that hangs.
+		if d, err = c.connect(); err != nil {
+			return err
+		}
+		err = attempt(d)
+		d.close()
+	}
+	return err
+}
+
+// continuesExport checks that the export that begins with start has the same history as the export
+// that ended with last. Errors: CodeCorrupt. Pure.
+func continuesExport(last, start *audit.Checkpoint) error {
+	op := fmt.Sprintf("continuing the export after record %d", last.Size)
+	switch {
+	case start.Key.Cluster() != last.Key.Cluster():
+		return warden.Hint(warden.Errorf(warden.CodeCorrupt, op, "the manager now belongs to another cluster"), "export its log into a new file")
+	case start.Size == last.Size && start.Root == last.Root:
+		return nil
+	case start.Key.Epoch() > last.Key.Epoch():
+		return warden.Hint(warden.Errorf(warden.CodeCorrupt, op, "the cluster was recovered and has lost records that were already exported"),
+			"keep the export, which is the only copy of these records, and export into a new file")
+	}
+	return warden.Hint(warden.Errorf(warden.CodeCorrupt, op, "the manager's log differs from the records that were already exported"),
+		"keep the export as evidence, and compare the managers with `wardenctl audit verify`")
+}
