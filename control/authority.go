@@ -55,11 +55,11 @@ func (s *call) rotateCA(ctx context.Context, r *api.RotateCARequest) (*api.Chang
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "a certificate, key or URI has more than %d bytes", warden.CertBytesMax)
 	}
 	action := "rotate CA"
-	if r.Amends(s.cfg.Store.View().Cluster()) {
+	if r.Amends(s.view().Cluster()) {
 		action = "amend root CA"
 	}
 	return s.changeCluster(ctx, action, func(c *api.Cluster) (bool, error) {
-		v, sameRoot := s.cfg.Store.View(), bytes.Equal(r.RootCert, c.RootCert)
+		v, sameRoot := s.view(), bytes.Equal(r.RootCert, c.RootCert)
 		switch old := rootBound(v); {
 		case c.ApplyVersion < warden.RootsVersion:
 			return false, upgradeFirst(op, "older managers cannot change the root")

@@ -200,7 +200,7 @@ func (s *call) itself(req any) (lost <-chan struct{}, patience time.Duration) {
 	if !ok || r.Role != api.Role_ROLE_WORKER {
 		return nil, forwardFor
 	}
-	if id, err := s.cfg.Store.View().Resolve(api.Kind_KIND_NODE, r.Reference); err != nil || id != s.cfg.NodeID {
+	if id, err := s.view().Resolve(api.Kind_KIND_NODE, r.Reference); err != nil || id != s.cfg.NodeID {
 		return nil, forwardFor
 	}
 	return s.cfg.Cluster.RoleLost(), forwardFor + warden.LeaseHold

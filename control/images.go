@@ -169,7 +169,7 @@ func (s *call) images(ctx context.Context, r *api.NodeImagesRequest) (*api.Image
 	}
 	op, ask := "listing the images of node "+v.Node(id).Hostname, &api.ImagesRequest{Prune: r.Prune}
 	if r.Prune {
-		op, ask.Keep = "removing images of node "+v.Node(id).Hostname, NeededImages(v.Whole(), v.Node(id))
+		op, ask.Keep = "removing images of node "+v.Node(id).Hostname, NeededImages(v, v.Node(id))
 		if err := s.owns(v, v.Node(id)); err != nil {
 			return nil, warden.Wrap(op, err)
 		}

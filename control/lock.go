@@ -56,7 +56,7 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 			}
 		}
 		if r.DataPathPort != 0 && api.DataPathOf(r.DataPathPort) != api.DataPathOf(c.DataPathPort) {
-			if err := moveDataPath(op, c, s.cfg.Store.View().Nodes(), r.DataPathPort); err != nil {
+			if err := moveDataPath(op, c, s.view().Nodes(), r.DataPathPort); err != nil {
 				return false, err
 			}
 			changed = true

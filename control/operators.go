@@ -73,11 +73,12 @@ func (s *call) removeOperator(ctx context.Context, r *api.ReferenceRequest) (*ap
 
 // whoAmI describes the caller from this manager's replica.
 func (s *call) whoAmI(context.Context, *api.WhoAmIRequest) (*api.WhoAmIReply, error) {
-	v := s.cfg.Store.View()
-	own := v.Node(s.cfg.NodeID).GetDescription()
+	v := s.view()
+	manager := v.Whole().Node(s.cfg.NodeID)
+	own := manager.GetDescription()
 	reply := &api.WhoAmIReply{
 		Kind: s.actor.Kind, Name: s.actor.Name, Address: s.actor.Address, Grants: []*api.Grant{{Role: policy.Admin}},
-		ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID, Hostname: v.Node(s.cfg.NodeID).GetHostname(), Managers: s.cfg.Cluster.Managers(),
+		ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID, Hostname: manager.GetHostname(), Managers: s.cfg.Cluster.Managers(),
 		Version: own.GetVersion(), Executor: own.GetExecutor(),
 	}
 	if s.actor.Kind == policy.KindOperator {
@@ -103,5 +104,5 @@ func (s *call) renewKey(ctx context.Context, r *api.RenewKeyRequest) (*api.Renew
 	if err != nil {
 		return nil, err
 	}
-	return &api.RenewKeyReply{Key: s.cfg.Store.View().Operator(s.actor.Id).Key(s.actor.KeyId)}, nil
+	return &api.RenewKeyReply{Key: s.view().Operator(s.actor.Id).Key(s.actor.KeyId)}, nil
 }

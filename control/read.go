@@ -122,7 +122,11 @@ func (s *call) beforeConfigData(ctx context.Context, v *store.View, versions []*
 			zone = config.Zones[i]
 		}
 		if err := s.require(policy.Read, zone); err != nil {
-			return warden.Wrap("reading the content of config "+config.Name, err)
+			op := "reading config " + config.Name
+			if zone == "" {
+				op += ", which names no zone"
+			}
+			return warden.Wrap(op, err)
 		}
 	}
 	return s.note(ctx, "read config", read...)

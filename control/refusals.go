@@ -81,6 +81,13 @@ func (s *call) recordDenial(method string, req any, err error) error {
 		return err
 	}
 	a := attempts[path.Base(method)]
+	if r, ok := req.(*api.ListRequest); ok && r.Kind == api.Kind_KIND_CONFIG_VERSION {
+		a = attempted{"read config", api.Kind_KIND_CONFIG}
+	}
+	// A request for several objects is recorded with the first one.
+	if r, ok := req.(interface{ GetReferences() []string }); ok && len(r.GetReferences()) > 0 {
+		req = &api.ReferenceRequest{Reference: r.GetReferences()[0]}
+	}
 	var objects []*api.AuditObject
 	if a.kind != api.Kind_KIND_UNSPECIFIED {
 		objects = append(objects, s.named(a.kind, req))

@@ -32,15 +32,10 @@ func configVersion(c *cli, ctx context.Context, d *daemon, ref, format string) (
 	return versions[0], nil
 }
 
-var (
-	templateAction = regexp.MustCompile(`(?s)\{\{.*?\}\}`)
-	// otherField matches the fields of a config that do not contain its data.
-	otherField = regexp.MustCompile(`\.(ID|Version|Versions|CreatedAt|UpdatedAt|CurrentVersion|DataVersion|Spec\.(Name|Labels|Zones|Templating))\b[\w.]*`)
-)
+// otherField matches an action that prints one field of a config other than its data.
+var otherField = regexp.MustCompile(`\{\{ *(json +)?\.(ID|Version|Versions|CreatedAt|UpdatedAt|CurrentVersion|DataVersion|Spec\.(Name|Labels|Zones|Templating))(\.\w+)* *\}\}`)
 
 // showsData reports whether a --format can show a config's data. In doubt it says yes. Pure.
 func showsData(format string) bool {
-	actions := templateAction.FindAllString(format, -1)
-	return len(actions) == 0 || strings.Contains(otherField.ReplaceAllString(format, ""), "Data") ||
-		strings.ContainsAny(otherField.ReplaceAllString(strings.Join(actions, ""), ""), ".$")
+	return !otherField.MatchString(format) || strings.Contains(otherField.ReplaceAllString(format, ""), "{{")
 }

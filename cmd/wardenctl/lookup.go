@@ -55,6 +55,11 @@ func (d *daemon) self(ctx context.Context, reference string) (string, error) {
 	if info.GetNodeId() == "" {
 		return "", clusterhealth.NotServing(info)
 	}
+	if d.remote != nil {
+		if _, err := d.list(ctx, api.Kind_KIND_NODE, true, info.GetNodeId()); warden.CodeOf(api.FromError(err)) == warden.CodeNotFound {
+			return "", warden.Hint(warden.Errorf(warden.CodeNotFound, "", "in context %s, \"self\" is the manager %s, which is outside your zones", d.context, info.GetHostname()), "name a node; see `wardenctl node ls`")
+		}
+	}
 	return info.GetNodeId(), nil
 }
 
@@ -107,8 +112,20 @@ func (d *daemon) rollout(ctx context.Context, id string) (*api.Rollout, error) {
 	return nil, noObject("service", id)
 }
 
-// cluster returns the cluster's record, as the leader has it.
+// cluster returns the cluster's record, as the leader has it. It refuses an operator who gets only
+// the basics, because a command would take the missing fields for facts. Errors: CodeDenied.
 func (d *daemon) cluster(ctx context.Context) (*api.Cluster, error) {
+	c, err := d.clusterBasics(ctx)
+	if err == nil && d.remote != nil && c.GetIssuingGeneration() == 0 {
+		return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "reading the cluster's settings", "the grant auditor or admin is missing"),
+			"an admin can give it with `wardenctl operator update NAME --grant-add auditor`")
+	}
+	return c, err
+}
+
+// clusterBasics is like cluster, but an operator who is limited to zones gets only a few fields,
+// such as the apply version.
+func (d *daemon) clusterBasics(ctx context.Context) (*api.Cluster, error) {
 	found, err := listed(ctx, d, api.Kind_KIND_CLUSTER, false, (*api.Object).GetCluster)
 	if err == nil && len(found) != 1 {
 		err = warden.Errorf(warden.CodeUnavailable, "reading the cluster's record", "this manager has not received it yet")
@@ -122,7 +139,7 @@ func (d *daemon) cluster(ctx context.Context) (*api.Cluster, error) {
 // needs refuses a feature unless the cluster has at least the given apply version, because older
 // managers would ignore the feature or not know it. Errors: CodeUnsupported.
 func (d *daemon) needs(ctx context.Context, version uint32, feature string) error {
-	cluster, err := d.cluster(ctx)
+	cluster, err := d.clusterBasics(ctx)
 	if err != nil || cluster.GetApplyVersion() >= version {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 // checkVersion returns the cluster's apply version. It refuses the flags that managers of this
 // version would ignore. Errors: CodeUnsupported.
 func (u *serviceChange) checkVersion(ctx context.Context, d *daemon) (uint32, error) {
-	cluster, err := d.cluster(ctx)
+	cluster, err := d.clusterBasics(ctx)
 	if err != nil {
 		return 0, err
 	}
