@@ -4829,7 +4829,17 @@ type RaftFacts struct {
 	// The durations of writes to this manager's log.
 	Append *Histogram `protobuf:"bytes,14,opt,name=append,proto3" json:"append,omitempty"`
 	// The time from a proposal on this manager until its result.
-	Commit        *Histogram `protobuf:"bytes,15,opt,name=commit,proto3" json:"commit,omitempty"`
+	Commit *Histogram `protobuf:"bytes,15,opt,name=commit,proto3" json:"commit,omitempty"`
+	// The number of the newest audit record that this manager has applied.
+	AuditRecords uint64 `protobuf:"varint,16,opt,name=audit_records,json=auditRecords,proto3" json:"audit_records,omitempty"`
+	// The number of audit records that so far exist only in the raft log.
+	AuditUnwritten uint64 `protobuf:"varint,17,opt,name=audit_unwritten,json=auditUnwritten,proto3" json:"audit_unwritten,omitempty"`
+	// The number of audit records within the retention that this manager lacks.
+	AuditMissing uint64 `protobuf:"varint,18,opt,name=audit_missing,json=auditMissing,proto3" json:"audit_missing,omitempty"`
+	// True while this manager cannot write its audit log.
+	AuditFailing bool `protobuf:"varint,19,opt,name=audit_failing,json=auditFailing,proto3" json:"audit_failing,omitempty"`
+	// The size of the audit log on disk, which disk_bytes does not include.
+	AuditBytes    uint64 `protobuf:"varint,20,opt,name=audit_bytes,json=auditBytes,proto3" json:"audit_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4967,6 +4977,41 @@ func (x *RaftFacts) GetCommit() *Histogram {
 		return x.Commit
 	}
 	return nil
+}
+
+func (x *RaftFacts) GetAuditRecords() uint64 {
+	if x != nil {
+		return x.AuditRecords
+	}
+	return 0
+}
+
+func (x *RaftFacts) GetAuditUnwritten() uint64 {
+	if x != nil {
+		return x.AuditUnwritten
+	}
+	return 0
+}
+
+func (x *RaftFacts) GetAuditMissing() uint64 {
+	if x != nil {
+		return x.AuditMissing
+	}
+	return 0
+}
+
+func (x *RaftFacts) GetAuditFailing() bool {
+	if x != nil {
+		return x.AuditFailing
+	}
+	return false
+}
+
+func (x *RaftFacts) GetAuditBytes() uint64 {
+	if x != nil {
+		return x.AuditBytes
+	}
+	return 0
 }
 
 // ClusterFacts describes the cluster according to one manager's replica.
@@ -6093,7 +6138,7 @@ const file_control_proto_rawDesc = "" +
 	"\rnetwork_bytes\x18\x16 \x01(\x04R\fnetworkBytes\x125\n" +
 	"\vnetwork_lag\x18\x17 \x01(\v2\x14.warden.v1.HistogramR\n" +
 	"networkLag\x121\n" +
-	"\x14operator_connections\x18\x18 \x01(\x04R\x13operatorConnections\"\x84\x04\n" +
+	"\x14operator_connections\x18\x18 \x01(\x04R\x13operatorConnections\"\xbd\x05\n" +
 	"\tRaftFacts\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12!\n" +
 	"\fleader_known\x18\x02 \x01(\bR\vleaderKnown\x12\x18\n" +
@@ -6114,7 +6159,13 @@ const file_control_proto_rawDesc = "" +
 	"\vsnapshot_ns\x18\r \x01(\x03R\n" +
 	"snapshotNs\x12,\n" +
 	"\x06append\x18\x0e \x01(\v2\x14.warden.v1.HistogramR\x06append\x12,\n" +
-	"\x06commit\x18\x0f \x01(\v2\x14.warden.v1.HistogramR\x06commit\"\xd6\x06\n" +
+	"\x06commit\x18\x0f \x01(\v2\x14.warden.v1.HistogramR\x06commit\x12#\n" +
+	"\raudit_records\x18\x10 \x01(\x04R\fauditRecords\x12'\n" +
+	"\x0faudit_unwritten\x18\x11 \x01(\x04R\x0eauditUnwritten\x12#\n" +
+	"\raudit_missing\x18\x12 \x01(\x04R\fauditMissing\x12#\n" +
+	"\raudit_failing\x18\x13 \x01(\bR\fauditFailing\x12\x1f\n" +
+	"\vaudit_bytes\x18\x14 \x01(\x04R\n" +
+	"auditBytes\"\xd6\x06\n" +
 	"\fClusterFacts\x12)\n" +
 	"\x11root_not_after_ns\x18\x01 \x01(\x03R\x0erootNotAfterNs\x12/\n" +
 	"\x14issuing_not_after_ns\x18\x02 \x01(\x03R\x11issuingNotAfterNs\x12-\n" +

@@ -57,6 +57,167 @@ func (*RecipientRequest) Descriptor() ([]byte, []int) {
 	return file_peer_proto_rawDescGZIP(), []int{0}
 }
 
+type FetchAuditRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The numbers of the first and the last missing record.
+	From          uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchAuditRequest) Reset() {
+	*x = FetchAuditRequest{}
+	mi := &file_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchAuditRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchAuditRequest) ProtoMessage() {}
+
+func (x *FetchAuditRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchAuditRequest.ProtoReflect.Descriptor instead.
+func (*FetchAuditRequest) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *FetchAuditRequest) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *FetchAuditRequest) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+// AuditPiece is a run of consecutive audit records.
+type AuditPiece struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the first piece, the tree over all earlier records. Absent if there are none.
+	Start *AuditTree `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	// The JSON lines of the records, each with a line feed.
+	Lines         []byte `protobuf:"bytes,2,opt,name=lines,proto3" json:"lines,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditPiece) Reset() {
+	*x = AuditPiece{}
+	mi := &file_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditPiece) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditPiece) ProtoMessage() {}
+
+func (x *AuditPiece) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditPiece.ProtoReflect.Descriptor instead.
+func (*AuditPiece) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *AuditPiece) GetStart() *AuditTree {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *AuditPiece) GetLines() []byte {
+	if x != nil {
+		return x.Lines
+	}
+	return nil
+}
+
+// AuditSpan is a range of audit records, with both ends included.
+type AuditSpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditSpan) Reset() {
+	*x = AuditSpan{}
+	mi := &file_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditSpan) ProtoMessage() {}
+
+func (x *AuditSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditSpan.ProtoReflect.Descriptor instead.
+func (*AuditSpan) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AuditSpan) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *AuditSpan) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
 type RelayCheckRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -67,7 +228,7 @@ type RelayCheckRequest struct {
 
 func (x *RelayCheckRequest) Reset() {
 	*x = RelayCheckRequest{}
-	mi := &file_peer_proto_msgTypes[1]
+	mi := &file_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -79,7 +240,7 @@ func (x *RelayCheckRequest) String() string {
 func (*RelayCheckRequest) ProtoMessage() {}
 
 func (x *RelayCheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[1]
+	mi := &file_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -92,7 +253,7 @@ func (x *RelayCheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayCheckRequest.ProtoReflect.Descriptor instead.
 func (*RelayCheckRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{1}
+	return file_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RelayCheckRequest) GetNodeId() string {
@@ -121,7 +282,7 @@ type RelayDeleteRequest struct {
 
 func (x *RelayDeleteRequest) Reset() {
 	*x = RelayDeleteRequest{}
-	mi := &file_peer_proto_msgTypes[2]
+	mi := &file_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -133,7 +294,7 @@ func (x *RelayDeleteRequest) String() string {
 func (*RelayDeleteRequest) ProtoMessage() {}
 
 func (x *RelayDeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[2]
+	mi := &file_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -146,7 +307,7 @@ func (x *RelayDeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayDeleteRequest.ProtoReflect.Descriptor instead.
 func (*RelayDeleteRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{2}
+	return file_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RelayDeleteRequest) GetNodeId() string {
@@ -180,7 +341,7 @@ type RelayImagesRequest struct {
 
 func (x *RelayImagesRequest) Reset() {
 	*x = RelayImagesRequest{}
-	mi := &file_peer_proto_msgTypes[3]
+	mi := &file_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -192,7 +353,7 @@ func (x *RelayImagesRequest) String() string {
 func (*RelayImagesRequest) ProtoMessage() {}
 
 func (x *RelayImagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[3]
+	mi := &file_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -205,7 +366,7 @@ func (x *RelayImagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayImagesRequest.ProtoReflect.Descriptor instead.
 func (*RelayImagesRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{3}
+	return file_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RelayImagesRequest) GetNodeId() string {
@@ -235,7 +396,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_peer_proto_msgTypes[4]
+	mi := &file_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -247,7 +408,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[4]
+	mi := &file_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -260,7 +421,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{4}
+	return file_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ForwardRequest) GetMethod() string {
@@ -300,7 +461,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_peer_proto_msgTypes[5]
+	mi := &file_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -312,7 +473,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[5]
+	mi := &file_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -325,7 +486,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{5}
+	return file_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ForwardReply) GetReply() []byte {
@@ -358,7 +519,7 @@ type SessionClaim struct {
 
 func (x *SessionClaim) Reset() {
 	*x = SessionClaim{}
-	mi := &file_peer_proto_msgTypes[6]
+	mi := &file_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +531,7 @@ func (x *SessionClaim) String() string {
 func (*SessionClaim) ProtoMessage() {}
 
 func (x *SessionClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[6]
+	mi := &file_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +544,7 @@ func (x *SessionClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionClaim.ProtoReflect.Descriptor instead.
 func (*SessionClaim) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{6}
+	return file_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SessionClaim) GetNodeId() string {
@@ -452,7 +613,7 @@ type NodeTaskReport struct {
 
 func (x *NodeTaskReport) Reset() {
 	*x = NodeTaskReport{}
-	mi := &file_peer_proto_msgTypes[7]
+	mi := &file_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -464,7 +625,7 @@ func (x *NodeTaskReport) String() string {
 func (*NodeTaskReport) ProtoMessage() {}
 
 func (x *NodeTaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[7]
+	mi := &file_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -477,7 +638,7 @@ func (x *NodeTaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeTaskReport.ProtoReflect.Descriptor instead.
 func (*NodeTaskReport) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{7}
+	return file_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NodeTaskReport) GetNodeId() string {
@@ -517,14 +678,18 @@ type ReportRequest struct {
 	// The reason why this manager cannot write its log. Empty while writes succeed.
 	WriteFailure string `protobuf:"bytes,20,opt,name=write_failure,json=writeFailure,proto3" json:"write_failure,omitempty"`
 	// The IDs of the sessions whose node still answered after the leader had closed the session.
-	Outlived      []string `protobuf:"bytes,12,rep,name=outlived,proto3" json:"outlived,omitempty"`
+	Outlived []string `protobuf:"bytes,12,rep,name=outlived,proto3" json:"outlived,omitempty"`
+	// What is wrong with this manager's copy of the audit log. Empty if the copy is complete.
+	AuditTrouble string `protobuf:"bytes,21,opt,name=audit_trouble,json=auditTrouble,proto3" json:"audit_trouble,omitempty"`
+	// The audit records that this manager has, in ascending order.
+	AuditHeld     []*AuditSpan `protobuf:"bytes,22,rep,name=audit_held,json=auditHeld,proto3" json:"audit_held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -536,7 +701,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -549,7 +714,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReportRequest) GetAppliedIndex() uint64 {
@@ -643,6 +808,20 @@ func (x *ReportRequest) GetOutlived() []string {
 	return nil
 }
 
+func (x *ReportRequest) GetAuditTrouble() string {
+	if x != nil {
+		return x.AuditTrouble
+	}
+	return ""
+}
+
+func (x *ReportRequest) GetAuditHeld() []*AuditSpan {
+	if x != nil {
+		return x.AuditHeld
+	}
+	return nil
+}
+
 // Alarm reports a problem with a node that needs an operator's attention.
 type Alarm struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -656,7 +835,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +847,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +860,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Alarm) GetNodeId() string {
@@ -718,7 +897,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +909,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +922,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReportReply) GetCommitIndex() uint64 {
@@ -779,10 +958,20 @@ var File_peer_proto protoreflect.FileDescriptor
 const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\n" +
+	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\vaudit.proto\x1a\n" +
 	"exec.proto\x1a\rcommand.proto\x1a\n" +
 	"node.proto\"\x12\n" +
-	"\x10RecipientRequest\"f\n" +
+	"\x10RecipientRequest\"7\n" +
+	"\x11FetchAuditRequest\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"N\n" +
+	"\n" +
+	"AuditPiece\x12*\n" +
+	"\x05start\x18\x01 \x01(\v2\x14.warden.v1.AuditTreeR\x05start\x12\x14\n" +
+	"\x05lines\x18\x02 \x01(\fR\x05lines\"/\n" +
+	"\tAuditSpan\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"f\n" +
 	"\x11RelayCheckRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x128\n" +
 	"\arequest\x18\x02 \x01(\v2\x1e.warden.v1.CheckNetworkRequestR\arequest\"W\n" +
@@ -814,7 +1003,7 @@ const file_peer_proto_rawDesc = "" +
 	"renewError\"X\n" +
 	"\x0eNodeTaskReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
-	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xa3\x05\n" +
+	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xfd\x05\n" +
 	"\rReportRequest\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12/\n" +
 	"\x06claims\x18\x02 \x03(\v2\x17.warden.v1.SessionClaimR\x06claims\x12/\n" +
@@ -830,7 +1019,10 @@ const file_peer_proto_rawDesc = "" +
 	" \x03(\v2%.warden.v1.ReportRequest.OriginsEntryR\aorigins\x12?\n" +
 	"\awaiting\x18\v \x03(\v2%.warden.v1.ReportRequest.WaitingEntryR\awaiting\x12#\n" +
 	"\rwrite_failure\x18\x14 \x01(\tR\fwriteFailure\x12\x1a\n" +
-	"\boutlived\x18\f \x03(\tR\boutlived\x1a:\n" +
+	"\boutlived\x18\f \x03(\tR\boutlived\x12#\n" +
+	"\raudit_trouble\x18\x15 \x01(\tR\fauditTrouble\x123\n" +
+	"\n" +
+	"audit_held\x18\x16 \x03(\v2\x14.warden.v1.AuditSpanR\tauditHeld\x1a:\n" +
 	"\fOriginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
@@ -845,7 +1037,7 @@ const file_peer_proto_rawDesc = "" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12%\n" +
 	"\x0eclose_sessions\x18\x02 \x03(\tR\rcloseSessions\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x12\x1b\n" +
-	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\x8b\x05\n" +
+	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\xd0\x05\n" +
 	"\x04Peer\x12=\n" +
 	"\aForward\x12\x19.warden.v1.ForwardRequest\x1a\x17.warden.v1.ForwardReply\x12:\n" +
 	"\x06Report\x12\x18.warden.v1.ReportRequest\x1a\x16.warden.v1.ReportReply\x126\n" +
@@ -857,7 +1049,9 @@ const file_peer_proto_rawDesc = "" +
 	"\tRelayExec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x120\n" +
 	"\aPropose\x12\x12.warden.v1.Command\x1a\x11.warden.v1.Result\x12>\n" +
 	"\tRecipient\x12\x1b.warden.v1.RecipientRequest\x1a\x14.warden.v1.LockState\x12D\n" +
-	"\x0eCheckAuditCopy\x12\x1c.warden.v1.CheckAuditRequest\x1a\x14.warden.v1.AuditCopyB\fZ\n" +
+	"\x0eCheckAuditCopy\x12\x1c.warden.v1.CheckAuditRequest\x1a\x14.warden.v1.AuditCopy\x12C\n" +
+	"\n" +
+	"FetchAudit\x12\x1c.warden.v1.FetchAuditRequest\x1a\x15.warden.v1.AuditPiece0\x01B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -872,75 +1066,83 @@ func file_peer_proto_rawDescGZIP() []byte {
 	return file_peer_proto_rawDescData
 }
 
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_peer_proto_goTypes = []any{
 	(*RecipientRequest)(nil),    // 0: warden.v1.RecipientRequest
-	(*RelayCheckRequest)(nil),   // 1: warden.v1.RelayCheckRequest
-	(*RelayDeleteRequest)(nil),  // 2: warden.v1.RelayDeleteRequest
-	(*RelayImagesRequest)(nil),  // 3: warden.v1.RelayImagesRequest
-	(*ForwardRequest)(nil),      // 4: warden.v1.ForwardRequest
-	(*ForwardReply)(nil),        // 5: warden.v1.ForwardReply
-	(*SessionClaim)(nil),        // 6: warden.v1.SessionClaim
-	(*NodeTaskReport)(nil),      // 7: warden.v1.NodeTaskReport
-	(*ReportRequest)(nil),       // 8: warden.v1.ReportRequest
-	(*Alarm)(nil),               // 9: warden.v1.Alarm
-	(*ReportReply)(nil),         // 10: warden.v1.ReportReply
-	nil,                         // 11: warden.v1.ReportRequest.OriginsEntry
-	nil,                         // 12: warden.v1.ReportRequest.WaitingEntry
-	(*CheckNetworkRequest)(nil), // 13: warden.v1.CheckNetworkRequest
-	(*ImagesRequest)(nil),       // 14: warden.v1.ImagesRequest
-	(*Actor)(nil),               // 15: warden.v1.Actor
-	(*NodeDescription)(nil),     // 16: warden.v1.NodeDescription
-	(*TaskReport)(nil),          // 17: warden.v1.TaskReport
-	(*LogsRequest)(nil),         // 18: warden.v1.LogsRequest
-	(*ExecInput)(nil),           // 19: warden.v1.ExecInput
-	(*Command)(nil),             // 20: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 21: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 22: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 23: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 24: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 25: warden.v1.ImagesReply
-	(*ExecOutput)(nil),          // 26: warden.v1.ExecOutput
-	(*Result)(nil),              // 27: warden.v1.Result
-	(*LockState)(nil),           // 28: warden.v1.LockState
-	(*AuditCopy)(nil),           // 29: warden.v1.AuditCopy
+	(*FetchAuditRequest)(nil),   // 1: warden.v1.FetchAuditRequest
+	(*AuditPiece)(nil),          // 2: warden.v1.AuditPiece
+	(*AuditSpan)(nil),           // 3: warden.v1.AuditSpan
+	(*RelayCheckRequest)(nil),   // 4: warden.v1.RelayCheckRequest
+	(*RelayDeleteRequest)(nil),  // 5: warden.v1.RelayDeleteRequest
+	(*RelayImagesRequest)(nil),  // 6: warden.v1.RelayImagesRequest
+	(*ForwardRequest)(nil),      // 7: warden.v1.ForwardRequest
+	(*ForwardReply)(nil),        // 8: warden.v1.ForwardReply
+	(*SessionClaim)(nil),        // 9: warden.v1.SessionClaim
+	(*NodeTaskReport)(nil),      // 10: warden.v1.NodeTaskReport
+	(*ReportRequest)(nil),       // 11: warden.v1.ReportRequest
+	(*Alarm)(nil),               // 12: warden.v1.Alarm
+	(*ReportReply)(nil),         // 13: warden.v1.ReportReply
+	nil,                         // 14: warden.v1.ReportRequest.OriginsEntry
+	nil,                         // 15: warden.v1.ReportRequest.WaitingEntry
+	(*AuditTree)(nil),           // 16: warden.v1.AuditTree
+	(*CheckNetworkRequest)(nil), // 17: warden.v1.CheckNetworkRequest
+	(*ImagesRequest)(nil),       // 18: warden.v1.ImagesRequest
+	(*Actor)(nil),               // 19: warden.v1.Actor
+	(*NodeDescription)(nil),     // 20: warden.v1.NodeDescription
+	(*TaskReport)(nil),          // 21: warden.v1.TaskReport
+	(*LogsRequest)(nil),         // 22: warden.v1.LogsRequest
+	(*ExecInput)(nil),           // 23: warden.v1.ExecInput
+	(*Command)(nil),             // 24: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 25: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 26: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 27: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 28: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 29: warden.v1.ImagesReply
+	(*ExecOutput)(nil),          // 30: warden.v1.ExecOutput
+	(*Result)(nil),              // 31: warden.v1.Result
+	(*LockState)(nil),           // 32: warden.v1.LockState
+	(*AuditCopy)(nil),           // 33: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
-	13, // 0: warden.v1.RelayCheckRequest.request:type_name -> warden.v1.CheckNetworkRequest
-	14, // 1: warden.v1.RelayImagesRequest.request:type_name -> warden.v1.ImagesRequest
-	15, // 2: warden.v1.ForwardRequest.caller:type_name -> warden.v1.Actor
-	16, // 3: warden.v1.SessionClaim.description:type_name -> warden.v1.NodeDescription
-	17, // 4: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
-	6,  // 5: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
-	7,  // 6: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
-	9,  // 7: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
-	11, // 8: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
-	12, // 9: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
-	4,  // 10: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
-	8,  // 11: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
-	18, // 12: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
-	1,  // 13: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
-	2,  // 14: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
-	3,  // 15: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
-	19, // 16: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
-	20, // 17: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 18: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	21, // 19: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	5,  // 20: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	10, // 21: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	22, // 22: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	23, // 23: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	24, // 24: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	25, // 25: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	26, // 26: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	27, // 27: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	28, // 28: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	29, // 29: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	20, // [20:30] is the sub-list for method output_type
-	10, // [10:20] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	16, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
+	17, // 1: warden.v1.RelayCheckRequest.request:type_name -> warden.v1.CheckNetworkRequest
+	18, // 2: warden.v1.RelayImagesRequest.request:type_name -> warden.v1.ImagesRequest
+	19, // 3: warden.v1.ForwardRequest.caller:type_name -> warden.v1.Actor
+	20, // 4: warden.v1.SessionClaim.description:type_name -> warden.v1.NodeDescription
+	21, // 5: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
+	9,  // 6: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
+	10, // 7: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
+	12, // 8: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
+	14, // 9: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
+	15, // 10: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
+	3,  // 11: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
+	7,  // 12: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
+	11, // 13: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
+	22, // 14: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
+	4,  // 15: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
+	5,  // 16: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
+	6,  // 17: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
+	23, // 18: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
+	24, // 19: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 20: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	25, // 21: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 22: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	8,  // 23: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	13, // 24: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	26, // 25: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	27, // 26: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	28, // 27: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	29, // 28: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	30, // 29: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	31, // 30: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	32, // 31: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	33, // 32: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 33: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	23, // [23:34] is the sub-list for method output_type
+	12, // [12:23] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -950,6 +1152,7 @@ func file_peer_proto_init() {
 	}
 	file_objects_proto_init()
 	file_audit_export_proto_init()
+	file_audit_proto_init()
 	file_exec_proto_init()
 	file_command_proto_init()
 	file_node_proto_init()
@@ -959,7 +1162,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -29,6 +29,7 @@ const (
 	Peer_Propose_FullMethodName        = "/warden.v1.Peer/Propose"
 	Peer_Recipient_FullMethodName      = "/warden.v1.Peer/Recipient"
 	Peer_CheckAuditCopy_FullMethodName = "/warden.v1.Peer/CheckAuditCopy"
+	Peer_FetchAudit_FullMethodName     = "/warden.v1.Peer/FetchAudit"
 )
 
 // PeerClient is the client API for Peer service.
@@ -67,6 +68,9 @@ type PeerClient interface {
 	// CheckAuditCopy makes the called manager read its whole copy of the audit log. It requires apply
 	// version 7.
 	CheckAuditCopy(ctx context.Context, in *CheckAuditRequest, opts ...grpc.CallOption) (*AuditCopy, error)
+	// FetchAudit sends audit records that the calling manager lacks. The answer is the end of the
+	// range, as far as it is in one segment of the called manager.
+	FetchAudit(ctx context.Context, in *FetchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditPiece], error)
 }
 
 type peerClient struct {
@@ -189,6 +193,25 @@ func (c *peerClient) CheckAuditCopy(ctx context.Context, in *CheckAuditRequest, 
 	return out, nil
 }
 
+func (c *peerClient) FetchAudit(ctx context.Context, in *FetchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditPiece], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[2], Peer_FetchAudit_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[FetchAuditRequest, AuditPiece]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_FetchAuditClient = grpc.ServerStreamingClient[AuditPiece]
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -225,6 +248,9 @@ type PeerServer interface {
 	// CheckAuditCopy makes the called manager read its whole copy of the audit log. It requires apply
 	// version 7.
 	CheckAuditCopy(context.Context, *CheckAuditRequest) (*AuditCopy, error)
+	// FetchAudit sends audit records that the calling manager lacks. The answer is the end of the
+	// range, as far as it is in one segment of the called manager.
+	FetchAudit(*FetchAuditRequest, grpc.ServerStreamingServer[AuditPiece]) error
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -264,6 +290,9 @@ func (UnimplementedPeerServer) Recipient(context.Context, *RecipientRequest) (*L
 }
 func (UnimplementedPeerServer) CheckAuditCopy(context.Context, *CheckAuditRequest) (*AuditCopy, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckAuditCopy not implemented")
+}
+func (UnimplementedPeerServer) FetchAudit(*FetchAuditRequest, grpc.ServerStreamingServer[AuditPiece]) error {
+	return status.Error(codes.Unimplemented, "method FetchAudit not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -448,6 +477,17 @@ func _Peer_CheckAuditCopy_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_FetchAudit_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(FetchAuditRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(PeerServer).FetchAudit(m, &grpc.GenericServerStream[FetchAuditRequest, AuditPiece]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_FetchAuditServer = grpc.ServerStreamingServer[AuditPiece]
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -499,6 +539,11 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Peer_RelayExec_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "FetchAudit",
+			Handler:       _Peer_FetchAudit_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "peer.proto",

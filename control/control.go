@@ -79,6 +79,9 @@ type Config struct {
 	// demoted or evicted. If it removes the manager's vote, the vote stays away until ctx ends. The
 	// field may be nil.
 	WithholdVote func(ctx context.Context, nodeID string) error
+	// KeepsHistory refuses the demotion of a manager that has the only copy of some audit records.
+	// The field may be nil.
+	KeepsHistory func(ctx context.Context, nodeID string) error
 	// OpenExec offers a command to a node, and returns the call once the node has accepted the
 	// command. If the field is nil, Exec is refused.
 	OpenExec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)

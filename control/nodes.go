@@ -132,6 +132,12 @@ func (s *call) rerole(ctx context.Context, v *store.View, n *api.Node, role api.
 	case role == n.DesiredRole:
 		return []string{"it is a " + role.Word() + " already"}, nil
 	case role == api.Role_ROLE_WORKER:
+		if s.cfg.KeepsHistory != nil {
+			// A loss of the quorum is the more important refusal.
+			if err := s.cfg.KeepsHistory(ctx, n.Id); err != nil {
+				return nil, cmp.Or(s.cfg.Cluster.CanRemoveManager(n.Id), err)
+			}
+		}
 		if err := s.beforeManagerGoes(ctx, n.Id); err != nil {
 			return nil, err
 		}

@@ -45,6 +45,8 @@ var (
 		"identity/address.json":    {survives, survives},
 		"identity/offline.json":    {survives, survives},
 		"raft":                     {stops, stops},
+		"raft/audit":               {survives, survives},
+		"raft/audit/SEGMENT":       {survives, survives},
 		"raft/log.db":              {stops, stops},
 		"raft/log.journal":         {stops, stops},
 		"raft/snapshots":           {stops, stops},
@@ -112,6 +114,9 @@ func (p *place) harmEverything(table map[string]fates, works func()) {
 	unseen := maps.Clone(table)
 	for name, content := range contents(t, backup) {
 		row := strings.NewReplacer(names...).Replace(name)
+		if strings.HasSuffix(name, ".seg") {
+			row = "raft/audit/SEGMENT"
+		}
 		want, listed := table[row]
 		if delete(unseen, row); !listed {
 			t.Errorf("the table does not say what the loss of %s costs", name)

@@ -48,7 +48,8 @@ func (d *Daemon) troubles() []error {
 	if cannotWrite == nil {
 		disk = d.dir.unwritable()
 	}
-	return slices.DeleteFunc([]error{cannotWrite, connection, expired, disk, lock}, func(err error) bool { return err == nil })
+	all := append([]error{cannotWrite, connection, expired, disk, lock}, d.dir.auditTroubles(m)...)
+	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 
 // obstacle returns the problem that keeps this manager from leading or from following a leader, or

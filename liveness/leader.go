@@ -211,6 +211,10 @@ func (l *Leader) Describe(s *api.NodeState) {
 			if r.writeFailure != "" && s.Message == "" {
 				s.Message = "it cannot write its log, so it does not count towards a majority: " + r.writeFailure
 			}
+			if r.auditTrouble != "" && s.Message != "" {
+				s.Message += "; "
+			}
+			s.Message += r.auditTrouble
 		}
 	}
 }

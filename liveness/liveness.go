@@ -67,16 +67,18 @@ type waiting struct {
 
 // Report is a manager's latest report about itself.
 type Report struct {
-	At           time.Time       // time of arrival, by the leader's clock
-	Applied      uint64          // the manager's applied index
-	ApplyVersion uint32          // see warden.ApplyVersion
-	Next         <-chan struct{} // closed by the next report
+	At           time.Time        // time of arrival, by the leader's clock
+	Applied      uint64           // the manager's applied index
+	ApplyVersion uint32           // see warden.ApplyVersion
+	AuditHeld    []*api.AuditSpan // the audit records that the manager has
+	Next         <-chan struct{}  // closed by the next report
 
 	lock   *api.ManagerLock
 	alarms []*api.Alarm
 	next   chan struct{}
 
 	writeFailure string // why the manager cannot write its log; empty while it can
+	auditTrouble string // what is wrong with the manager's copy of the audit log, or empty
 }
 
 // newTable returns a table for a manager that does not lead yet.
@@ -115,8 +117,10 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		// Keep the values of the previous report. They are nil if there was none.
 		r.lock, r.alarms = t.managers[from].lock, t.managers[from].alarms
 		r.writeFailure = t.managers[from].writeFailure
+		r.auditTrouble, r.AuditHeld = t.managers[from].auditTrouble, t.managers[from].AuditHeld
 	} else {
 		r.writeFailure = warden.Cut(req.WriteFailure, 512)
+		r.auditTrouble, r.AuditHeld = warden.Cut(req.AuditTrouble, 1024), req.AuditHeld
 		t.hear(from, now)
 	}
 	t.managers[from] = r

@@ -105,6 +105,8 @@ func (r *Reporter) sync(ctx context.Context) error {
 	if err := r.cfg.Store.WriteFailure(); err != nil {
 		req.WriteFailure = strings.ToValidUTF8(err.Error(), "")
 	}
+	audit := r.cfg.Store.Audit().Health()
+	req.AuditTrouble, req.AuditHeld = audit.Trouble(), audit.Held()
 	reply, err := r.cfg.Send(ctx, req)
 	if err != nil {
 		return err

@@ -212,7 +212,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.control = control.New(control.Config{
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.peers.Propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: cfg.Mirrors.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
-		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
+		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, KeepsHistory: m.members.KeepsHistory, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
 		Audit: control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies},
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
@@ -278,6 +278,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	g.Go(func() error { m.reporter.Run(ctx); return nil })
 	g.Go(func() error { m.lease.Watch(ctx, m.closeSessions); return nil })
 	g.Go(func() error { return m.keepAddress(ctx) })
+	g.Go(func() error { m.keepAuditCopy(ctx); return nil })
 	g.Go(func() error { return m.control.SendNotes(ctx) })
 	changes := m.store.LeaderChanges()
 	g.Go(func() error { m.peers.Follow(ctx, changes); return nil })

@@ -103,6 +103,13 @@ var families = []family{
 	{name: "warden_raft_append_seconds", help: "Duration of a write of entries to this manager's log, including the sync to disk.", histogram: func(f *api.Facts) *api.Histogram { return f.GetManager().GetRaft().GetAppend() }},
 	{name: "warden_raft_commit_seconds", help: "Time from a proposal on this manager to its result.", histogram: func(f *api.Facts) *api.Histogram { return f.GetManager().GetRaft().GetCommit() }},
 
+	// This manager's copy of the audit log.
+	{name: "warden_audit_records", help: "Number of the newest audit record that this manager has applied.", kind: gauge, read: raft(func(r *api.RaftFacts) float64 { return float64(r.AuditRecords) })},
+	{name: "warden_audit_disk_bytes", help: "Size of this manager's audit log.", kind: gauge, read: raft(func(r *api.RaftFacts) float64 { return float64(r.AuditBytes) })},
+	{name: "warden_audit_write_failing", help: "Whether this manager cannot write its audit log.", kind: gauge, read: raft(func(r *api.RaftFacts) float64 { return truth(r.AuditFailing) })},
+	{name: "warden_audit_unwritten_records", help: "Audit records that so far exist only in the raft log.", kind: gauge, read: raft(func(r *api.RaftFacts) float64 { return float64(r.AuditUnwritten) })},
+	{name: "warden_audit_missing_records", help: "Audit records within the retention that this manager lacks.", kind: gauge, read: raft(func(r *api.RaftFacts) float64 { return float64(r.AuditMissing) })},
+
 	// Metrics of the cluster, according to this manager's replica.
 	{name: "warden_cluster_root_not_after_timestamp_seconds", help: "End of the validity of the root certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetRootNotAfterNs() })},
 	{name: "warden_cluster_issuing_not_after_timestamp_seconds", help: "End of the validity of the issuing CA's certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetIssuingNotAfterNs() })},

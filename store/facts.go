@@ -73,7 +73,12 @@ func (s *Store) Facts() *api.RaftFacts {
 	if err == nil && lerr == nil && first > 0 && last >= first {
 		f.LogEntries = last - first + 1
 	}
-	f.DiskBytes = diskBytes(s.cfg.Dir)
+	if s.cfg.Dir != "" {
+		segments := filepath.Join(s.cfg.Dir, auditDir)
+		f.DiskBytes, f.AuditBytes = diskBytes(s.cfg.Dir, segments), diskBytes(segments, "")
+	}
+	h := s.Audit().Health()
+	f.AuditRecords, f.AuditUnwritten, f.AuditMissing, f.AuditFailing = s.Audit().Size(), h.Unwritten, h.Missing(), h.Failure != nil
 	f.SnapshotIndex, f.SnapshotNs = s.lastSnapshot()
 	return f
 }
@@ -100,13 +105,13 @@ func (s *Store) lastSnapshot() (index uint64, ns int64) {
 	return index, c.snapshotNS
 }
 
-// diskBytes returns the total size of the files below dir, or 0 if dir is empty. It skips files
-// that disappear during the walk.
-func diskBytes(dir string) (sum uint64) {
-	if dir == "" {
-		return 0
-	}
-	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
+// diskBytes returns the total size of the files below dir. It skips the directory except, and
+// files that disappear during the walk.
+func diskBytes(dir, except string) (sum uint64) {
+	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if path == except && err == nil && d.IsDir() {
+			return fs.SkipDir
+		}
 		if err != nil || !d.Type().IsRegular() {
 			return nil
 		}

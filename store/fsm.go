@@ -17,11 +17,12 @@ import (
 // publishes a new view, and then notifies the watchers. raft calls its methods from one goroutine.
 // Other goroutines must not touch the field state and read view instead.
 type machine struct {
-	state   *State
-	hub     *hub
-	view    atomic.Pointer[View]
-	audit   *auditlog.Log
-	applied atomic.Uint64              // index of the last command; set before audit gets its records
+	state *State
+	hub   *hub
+	view  atomic.Pointer[View]
+	audit *auditlog.Log
+	// applied is the index of the last command. It is set before audit gets the command's records.
+	applied atomic.Uint64
 	require func(version uint32) error // Stores.Require
 	logger  *slog.Logger
 }

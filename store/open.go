@@ -97,7 +97,8 @@ func start(cfg Config, stores *Stores) (*Store, error) {
 	s.machine.audit = openAudit(cfg, stores, s.machine.applied.Load)
 	snapshots, err := stores.Snapshots.List()
 	if err == nil {
-		if len(snapshots) == 0 { // Otherwise raft restores the snapshot, which resets the audit log.
+		// If there is a snapshot, raft restores it, and the restore resets the audit log.
+		if len(snapshots) == 0 {
 			s.machine.audit.Reset(audit.Tree{}, 1)
 		}
 		s.raft, err = raft.NewRaft(raftConfig(cfg), s.machine, stores.Logs, stores.Stable, stores.Snapshots, s.witness)

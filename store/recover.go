@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,7 +27,7 @@ type Found struct {
 // new membership. If change returns an error, nothing is modified.
 //
 // The audit log gets the records of all these entries and of the change. Records on disk that the
-// raft log does not confirm are cut off.
+// raft log does not confirm are cut off, and a note says where the history ends.
 //
 // The new state takes effect when its snapshot file gets its final name. If the process is killed
 // before that, the old state is intact. If it is killed afterwards, the next start drops the rest
@@ -55,8 +57,12 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 	// The change takes the index after the last entry. This cannot conflict with the logs of the
 	// other managers, because they stop being members.
 	index := found.Index + 1
+	if v := state.View(); v.ApplyVersion() >= warden.AuditVersion {
+		ops = append(slices.Clip(ops), cutNote(v, found))
+	}
 	data, err := proto.Marshal(&api.Command{
-		Actor: &api.Actor{Kind: "system", Name: "recovery"}, RequestId: warden.NewID(), TimeNs: time.Now().UnixNano(), Action: "recover cluster", Operations: ops,
+		Actor: &api.Actor{Kind: "system", Name: "recovery", Via: cfg.NodeID}, RequestId: warden.NewID(), TimeNs: time.Now().UnixNano(),
+		Action: "recover cluster", Operations: ops,
 	})
 	if err != nil {
 		return found, warden.Recode(warden.CodeInternal, op, err)
@@ -87,6 +93,19 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 		return found, warden.Wrap(op, err)
 	}
 	return found, warden.Wrap(op, emptyLog(stores.Logs))
+}
+
+// cutNote returns the note that says where a recovery cuts the history. The other managers may have
+// had later records, and checkpoints may cover such records.
+func cutNote(v *View, found Found) *api.Operation {
+	tree := v.AuditTree()
+	return &api.Operation{Of: &api.Operation_Note{Note: &api.AuditNote{Action: "cut audit log", Objects: []*api.AuditObject{{
+		Kind: api.Kind_KIND_CLUSTER, Id: v.Cluster().GetId(), Fields: []*api.AuditField{
+			{Name: "last_record", Values: []string{strconv.FormatUint(tree.Size(), 10)}},
+			{Name: "last_index", Values: []string{strconv.FormatUint(found.Index, 10)}},
+			{Name: "root", Values: []string{tree.Root().String()}},
+		},
+	}}}}}
 }
 
 // replay returns the state with every entry of the log applied, the state of the newest

@@ -86,10 +86,11 @@ type Log struct {
 	changes  uint64     // counts the cuts and the fetched segments
 
 	// mu guards the fields below. It is never held across I/O.
-	mu      sync.Mutex
-	first   uint64 // see First
-	size    uint64 // see Size
-	queued  uint64 // the last record in queue, or written.Size(); below size if records were dropped
+	mu    sync.Mutex
+	first uint64 // see First
+	size  uint64 // see Size
+	// the last record in queue, or written.Size(); below size if records were dropped
+	queued  uint64
 	queue   []*block
 	waiting int           // the bytes in queue
 	grown   chan struct{} // closed when size grows; nil if nobody waits

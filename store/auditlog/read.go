@@ -111,7 +111,8 @@ func (l *Log) locate(number uint64, r Range) (_ *segment, end uint64, _ error) {
 // err returns the gap as an error with a code and a hint.
 func (g Gap) err() error {
 	if g.Lost {
-		return warden.Hint(warden.Recode(warden.CodeCorrupt, "", g), "`wardenctl status` says what to do")
+		return warden.Hint(warden.Recode(warden.CodeCorrupt, "", g),
+			fmt.Sprintf("`wardenctl status` says what to do. To read the later records, use `wardenctl audit ls --since` or `wardenctl audit export --from %d`", g.To+1))
 	}
 	return warden.Hint(warden.Recode(warden.CodeUnavailable, "", g), "try again in a moment, or ask another manager")
 }

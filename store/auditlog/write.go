@@ -353,8 +353,8 @@ func (l *Log) Sync(tree audit.Tree) error {
 // unwritten returns the error for records that are still only in the raft log. cause may be nil.
 func (l *Log) unwritten(from, to uint64, cause error) error {
 	if cause = cmp.Or(cause, l.Health().Failure); cause == nil {
-		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager is still writing %s", Gap{From: from, To: to}), "try again in a moment")
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager is still writing %s", records(from, to)), "try again in a moment")
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager cannot write %s: %w", Gap{From: from, To: to}, cause),
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager cannot write %s: %w", records(from, to), cause),
 		"no record is lost. `wardenctl status` on this manager says what to do")
 }
