@@ -23,7 +23,8 @@ func (c *Client) failOver(ctx context.Context, l *link, err error) bool {
 		return false
 	}
 	switch warden.CodeOf(api.FromError(err)) {
-	case warden.CodeUnavailable: // The same manager may serve a new connection, as after a change of grants.
+	case warden.CodeUnavailable:
+		// The same manager may serve a new connection, as after a change of grants.
 		c.retire(l)
 		return true
 	case warden.CodeNoLeader:

@@ -21,8 +21,9 @@ type Client struct {
 	folder    Folder
 	reference string
 	options   []grpc.DialOption
-	dialling  chan struct{}  // full while a call connects, so that the other calls wait for its link
-	closing   sync.WaitGroup // the retired links that are being closed
+	// full while a call connects, so that the other calls wait for its link
+	dialling chan struct{}
+	closing  sync.WaitGroup // the retired links that are being closed
 
 	mu      sync.Mutex     // guards what follows, and the users of each link
 	known   *Context       // as it was read last; never changed in place

@@ -123,7 +123,8 @@ func decode(data []byte) []byte {
 	if len(data) > 1 && data[1] == 0 {
 		plain = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
 	}
-	text, _, _ := transform.Bytes(unicode.BOMOverride(plain.NewDecoder()), data) // Bad bytes become U+FFFD.
+	// Bad bytes become U+FFFD.
+	text, _, _ := transform.Bytes(unicode.BOMOverride(plain.NewDecoder()), data)
 	return text
 }
 

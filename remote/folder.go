@@ -53,7 +53,8 @@ func CheckName(name string) error {
 	switch {
 	case strings.EqualFold(name, Default):
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "the context %q is built in, and stands for the local socket", Default), "name another context")
-	case !validName.MatchString(name) || IsPath(name) || !filepath.IsLocal(name): // Windows reserves names such as "nul".
+	case !validName.MatchString(name) || IsPath(name) || !filepath.IsLocal(name):
+		// Windows reserves names such as "nul".
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "a context cannot have this name"),
 			"use up to 128 letters, digits and the characters _.@+-, begin with a letter or digit, and do not end with .json")
 	}

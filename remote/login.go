@@ -80,7 +80,8 @@ func (f Folder) login(ctx context.Context, name, pending string, invitation toke
 			return "", err
 		}
 	}
-	// Write an existing key, too: the command that made the key may have been killed before the sync.
+	// Write an existing key, too: the command that made the key may have been killed before the
+	// sync.
 	if err := durable.WriteFile(pending, der, 0o600); err != nil {
 		return "", err
 	}

@@ -2,8 +2,12 @@ package remote
 
 import (
 	"testing"
+	"time"
 
 	"warden/test/leaktest"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) {
+	verdictWait = time.Minute // A busy machine can take seconds for a verdict.
+	leaktest.Main(m)
+}

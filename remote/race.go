@@ -24,14 +24,13 @@ import (
 	"warden/door"
 )
 
-const (
-	// stagger is the head start of each address over the next, and so the cost of a silent manager.
-	// RFC 8305, section 5, recommends this value.
-	stagger = 250 * time.Millisecond
-	// verdictWait is how long one manager has the proof of the key before the next manager gets a
-	// proof, too. A manager may spend a second catching up with the leader before its verdict.
-	verdictWait = 1500 * time.Millisecond
-)
+// stagger is the head start of each address over the next, and so the cost of a silent manager. RFC
+// 8305, section 5, recommends this value.
+const stagger = 250 * time.Millisecond
+
+// verdictWait is how long one manager has the proof of the key before the next manager gets a
+// proof, too. A manager may spend a second catching up with the leader. Tests raise the limit.
+var verdictWait = 1500 * time.Millisecond
 
 // A manager that hangs still acknowledges TCP segments, so only a ping finds it out. gRPC allows no
 // shorter interval.
@@ -78,8 +77,8 @@ func newRace(c *Context, options []grpc.DialOption) (*race, error) {
 }
 
 // run returns the first connection that is accepted, or else the errors of the attempts. It starts
-// the next attempt after stagger, or as soon as an attempt fails. A verdict against the key ends the
-// race, because all managers have the same record. All attempts end before run does.
+// the next attempt after stagger, or as soon as an attempt fails. A verdict against the key ends
+// the race, because all managers have the same record. All attempts end before run does.
 func (r *race) run(ctx context.Context, addresses []string) (winner *link, failures []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -124,7 +123,8 @@ func (r *race) attempt(ctx context.Context, address string) (_ *link, err error)
 	defer cancel()
 	p := &prover{Signer: r.key, race: r, ctx: ctx, yield: func() {}}
 	defer func() {
-		if err != nil { // The winner keeps the turn.
+		// A verdict ends the race.
+		if _, final := errors.AsType[refusal](err); err != nil && !final {
 			p.yield()
 		}
 	}()

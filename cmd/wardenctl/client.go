@@ -40,7 +40,7 @@ type daemon struct {
 	done    sync.Map    // the changes that succeeded, by request ID
 	dialErr atomic.Pointer[error]
 
-	reads    bool          // the command is a list or inspects
+	reads    bool          // the command changes nothing, so "self" may be any manager
 	patience time.Duration // bounds each wait for an answer; 0: the context alone does
 }
 

@@ -94,12 +94,17 @@ var hostCommands = []string{"swarm init", "swarm join", "swarm leave", "swarm re
 func keepToHosts(c *cli, root *cobra.Command) {
 	for _, path := range hostCommands {
 		cmd, _, _ := root.Find(strings.Fields(path))
-		cmd.PreRunE = func(*cobra.Command, []string) error {
-			reference, err := c.chosenContext()
-			if err != nil || reference == remote.Default {
+		own := cmd.PreRunE
+		cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+			switch reference, err := c.chosenContext(); {
+			case err != nil:
 				return err
+			case reference != remote.Default:
+				return needsHost("`"+path+"`", reference)
+			case own != nil:
+				return own(cmd, args)
 			}
-			return needsHost("`"+path+"`", reference)
+			return nil
 		}
 	}
 }
@@ -107,6 +112,12 @@ func keepToHosts(c *cli, root *cobra.Command) {
 func needsHost(what, reference string) error {
 	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "%s needs the socket of one host, but context %s leads to any manager", what, reference),
 		"add `--host ssh://HOST`, or `--context default` for this machine")
+}
+
+// noOwnNode refuses a command that would use "this node" in a context.
+func (d *daemon) noOwnNode(why string) error {
+	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "context %s has no node of its own for this command: %s", d.context, why),
+		"name a node, as an argument or with --node; see `wardenctl node ls`")
 }
 
 // maintain renews the context's key if a renewal is due. The result is a warning.

@@ -26,6 +26,7 @@ func (d *daemon) nodeImages(ctx context.Context, nodes []string, prune bool, eac
 	if len(nodes) == 0 {
 		nodes = []string{"self"}
 	}
+	d.reads = !prune
 	var failed several
 	for _, ref := range nodes {
 		n, _, err := d.node(ctx, ref, false)

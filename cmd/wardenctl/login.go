@@ -47,7 +47,8 @@ To log in to a registry of images, use "wardenctl registry login".`,
 			}
 			ctx := cmd.Context()
 			if fromFile != "" {
-				text, err := c.readText(ctx, "invitation", fromFile, 2*warden.TokenTextMax) // It may have line breaks.
+				// It may have line breaks.
+				text, err := c.readText(ctx, "invitation", fromFile, 2*warden.TokenTextMax)
 				if err != nil {
 					return err
 				}

@@ -60,8 +60,9 @@ not run, with the reason. The exit code is 1 if something is unwell; a locked ma
 
 // health holds the status of the daemon and, if the daemon is a running manager, of the cluster.
 type health struct {
-	info       *api.InfoReply
-	context    string           // empty at a socket; in a context, info has only the manager's names and version
+	info *api.InfoReply
+	// empty at a socket; in a context, info has only the manager's names and version
+	context    string
 	cluster    *api.StatusReply // nil: no running manager, or it did not answer
 	clusterErr error
 	nodes      []*api.Line // the nodes to show

@@ -31,6 +31,9 @@ volume is on the node of its first task. Without NAME, the volume gets a random 
 			if err := d.needs(ctx, warden.ContainersVersion, "volume create"); err != nil {
 				return err
 			}
+			if d.remote != nil && request.Node == "" {
+				return d.noOwnNode("any manager may answer")
+			}
 			request.Name, request.Labels = warden.NewID(), labels
 			if len(args) > 0 {
 				request.Name = args[0]

@@ -1,0 +1,95 @@
+package remote
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+)
+
+func TestASilentOrDeadManagerIsPassedAndTheAnswerRemembered(t *testing.T) {
+	c := newCluster(t)
+	dead, live := c.start(ca.RoleManager), c.start(ca.RoleManager)
+	dead.server.Stop()
+	f := c.login(func(s *Context) { s.Last = silent(t); s.Addresses = []string{s.Last} })
+	if got, _, err := command(t.Context(), f, "a"); got != live.address || err != nil {
+		t.Fatalf("command = %s, %v, want %s", got, err, live.address)
+	}
+	if got := must(f.Read("a")).Endpoints(); len(got) != 3 || got[0] != live.address {
+		t.Errorf("Endpoints() = %v, want three, and %s first", got, live.address)
+	}
+	live.server.Stop()
+	_, _, err := command(t.Context(), c.login(nil), "a")
+	if warden.CodeOf(err) != warden.CodeUnavailable || !strings.Contains(err.Error(), dead.address) || !strings.Contains(err.Error(), live.address) {
+		t.Errorf("command without managers = %v, want [unavailable] with both addresses", err)
+	}
+}
+
+// The address of the login leads to a manager that is not in the context's list, as behind a load
+// balancer.
+func TestTheAddressOfTheLoginLeadsToANewManager(t *testing.T) {
+	c := newCluster(t)
+	c.start(ca.RoleManager).server.Stop()
+	f := c.login(nil)
+	typed := strings.Replace(c.start(ca.RoleManager).address, "127.0.0.1", "[::ffff:127.0.0.1]", 1)
+	must(f.update(t.Context(), "a", "key", func(s *Context) bool { s.Addresses = []string{typed}; return true }))
+	if got, _, err := command(t.Context(), f, "a"); got != typed || err != nil {
+		t.Fatalf("command = %s, %v, want %s", got, err, typed)
+	}
+	if got := must(f.Read("a")).Endpoints(); len(got) != 3 || got[0] != typed {
+		t.Errorf("Endpoints() = %v, want %s and both managers", got, typed)
+	}
+}
+
+func TestOnlyAManagerOfTheClusterSeesTheKey(t *testing.T) {
+	c, other := newCluster(t), newCluster(t)
+	worker, foreign := c.start(ca.RoleWorker), other.start(ca.RoleManager)
+	other.login(nil)
+	_, _, err := command(t.Context(), c.login(func(s *Context) { s.Addresses = []string{foreign.address} }), "a")
+	if warden.CodeOf(err) != warden.CodeWrongRole || worker.proofs+foreign.proofs > 0 {
+		t.Errorf("command = %v after %d proofs, want [wrong-role] and none", err, worker.proofs+foreign.proofs)
+	}
+}
+
+func TestARefusedKeyIsPresentedOnce(t *testing.T) {
+	c := newCluster(t)
+	a, b := c.start(ca.RoleManager), c.start(ca.RoleManager)
+	f := c.login(nil)
+	c.login(nil) // The cluster has another key now.
+	_, _, err := command(t.Context(), f, "a")
+	c.with(func() {
+		if warden.CodeOf(err) != warden.CodeDenied || a.proofs+b.proofs != 1 {
+			t.Errorf("command = %v after %d proofs, want [denied] after one", err, a.proofs+b.proofs)
+		}
+	})
+}
+
+func TestACallMovesFromAManagerWithoutLeader(t *testing.T) {
+	c := newCluster(t)
+	cutOff, other := c.start(ca.RoleManager), c.start(ca.RoleManager)
+	// A busy machine may let either manager win the race, so the winner becomes the one cut off.
+	open := func() api.ControlClient {
+		c.with(func() { cutOff.trouble, other.trouble, c.requests = nil, nil, nil })
+		client := must(c.login(nil).Open("a"))
+		t.Cleanup(func() { client.Close() })
+		if must(client.Connect(t.Context())).NodeId != cutOff.id {
+			cutOff, other = other, cutOff
+		}
+		c.with(func() { cutOff.trouble = warden.Errorf(warden.CodeNoLeader, "", "no leader") })
+		return api.NewControlClient(client)
+	}
+	_, err := open().RemoveService(t.Context(), &api.ReferenceRequest{})
+	if n := len(c.requests); err != nil || n < 2 || c.requests[0] != c.requests[n-1] {
+		t.Errorf("RemoveService = %v with the request IDs %q, want success with one ID repeated", err, c.requests)
+	}
+	if _, err := must(open().Browse(t.Context(), &api.BrowseRequest{})).Recv(); !errors.Is(err, io.EOF) {
+		t.Errorf("Browse = %v, want the empty list of the other manager", err)
+	}
+	if _, err := must(open().Events(t.Context(), &api.EventsRequest{})).Recv(); warden.CodeOf(api.FromError(err)) != warden.CodeNoLeader {
+		t.Errorf("Events = %v, want the error, because another manager's stream would have a gap", err)
+	}
+}

@@ -1,0 +1,122 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"warden"
+	"warden/remote"
+	"warden/test/testcluster"
+)
+
+// TestContexts follows operators from their login to their removal.
+func TestContexts(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	m, w := c.m[2], c.Host("w1")
+	m.Ctl("zone", "create", "prod")
+	w.Join(m.Token("worker", "--zone", "prod"), m)
+
+	// The invitation arrives with a line break. The login knows one manager, and can be repeated.
+	alice, invitation := c.Machine("alice"), m.Line("operator", "invite", "-q", "alice", "--role", "deployer", "--zone", "prod")
+	alice.CtlIn(invitation[:60]+"\r\n"+invitation[60:]+"\r\n", "login", "--invitation-file", "-", testcluster.Address(2377), c.m[0].Address)
+	alice.Ctl("login", "--invitation", invitation[:60], invitation[60:], c.m[0].Address)
+	wantRefusal(t, c.Machine("other"), "[used-up]", "login", "--invitation", invitation, c.m[0].Address)
+	if got := alice.Line("whoami", "--format", "{{.Name}} {{.Grants}} {{.Context}}"); got != "alice deployer:prod alice" {
+		t.Errorf("whoami = %q", got)
+	}
+	alice.CtlIn(canary, "secret", "create", "s", "-")
+	alice.Ctl("service", "create", "--no-resolve-image", "--name", "web", "--secret", "s", "host", "sh", "-c", "echo hello; exec sleep 1000")
+	testcluster.AwaitRunning(t, alice, "web", 1)
+	wantRefusal(t, alice, "name a node", "volume", "create", "data")
+	wantRefusal(t, alice, "name a node", "node", "ps")
+	if got := alice.Line("version", "--format", "{{.Server.Version}}"); got != m.Line("version", "--format", "{{.Server.Version}}") {
+		t.Errorf("the server's version in a context = %q", got)
+	}
+
+	// CI gets a file that nothing ever updates.
+	exported := filepath.Join(c.Dir, "ci.json")
+	m.Invite("ci", "--role", "admin", "--static").Ctl("context", "export", "ci", exported)
+	ci := c.Machine("runner", "WARDEN_CONTEXT="+exported)
+	wantRefusal(t, alice, "a copy would stop working", "context", "export", "alice", "-")
+
+	// Both contexts miss two rotations of the root, and so two keys of each manager.
+	for range 2 {
+		awaitUnder(t, m, m.Ctl("swarm", "ca", "--rotate", "-d"), c.m[0], c.m[1], c.m[2], w)
+	}
+	alice.Ctl("service", "ls")
+	ci.Ctl("node", "inspect", "self")
+
+	// The manager that has answered so far hangs, and then dies.
+	c.m[0].Signal(syscall.SIGSTOP)
+	testcluster.AwaitOutput(t, alice, `^m[23]`, "whoami", "--format", "{{.Manager}}")
+	c.m[0].Kill()
+	testcluster.AwaitSuccess(t, ci, "node", "update", "--label-add", "a=b", "w1")
+
+	// A day has passed, and an editor has saved the file with CRLF. Commands at once renew the key.
+	folder := remote.Folder(alice.Config)
+	read := func() *remote.Context {
+		stored, err := folder.Read("alice")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return stored
+	}
+	logs := alice.Start("service", "logs", "-f", "web")
+	testcluster.Await(t, time.Minute, func() error { return hasPrinted(logs, "hello") })
+	old := read()
+	old.Renewed = old.Renewed.Add(-warden.OperatorKeyRenew)
+	data, _ := remote.Format(old)
+	if err := os.WriteFile(filepath.Join(alice.Config, "contexts", "alice.json"), bytes.ReplaceAll(data, []byte("\n"), []byte("\r\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var all sync.WaitGroup
+	for range 4 {
+		all.Go(func() {
+			for range 3 {
+				if _, stderr, code := alice.Try("service", "ls"); code != 0 {
+					t.Errorf("service ls beside a renewal = exit %d, %s", code, stderr)
+				}
+			}
+		})
+	}
+	all.Wait()
+	if now := read(); bytes.Equal(now.Key, old.Key) {
+		t.Errorf("the key was not replaced; the last failure was at %v", now.Failed)
+	}
+	for _, at := range c.m[1:] {
+		if out, _, _ := at.Try("status"); strings.Contains(out, "alice") {
+			t.Errorf("the renewal has raised an alarm:\n%s", out)
+		}
+	}
+
+	// The removal ends her streams, of which one is older than her key.
+	events := alice.Start("events")
+	n := 0
+	testcluster.Await(t, time.Minute, func() error {
+		n++
+		alice.Ctl("network", "create", fmt.Sprint("n", n))
+		return hasPrinted(events, "create")
+	})
+	ci.Ctl("operator", "rm", "alice")
+	for _, stream := range []*testcluster.Running{logs, events} {
+		if code := stream.Wait(); code != 3 || hasPrinted(stream, "[denied]") != nil {
+			t.Errorf("a stream of the removed operator = exit %d, %s", code, stream.Output())
+		}
+	}
+	wantRefusal(t, alice, "[denied]", "whoami")
+}
+
+func hasPrinted(r *testcluster.Running, text string) error {
+	if out := r.Output(); !strings.Contains(out, text) {
+		return fmt.Errorf("the command has printed %q, want %q", out, text)
+	}
+	return nil
+}
