@@ -138,9 +138,11 @@ func askInTurn(ctx context.Context, invitation tokens.Token, der []byte, address
 	}
 	// A host that has answered says more than a host that is down.
 	first := failures[max(0, slices.IndexFunc(failures, func(err error) bool { return !api.Transient(err) }))]
-	texts := make([]string, len(failures))
-	for i, err := range failures {
-		texts[i] = err.Error()
+	var texts, reasons []string
+	for _, err := range failures {
+		if reason := cmp.Or(errors.Unwrap(err), err).Error(); !slices.Contains(reasons, reason) { // Managers refuse alike.
+			texts, reasons = append(texts, err.Error()), append(reasons, reason)
+		}
 	}
 	return nil, "", warden.Hint(warden.Errorf(warden.CodeOf(first), "", "%s", strings.Join(texts, "; ")),
 		cmp.Or(warden.HintOf(first), "repeat the command; the invitation stays valid for this machine"))

@@ -64,10 +64,10 @@ func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *a
 // ownZone returns the only zone in which the caller may deploy, or "" if the caller is not limited
 // to zones. Errors: CodeInvalid if there are several such zones.
 func (d *daemon) ownZone(ctx context.Context, applyVersion uint32) (string, error) {
-	if applyVersion < warden.OperatorsVersion {
+	if d.remote == nil || applyVersion < warden.OperatorsVersion { // A user at a socket has all zones.
 		return "", nil
 	}
-	me, err := d.control.WhoAmI(ctx, &api.WhoAmIRequest{})
+	me, err := d.remote.Connect(ctx)
 	if err != nil {
 		return "", err
 	}
