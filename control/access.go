@@ -14,7 +14,8 @@ import (
 // the raft log or among the stored results.
 
 // planAllowed plans one attempt at a change, and refuses the change if the apply would deny it. It
-// also refuses a change that has nothing to do, so that the answer reveals nothing about the record.
+// also refuses a change that has nothing to do, so that the answer reveals nothing about the
+// record.
 func (s *call) planAllowed(v *store.View, plan func(*store.View) (change, error)) (change, error) {
 	if s.actor.Kind != policy.KindOperator {
 		return plan(v)

@@ -31,8 +31,12 @@ func TestDeprecatedCallsAreDecided(t *testing.T) {
 		"an operator": control.WithActor(t.Context(), &api.Actor{Kind: "operator", Name: "eve"}),
 	} {
 		refused := func(method string, err error) {
+			reason := service + method
+			if name == "an operator" {
+				reason = "operator eve was removed"
+			}
 			if slices.Contains(forwarders, method) {
-				wantError(t, name+" calls "+method, api.FromError(err), warden.CodeDenied, service+method)
+				wantError(t, name+" calls "+method, api.FromError(err), warden.CodeDenied, reason)
 			} else if status.Code(err) != codes.Unimplemented {
 				t.Errorf("%s calls %s = %v, want Unimplemented", name, method, err)
 			}

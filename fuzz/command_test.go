@@ -78,8 +78,35 @@ var commands = sync.OnceValue(func() [][]byte {
 	gone.Meta = &api.Meta{Version: 1}
 	removed := api.Clone(worker)
 	removed.Meta = &api.Meta{Version: 2}
+	operator := &api.Operator{Id: commandID(11), Name: "mia", Grants: []*api.Grant{{Role: "maintainer", Zones: []string{"default"}}}}
+	invitation := &api.Token{Id: "000000000002", OperatorId: operator.Id, ExpiresNs: 1e15, UsesMax: 1, Key: commandHash(7), RootHash: commandHash(2)}
+	mia := &api.Actor{Kind: "operator", Name: operator.Name, Id: operator.Id, KeyId: invitation.Id, KeyHash: commandHash(8)}
+	own := storetest.Attach(storetest.Service("own", "default", api.Clone(updated.Spec.Task.Secrets[0])))
+	own.Id = commandID(12)
+	minted := api.Clone(token)
+	minted.Id = "000000000003"
+	again := api.Clone(secret)
+	again.CurrentVersion = 3
+	left := api.Clone(operator)
+	left.Meta = &api.Meta{Version: 3}
+	byMia := [][]*api.Operation{
+		{{Of: &api.Operation_AcceptInvitation{AcceptInvitation: &api.AcceptInvitation{TokenId: invitation.Id, KeyHash: mia.KeyHash}}}},
+		{{Of: &api.Operation_RenewKey{RenewKey: &api.RenewKey{NextHash: commandHash(9)}}}},
+		{store.Put(own, 0), store.Put(minted, 0)},
+		{store.Put(again, 2), store.Put(storetest.SecretVersion(secret, 3), 0)},
+		{{Of: &api.Operation_Note{Note: &api.AuditNote{Action: "exec"}}}},
+	}
 	var out [][]byte
-	for i, ops := range [][]*api.Operation{
+	add := func(actor *api.Actor, ops []*api.Operation) {
+		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(&api.Command{Actor: actor, RequestId: fmt.Sprint("r", len(out)),
+			TimeNs: int64(len(out)) * 1e9, Operations: ops})
+		if err != nil {
+			panic(err)
+		}
+		out = append(out, b)
+	}
+	system := &api.Actor{Kind: "system"}
+	for _, ops := range [][]*api.Operation{
 		{store.Put(storetest.Cluster(commandID(0)), 0), store.Put(zone, 0), store.Put(manager, 0)},
 		{store.Put(token, 0)},
 		storetest.Join(worker),
@@ -104,14 +131,14 @@ var commands = sync.OnceValue(func() [][]byte {
 		{storetest.Report(there, api.TaskState_TASK_COMPLETE)},
 		{store.Delete(last), store.Delete(ended)},
 		{store.Delete(gone)},
+		{store.Put(operator, 0), store.Put(invitation, 0)},
 	} {
-		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(&api.Command{Actor: &api.Actor{Kind: "system"}, RequestId: fmt.Sprint("r", i),
-			TimeNs: int64(i) * 1e9, Operations: ops})
-		if err != nil {
-			panic(err)
-		}
-		out = append(out, b)
+		add(system, ops)
 	}
+	for _, ops := range byMia {
+		add(mia, ops)
+	}
+	add(system, []*api.Operation{store.Delete(left)})
 	return out
 })
 
@@ -228,6 +255,13 @@ func applyBoth(t *testing.T, a, b *store.State, cmd []byte) {
 	}
 	if r.GetCode() == "" && len(keys) > 0 {
 		expected(t, cmd, was)
+	}
+	// Anybody who has an invitation may use it up.
+	accepts := slices.ContainsFunc(parsed.Operations, func(o *api.Operation) bool { return o.GetAcceptInvitation() != nil })
+	if a := parsed.GetActor(); a.GetKind() == "operator" && before.ApplyVersion() >= warden.OperatorsVersion && !accepts {
+		if err := storetest.Trespass(before, v, a.Id); err != nil {
+			t.Fatal(err)
+		}
 	}
 	storetest.CheckLaws(t, v)
 }
@@ -360,7 +394,8 @@ func alter(f field, choice int) {
 		f.m.Set(f.f, protoreflect.ValueOfUint64(uint64(i)))
 	case protoreflect.StringKind:
 		texts := []string{"", "x", "s", "web", "default", "pci", "000000000001", strings.Repeat("é", 600), "a\x00b", "/", "..",
-			commandID(0), commandID(1), commandID(2), commandID(3), commandID(4), commandID(5), commandID(6), commandID(4) + "@1", commandID(8), commandID(9), "n", "10.0.0.0/8", "10.192.0.0/26"}
+			commandID(0), commandID(1), commandID(2), commandID(3), commandID(4), commandID(5), commandID(6), commandID(4) + "@1", commandID(8), commandID(9), "n", "10.0.0.0/8", "10.192.0.0/26",
+			"operator", "admin", commandID(11), "000000000002"}
 		f.m.Set(f.f, protoreflect.ValueOfString(texts[choice%len(texts)]))
 	case protoreflect.BytesKind:
 		bytes := [][]byte{nil, {1}, commandHash(1), commandHash(2), commandHash(3), commandHash(4), commandHash(5), make([]byte, 33), make([]byte, 9<<10)}

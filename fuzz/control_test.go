@@ -21,8 +21,10 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/audit"
 	"warden/control"
 	"warden/orchestrator"
+	"warden/policy"
 	"warden/secrets"
 	"warden/store"
 	"warden/store/storetest"
@@ -70,8 +72,8 @@ const (
 // their first characters in common.
 func baseID(n int) string { return fmt.Sprintf("%c%024d", "cmnyzww"[n], n) }
 
-// controlBase is the cluster that each sequence begins with: two managers, two workers, a token and
-// two zones. The same each time.
+// controlBase is the cluster that each sequence begins with: two managers, two workers, a token,
+// two zones and the staff. The same each time.
 var controlBase = sync.OnceValue(func() (base struct {
 	self, cluster string
 	keyset        []byte
@@ -89,7 +91,7 @@ var controlBase = sync.OnceValue(func() (base struct {
 	c.Keyset, c.SealedIssuingKey, c.SealedRootKey = base.keyset, []byte(hidden+"issuing"), []byte(hidden+"root")
 	token := storetest.Token(api.Role_ROLE_WORKER)
 	token.Id, token.Key = "000000000001", commandHash(100)
-	records := []store.Record{c, token}
+	records := append(staffRecords(), c, token)
 	for i, name := range []string{warden.DefaultZone, "pci"} {
 		records = append(records, &api.Zone{Id: baseID(3 + i), Name: name})
 		manager := storetest.Manager(baseID(1 + i))
@@ -175,6 +177,15 @@ func prologue() []*call {
 
 // runControl makes the calls that the data says, and counts what came of them.
 func runControl(t testing.TB, s *store.Store, data []byte, outcomes map[string]int) {
+	c := newControlled(t, s, data, outcomes, prologue())
+	for c.n = 0; c.n < controlSteps && !c.in.done(); c.n++ {
+		c.step()
+	}
+	c.finish()
+}
+
+// newControlled returns a server that has answered the first calls.
+func newControlled(t testing.TB, s *store.Store, data []byte, outcomes map[string]int, first []*call) *controlled {
 	c := &controlled{t: t, in: &tape{data}, store: s, outcomes: outcomes,
 		live: map[string]bool{}, values: map[string]string{}, gone: map[store.Key]bool{}}
 	base := controlBase()
@@ -186,18 +197,19 @@ func runControl(t testing.TB, s *store.Store, data []byte, outcomes map[string]i
 		},
 		Address: func(string, string) (string, error) { return "192.0.2.1:2377", nil },
 		Explain: orchestrator.Explain,
-		Logger:  slog.New(slog.NewTextHandler(&c.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		Audit: control.AuditConfig{
+			Signer: func(*api.Cluster) (*audit.Signer, error) { return nil, errors.ErrUnsupported },
+			Copies: func(context.Context, uint64) []*api.AuditCopy { return nil },
+		},
+		Logger: slog.New(slog.NewTextHandler(&c.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
-	for i, k := range prologue() { // so that the first choices have something to meet
+	for i, k := range first { // so that the first choices have something to meet
 		k.id, k.actor = fmt.Sprint("p", i), &api.Actor{Kind: "uid", Name: "0"}
 		if c.do(k); k.err != nil {
 			t.Fatal(k.err)
 		}
 	}
-	for c.n = 0; c.n < controlSteps && !c.in.done(); c.n++ {
-		c.step()
-	}
-	c.finish()
+	return c
 }
 
 // What follows is control.Cluster.
@@ -282,6 +294,8 @@ func (c *controlled) step() {
 			call.forwarded, call.actor.Via = true, baseID(1+choice%2)
 		case choice == 8:
 			call.actor = &api.Actor{Kind: "node", Name: baseID(5)}
+		case choice < 14 || m.name == "RenewKey":
+			call.actor, call.forwarded = staffActor(c.in.pick(len(staff))), choice == 9
 		}
 		c.do(call)
 		c.calls = append(c.calls, call)
@@ -289,7 +303,9 @@ func (c *controlled) step() {
 		last := c.calls[len(c.calls)-1]
 		again := *last
 		c.do(&again)
-		c.wantSame(last, &again)
+		if !last.aboutOperators() {
+			c.wantSame(last, &again)
+		}
 	case what < len(drawn)+4 && len(c.calls) > 0: // one of long ago
 		again := *c.calls[c.in.pick(len(c.calls))]
 		c.do(&again)
@@ -333,10 +349,18 @@ func (c *controlled) do(k *call) {
 	}
 
 	changed := diff(was, is)
+	if k.actor.Kind == "operator" {
+		if err := storetest.Trespass(before, after, k.actor.Id); err != nil {
+			t.Fatalf("%s(%v): %v", k.method, k.req, err)
+		}
+		if !policy.Holds(before.Operator(k.actor.Id).GetGrants(), policy.Administer, "") {
+			c.outcomes["limited "+k.method+" "+map[bool]string{true: "changed", false: string(code)}[len(changed) > 0]]++
+		}
+	}
 	if old != nil && old.Code == "" { // the ID has had its effect
 		made, _ := k.reply.(*api.CreateTokenReply)
 		for key := range changed {
-			if key == (store.Key{Kind: api.Kind_KIND_TOKEN, ID: made.GetId()}) && was[key] != nil {
+			if key.Kind == api.Kind_KIND_TOKEN && (key.ID == made.GetId() || k.method == "InviteOperator") && was[key] != nil {
 				continue // its text was lost, and a new one is in its place
 			}
 			t.Fatalf("%s(%v) with the request ID of a call that was done changed %v", k.method, k.req, key)
@@ -349,7 +373,7 @@ func (c *controlled) do(k *call) {
 		t.Fatalf("%s by a node = %v, want [denied]", k.method, k.err)
 	}
 	c.follow(changed, was, is, after)
-	if k.forwarded || k.actor.Kind == "node" || old != nil {
+	if k.forwarded || k.actor.Kind != "uid" || old != nil {
 		return
 	}
 	for _, m := range methods {
@@ -412,12 +436,16 @@ func replyOf(method string) proto.Message {
 
 // wantHidden wants nothing secret of before or after in a reply.
 func (c *controlled) wantHidden(k *call, reply proto.Message, views ...*store.View) {
-	if made, ok := reply.(*api.CreateTokenReply); ok { // the one reply that has a secret
+	// Only this reply and the next have a secret.
+	if made, ok := reply.(*api.CreateTokenReply); ok {
 		if made.Token == "" {
 			c.t.Fatalf("%s(%v) shows no token", k.method, k.req)
 		}
 		c.shown = append(c.shown, made.Token)
 		made.Token = ""
+	}
+	if made, ok := reply.(*api.InviteOperatorReply); ok {
+		c.shown, made.Invitation = append(c.shown, made.Invitation), ""
 	}
 	raw, err := proto.Marshal(reply)
 	if err != nil {
@@ -659,7 +687,7 @@ func controlSeeds() (out [][]byte) {
 // in between. Whatever they are: an error has a code of ours; no reply, error or line of the log
 // says what is secret; what is refused changed nothing; a request ID has its effect once; names are
 // unique, versions grow, what is gone stays gone; a version in use is there, and none gets out of
-// its zones; what nothing forbids is done.
+// its zones; an operator changes no record of another zone; what nothing forbids is done.
 func FuzzControl(f *testing.F) {
 	for _, b := range controlSeeds() {
 		f.Add(b)

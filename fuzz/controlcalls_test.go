@@ -59,8 +59,8 @@ func init() {
 		{1, "RevokeToken", reference(api.Kind_KIND_TOKEN), checkRevokeToken, mayFind(api.Kind_KIND_TOKEN)},
 		{4, "UpdateNode", updateNode, checkUpdateNode, never},
 		{2, "RemoveNode", removeNode, checkRemoveNode, never},
-		{2, "UpdateCluster", updateCluster, nil, never},
-		{1, "RotateUnlockKey", rotateUnlockKey, nil, never},
+		{3, "UpdateCluster", updateCluster, nil, never},
+		{3, "RotateUnlockKey", rotateUnlockKey, nil, never},
 		{1, "RotateDEK", rotateDEK, checkRotateDEK, always},
 		{1, "RotateIssuing", rotateIssuing, checkRotateIssuing, always},
 		{1, "RequestIssuing", func(*controlled) proto.Message { return &api.RequestIssuingRequest{} }, nil, never},
@@ -85,6 +85,12 @@ func init() {
 		{1, "Images", func(c *controlled) proto.Message {
 			return &api.NodeImagesRequest{Reference: c.ref(api.Kind_KIND_NODE), Prune: c.in.pick(2) == 1}
 		}, nil, never},
+		{2, "InviteOperator", inviteOperator, nil, never},
+		{2, "UpdateOperator", updateOperator, nil, never},
+		{1, "RemoveOperator", reference(api.Kind_KIND_OPERATOR), checkRemoved(api.Kind_KIND_OPERATOR), mayFind(api.Kind_KIND_OPERATOR)},
+		{1, "WhoAmI", func(*controlled) proto.Message { return &api.WhoAmIRequest{} }, nil, never},
+		{1, "RenewKey", renewKey, nil, never},
+		{1, "CheckAudit", func(*controlled) proto.Message { return &api.CheckAuditRequest{} }, nil, never},
 		{2, "List", list, nil, never},
 		{1, "Status", func(*controlled) proto.Message { return &api.StatusRequest{} }, nil, never},
 	}
@@ -135,6 +141,10 @@ func (c *controlled) ref(kind api.Kind) string {
 		}
 	case api.Kind_KIND_VOLUME:
 		for _, o := range v.Volumes() {
+			refs = append(refs, [2]string{o.Id, o.Name})
+		}
+	case api.Kind_KIND_OPERATOR:
+		for _, o := range v.Operators() {
 			refs = append(refs, [2]string{o.Id, o.Name})
 		}
 	case api.Kind_KIND_TOKEN:
@@ -209,6 +219,7 @@ func mayRemoveZone(v *store.View, req proto.Message) bool {
 	}
 	name := v.Object(api.Kind_KIND_ZONE, id).GetZone().GetName()
 	return name != warden.DefaultZone &&
+		!slices.ContainsFunc(v.Operators(), func(o *api.Operator) bool { return slices.Contains(o.Zones(), name) }) &&
 		!slices.ContainsFunc(v.Nodes(), func(n *api.Node) bool { return n.Zone == name }) &&
 		!slices.ContainsFunc(v.Secrets(), func(s *api.Secret) bool { return slices.Contains(s.Zones, name) }) &&
 		!slices.ContainsFunc(v.Services(), func(s *api.Service) bool {
@@ -249,7 +260,7 @@ func createNetwork(c *controlled) proto.Message {
 }
 
 func createVolume(c *controlled) proto.Message {
-	r := &api.CreateVolumeRequest{Name: c.name()}
+	r := &api.CreateVolumeRequest{Name: "v" + c.name()}
 	if c.in.pick(4) > 0 {
 		r.Node = c.ref(api.Kind_KIND_NODE)
 	}
@@ -682,7 +693,7 @@ func checkRotateIssuing(c *controlled, _ *call, before, after *store.View) {
 }
 
 func list(c *controlled) proto.Message {
-	r := &api.ListRequest{Kind: api.Kind(c.in.pick(12)), Local: c.in.pick(2) == 1}
+	r := &api.ListRequest{Kind: api.Kind(c.in.pick(len(api.Kind_name) + 1)), Local: c.in.pick(2) == 1}
 	for range c.in.pick(3) {
 		r.References = append(r.References, c.ref(r.Kind))
 	}

@@ -27,6 +27,7 @@ func records(v *store.View) map[store.Key]store.Record {
 	gather(out, api.Kind_KIND_NETWORK, v.Networks())
 	gather(out, api.Kind_KIND_ADDRESS_BLOCK, v.AddressBlocks())
 	gather(out, api.Kind_KIND_VOLUME, v.Volumes())
+	gather(out, api.Kind_KIND_OPERATOR, v.Operators())
 	for _, s := range v.Secrets() {
 		gather(out, api.Kind_KIND_SECRET_VERSION, v.SecretVersions(s.Id))
 	}

@@ -72,7 +72,8 @@ func waits(r *api.RootRotation, mayCome bool, leads, now time.Time) bool {
 }
 
 // expel removes the late nodes. It acts as the system, because the operator who requested the
-// rotation may be gone by the deadline. It spares a node that has been issued a leaf under the new root, and a manager that the majority needs.
+// rotation may be gone by the deadline. It spares a node that has been issued a leaf under the new
+// root, and a manager that the majority needs.
 func (m *Manager) expel(ctx context.Context, r *api.RootRotation, late []*api.Node) error {
 	system := m.control.As(store.System("rotation", m.cfg.NodeID))
 	for _, n := range late {

@@ -448,7 +448,7 @@ func TestNoCommandChangesAnotherZone(t *testing.T) {
 	base := newEstate(t)
 	ways := base.ways()
 	names := slices.Sorted(maps.Keys(ways))
-	changed := map[api.Kind]int{}
+	changed, runs := map[api.Kind]int{}, 0
 	rapid.Check(t, func(t *rapid.T) {
 		e := base.fork(t)
 		grants := drawn(t, [][]*api.Grant{e.alice.record().Grants, e.alice.record().Grants, {grantOf("deployer", "default")},
@@ -480,10 +480,14 @@ func TestNoCommandChangesAnotherZone(t *testing.T) {
 				changed[key.Kind]++
 			}
 		}
+		runs++
 	})
+	if t.Failed() || runs < 100 { // Fewer runs may miss a kind by chance.
+		return
+	}
 	for _, kind := range []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_NETWORK,
 		api.Kind_KIND_VOLUME, api.Kind_KIND_TOKEN, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE} {
-		if changed[kind] == 0 && !t.Failed() {
+		if changed[kind] == 0 {
 			t.Errorf("the operator never changed a %s, so the law says nothing about them", store.Noun(kind))
 		}
 	}

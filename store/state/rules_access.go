@@ -27,7 +27,8 @@ func (v *View) Authorise(a *api.Actor, ops []*api.Operation) error {
 	if g == nil {
 		return nil
 	}
-	// A later operation may depend on a record that the command creates, such as a secret's version.
+	// A later operation may depend on a record that the command creates, such as a secret's
+	// version.
 	stored, planned := g.find, map[Key]Record{}
 	g.find = func(kind api.Kind, id string) Record {
 		if r, ok := planned[Key{kind, id}]; ok {
@@ -132,10 +133,11 @@ func (g *guard) ifLimited(check func(*guard) error) error {
 }
 
 // operation checks one operation against the state before that operation. An operation on a record
-// that does not exist, or that has another version, passes, because the operation's own rule refuses it.
+// that does not exist, or that has another version, passes, because the operation's own rule
+// refuses it.
 func (g *guard) operation(op *api.Operation) error {
-	// Logins and renewals have their own rules about the key. The note of a refusal changes nothing,
-	// and the missing key may be the reason for the refusal.
+	// Logins and renewals have their own rules about the key. The note of a refusal changes
+	// nothing, and the missing key may be the reason for the refusal.
 	if op.GetAcceptInvitation() != nil || op.GetRenewKey() != nil || op.GetNote().GetCode() != "" {
 		return nil
 	}

@@ -1,0 +1,164 @@
+package fuzz_test
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
+
+	"warden/api"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// staff holds the operators that each sequence of calls begins with. The last one is an admin.
+var staff = []*api.Operator{
+	{Name: "mia", Grants: []*api.Grant{{Role: "auditor"}, {Role: "maintainer", Zones: []string{"pci"}}}},
+	{Name: "max", Grants: []*api.Grant{{Role: "maintainer", Zones: []string{"default"}}, {Role: "viewer", Zones: []string{"pci"}}}},
+	{Name: "dana", Grants: []*api.Grant{{Role: "deployer", Zones: []string{"pci"}}}},
+	{Name: "ada", Grants: []*api.Grant{{Role: "admin"}}},
+}
+
+func staffActor(n int) *api.Actor {
+	return &api.Actor{Kind: "operator", Name: staff[n].Name, Id: commandID(3000 + n), KeyId: "key", KeyHash: commandHash(3000 + n)}
+}
+
+func staffRecords() (records []store.Record) {
+	for n, o := range staff {
+		a := staffActor(n)
+		records = append(records, &api.Operator{Id: a.Id, Name: o.Name, Grants: o.Grants, Keys: []*api.OperatorKey{{Id: a.KeyId, Hash: a.KeyHash, ExpiresNs: 1 << 62}}})
+	}
+	return records
+}
+
+func (c *controlled) grants() (grants []*api.Grant) {
+	for range c.in.pick(3) {
+		g := &api.Grant{Role: []string{"viewer", "deployer", "maintainer", "auditor", "admin", "root"}[c.in.pick(6)]}
+		if zone := c.zone(); zone != "" && !strings.HasPrefix(g.Role, "a") {
+			g.Zones = []string{zone}
+		}
+		grants = append(grants, g)
+	}
+	return grants
+}
+
+func inviteOperator(c *controlled) proto.Message {
+	return &api.InviteOperatorRequest{Name: []string{c.name(), "mia"}[c.in.pick(2)], Grants: c.grants(), StaticNs: []int64{0, 0, 1e15, -1}[c.in.pick(4)]}
+}
+
+func updateOperator(c *controlled) proto.Message {
+	r := &api.UpdateOperatorRequest{Reference: c.ref(api.Kind_KIND_OPERATOR)}
+	switch c.in.pick(4) {
+	case 0:
+		r.Grants = c.grants()
+	case 1:
+		r.Add = c.grants()
+	case 2:
+		r.Remove = c.grants()
+	default:
+		r.RemoveKeys = []string{[]string{"key", c.ref(api.Kind_KIND_TOKEN)}[c.in.pick(2)]}
+	}
+	return r
+}
+
+func renewKey(c *controlled) proto.Message {
+	return &api.RenewKeyRequest{NextHash: [][]byte{nil, commandHash(4000 + c.n), commandHash(3000), {1}}[c.in.pick(4)]}
+}
+
+// aboutOperators reports whether the call can take from its caller the right to repeat it.
+func (k *call) aboutOperators() bool {
+	return k.actor.Kind == "operator" && strings.HasSuffix(k.method, "Operator")
+}
+
+// borders creates, in addition to the prologue, objects that belong to one zone and to both.
+func borders() (calls []*call) {
+	for i, zones := range [][]string{{"default"}, {"pci"}, {"default", "pci"}} {
+		name := "def"[i : i+1]
+		calls = append(calls,
+			&call{method: "CreateSecret", req: &api.CreateSecretRequest{Name: name, Data: []byte(hidden), Zones: zones}},
+			&call{method: "CreateConfig", req: &api.CreateSecretRequest{Name: name, Data: []byte("text"), Zones: zones}},
+			&call{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: name, Zones: zones}},
+			&call{method: "CreateToken", req: &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER, Zone: zones[0]}},
+			&call{method: "CreateVolume", req: &api.CreateVolumeRequest{Name: "v" + name, Node: map[string]string{"default": "w0", "pci": "w1"}[zones[0]]}},
+			&call{method: "CreateService", req: &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: name, Replicas: 1,
+				Ports: []*api.PortConfig{storetest.Port(80, 0, zones[1:]...)},
+				Task:  &api.TaskSpec{Image: "host", Zone: zones[0], Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}, Configs: []*api.SecretReference{{SecretName: name}}}}}})
+	}
+	return calls
+}
+
+// Whatever calls a limited operator makes, in whatever state, no record of another zone changes:
+// controlled.do holds each call of an operator to storetest.Trespass. Here, most calls are theirs.
+func TestNoCallChangesAnotherZone(t *testing.T) {
+	ready, outcomes, runs := newLeaders(t), map[string]int{}, 0
+	rapid.Check(t, func(rt *rapid.T) {
+		// The bytes that rapid draws are mostly small, and would choose the same few calls.
+		data := make([]byte, 1500)
+		rand.NewChaCha8([32]byte(rapid.SliceOfN(rapid.Byte(), 32, 32).Draw(rt, "seed"))).Read(data)
+		s := ready.next(t)
+		defer s.Close(t.Context())
+		c := newControlled(rapidTB{t, rt}, s, data, outcomes, append(prologue(), borders()...))
+		for c.n = 0; c.n < 50; c.n++ {
+			if c.in.pick(6) == 0 {
+				c.step()
+			} else {
+				c.do(c.limitedCall())
+			}
+		}
+		runs++
+	})
+	if t.Failed() || runs < 100 { // Fewer runs may miss a method by chance.
+		return
+	}
+	for _, method := range inZones[:reached] {
+		changed, denied := outcomes["limited "+method+" changed"], outcomes["limited "+method+" denied"]
+		if t.Logf("%s made %d changes, and was denied %d times", method, changed, denied); changed == 0 || denied == 0 {
+			t.Errorf("want both a change and a denial of %s", method)
+		}
+	}
+}
+
+// inZones lists the calls with which a limited operator can change something. The first ones
+// succeed often enough that every run of the test must reach them.
+var inZones = strings.Fields(`CreateService UpdateService ScaleService RemoveService RotateSecret RotateConfig CreateSecret CreateNetwork
+	RemoveNetwork CreateVolume UpdateNode RemoveNode CreateToken
+	RemoveSecret RemoveConfig RemoveVolume RollBackService RebalanceService LogIn RevokeToken ApproveNode`)
+
+const reached = 13
+
+// limitedCall draws a call of an operator who began as no admin.
+func (c *controlled) limitedCall() *call {
+	name := inZones[c.in.pick(len(inZones))]
+	req := methods[slices.IndexFunc(methods, func(m method) bool { return m.name == name })].request(c)
+	if c.in.pick(2) == 0 { // Remove the most common reason for a failure.
+		switch r := req.(type) {
+		case *api.CreateServiceRequest:
+			r.Spec.Name = fmt.Sprint("s", c.n)
+		case *api.UpdateNodeRequest:
+			r.Reference, r.Role, r.LabelsAdd = fmt.Sprint("w", c.in.pick(2)), 0, map[string]string{"n": fmt.Sprint(c.n)}
+		case *api.UpdateServiceRequest:
+			if s := pickOf(c.in, c.store.View().Services()); s != nil {
+				r.Reference, r.Version, r.Spec = s.Id, s.Meta.Version, api.Clone(s.Spec)
+				r.Spec.Task.Zone = cmp.Or([]string{"", c.zone()}[c.in.pick(2)], r.Spec.Task.Zone)
+				r.Spec.Task.Force++
+			}
+		case *api.CreateTokenRequest:
+			r.Role = api.Role_ROLE_WORKER
+		}
+	}
+	return &call{method: name, req: req, id: fmt.Sprint("q", c.n), actor: staffActor(c.in.pick(len(staff) - 1))}
+}
+
+// rapidTB is a test that reports its failures to rapid.
+type rapidTB struct {
+	testing.TB
+	rapid *rapid.T
+}
+
+func (t rapidTB) Fatal(args ...any)                 { t.rapid.Fatal(args...) }
+func (t rapidTB) Fatalf(format string, args ...any) { t.rapid.Fatalf(format, args...) }
