@@ -180,9 +180,9 @@ func ZonesWith(grants []*api.Grant, right Right) (zones []string) {
 	return slices.Compact(zones)
 }
 
-// OwnZone returns the zone for a new object whose request names none. That is the only zone in which
-// the grants give the right. It returns "" if they give the right in all zones or in none, so that
-// the usual default applies. Errors: CodeInvalid if there are several such zones.
+// OwnZone returns the zone for a new object whose request names none. That is the only zone in
+// which the grants give the right. It returns "" if they give the right in all zones or in none, so
+// that the usual default applies. Errors: CodeInvalid if there are several such zones.
 func OwnZone(grants []*api.Grant, right Right) (string, error) {
 	switch zones := ZonesWith(grants, right); {
 	case Holds(grants, right, "") || len(zones) == 0:

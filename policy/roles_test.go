@@ -1,0 +1,101 @@
+package policy_test
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/api"
+	"warden/policy"
+)
+
+var rights = []policy.Right{policy.View, policy.Read, policy.Deploy, policy.Maintain, policy.Audit, policy.Administer}
+
+func TestTheManualHasTheTableOfRoles(t *testing.T) {
+	want := "\n| role | applies to |"
+	for _, right := range rights {
+		want += " " + string(right) + " |"
+	}
+	want += "\n|" + strings.Repeat("---|", 2+len(rights)) + "\n"
+	for _, role := range policy.Roles() {
+		want += "| `" + role.Name + "` | " + map[bool]string{true: "zones", false: "the cluster"}[role.Zoned] + " |"
+		for _, right := range rights {
+			want += map[bool]string{true: " yes |", false: " |"}[slices.Contains(role.Rights, right)]
+		}
+		want += "\n"
+		if i := slices.IndexFunc(role.Rights, func(r policy.Right) bool { return !slices.Contains(rights, r) }); i >= 0 {
+			t.Errorf("the right %s of the role %s has no column", role.Rights[i], role.Name)
+		}
+	}
+	page, err := os.ReadFile("../docs/roles.md")
+	if err != nil || !strings.Contains(string(page), want+"\n") {
+		t.Errorf("docs/roles.md (%v) lacks this table:%s", err, want)
+	}
+}
+
+func grant(text string) *api.Grant {
+	role, zones, _ := strings.Cut(text, ":")
+	return &api.Grant{Role: role, Zones: strings.FieldsFunc(zones, func(r rune) bool { return r == ',' })}
+}
+
+// Each call is listed with the roles that may make it, apart from those that only admins may make.
+func TestWhoMayCallWhat(t *testing.T) {
+	want := map[string]string{
+		"none viewer deployer maintainer auditor admin": "RenewKey WhoAmI",
+		"viewer deployer maintainer auditor admin":      "Browse Events ExplainPlacement Images List Status",
+		"deployer maintainer admin": "CreateConfig CreateNetwork CreateSecret CreateService CreateVolume DiagnoseNetwork Exec LogIn Logs RebalanceService " +
+			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveVolume ResolveImage RollBackService RotateConfig RotateSecret ScaleService UpdateService",
+		"maintainer admin": "ApproveNode CreateToken RemoveNode RevokeToken UpdateNode",
+		"auditor admin":    "CheckAudit ExportAudit RevocationList SearchAudit",
+		"":                 "ResetTime Info Init Join Leave Reconnect Unlock",
+	}
+	for _, action := range policy.Actions() {
+		var allowed []string
+		for _, text := range []string{"none", "viewer:prod", "deployer:prod", "maintainer:prod", "auditor", "admin"} {
+			if g := grant(text); policy.Permit("alice", []*api.Grant{g}, action, "") == nil {
+				allowed = append(allowed, g.Role)
+			}
+		}
+		name, roles := action[strings.LastIndex(action, "/")+1:], "admin"
+		for who, names := range want {
+			if slices.Contains(strings.Fields(names), name) {
+				roles = who
+			}
+		}
+		if got := strings.Join(allowed, " "); got != roles {
+			t.Errorf("%s is open to %q, want %q", name, got, roles)
+		}
+		if system := policy.Decide(policy.Subject{Kind: policy.KindSystem, Name: "rotation"}, action, ""); system.Allow != (name == "RemoveNode") {
+			t.Errorf("%s by the system: %+v", name, system)
+		}
+	}
+	if policy.Permit("alice", []*api.Grant{grant("admin")}, "/warden.v1.Control/Destroy", "") == nil {
+		t.Error("an admin may make an unknown call")
+	}
+}
+
+// The grant that a refusal names is enough, and the refusal speaks of no method.
+func TestARefusalNamesTheGrantThatHelps(t *testing.T) {
+	helps := func(check func([]*api.Grant) error) {
+		t.Helper()
+		err := check(nil)
+		if err == nil || strings.Contains(warden.HintOf(err), "ssh://") {
+			return
+		}
+		_, text, _ := strings.Cut(strings.TrimSuffix(warden.HintOf(err), "`"), "`wardenctl operator update alice --grant-add ")
+		if warden.CodeOf(err) != warden.CodeDenied || !strings.Contains(err.Error(), "the grant "+text+" is missing") ||
+			strings.Contains(err.Error(), "/") || check([]*api.Grant{grant(text)}) != nil {
+			t.Errorf("the refusal %q has the hint %q, want one that helps", err, warden.HintOf(err))
+		}
+	}
+	for _, zone := range []string{"prod", ""} {
+		for _, right := range rights {
+			helps(func(g []*api.Grant) error { return policy.Require("alice", g, right, zone) })
+		}
+		for _, action := range policy.Actions() {
+			helps(func(g []*api.Grant) error { return policy.Permit("alice", g, action, zone) })
+		}
+	}
+}
