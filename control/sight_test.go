@@ -35,6 +35,7 @@ var wholeViews = map[string]string{
 	"visibleStates":  "says whether a manager is reachable",
 	"askRegistry":    "uses the login that the zone's nodes get, and returns only a digest",
 	"loginZones":     "says that the registry's one login is taken",
+	"createVolume":   "says that the name is taken",
 	"removeVolume":   "finishes a removal that the caller was allowed to begin",
 	"keepVolume":     "finishes a removal that the caller was allowed to begin",
 	"forgetVolume":   "finishes a removal that the caller was allowed to begin",
@@ -294,5 +295,14 @@ func TestSensitiveReadsAreRecorded(t *testing.T) {
 				t.Errorf("Logs = %v, and before its first line the log has %q, want %q", err, got, want)
 			}
 		}
+	})
+}
+
+// A node keeps its volumes when it moves to another zone.
+func TestVolumeOfAFormerZoneIsTaken(t *testing.T) {
+	t.Parallel()
+	amongTenants(t, "deployer:a", func(t *testing.T, w tenancy) {
+		_, err := w.ask(t.Context(), w.alice, "CreateVolume", &api.CreateVolumeRequest{Name: "sesame-x", Node: "a-one"})
+		wantError(t, "CreateVolume", err, warden.CodeExists, "former zone", "choose another name")
 	})
 }

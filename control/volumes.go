@@ -47,6 +47,8 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 			return c, warden.Hint(warden.Errorf(warden.CodeInUse, op, "node %s still has the last one, which is being removed", node.Hostname), finishRemoval(was, node))
 		case was != nil:
 			c.already = was.Meta
+		case v.Whole().Volume(node.Id, r.Name) != nil:
+			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "node %s keeps a volume of this name from its former zone", node.Hostname), "choose another name, or ask an admin to remove that volume")
 		case node.Availability == api.Availability_AVAILABILITY_ACTIVE:
 		case r.Node == "":
 			return c, warden.Hint(warden.Errorf(warden.CodeNoFit, op, "this node, %s, takes no tasks: its availability is %s", node.Hostname, node.Availability.Word()),
