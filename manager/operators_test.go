@@ -185,7 +185,12 @@ func testCuts(t *testing.T, c *cluster, b *host) {
 	_, laptopEnd := c.follow(b, laptop)
 	client, desktopEnd := c.follow(b, desktop)
 	must[*api.ChangeReply](t)(c.asRoot().UpdateOperator(t.Context(), &api.UpdateOperatorRequest{Reference: "bea", RemoveKeys: []string{first.ID}}))
+	removed := time.Now()
 	wantRefusal(t, "the stream of a removed key", laptopEnd(), warden.CodeDenied, "key "+first.ID+" of operator bea was removed")
+	// The door's own check, every 10 s, would end the stream too.
+	if took := time.Since(removed); took > 8*time.Second {
+		t.Errorf("an idle stream ends %s after the removal of its key, want at once", took)
+	}
 	must[*api.WhoAmIReply](t)(client.WhoAmI(t.Context(), &api.WhoAmIRequest{}))
 
 	must[*api.ChangeReply](t)(c.asRoot().UpdateOperator(t.Context(), &api.UpdateOperatorRequest{Reference: "bea", Grants: []*api.Grant{{Role: "auditor"}}}))
