@@ -426,6 +426,9 @@ func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, rev
 		s.cfg.Logger.Error("failed to rotate keys after a manager's eviction", "node_id", reply.Id, "error", err)
 		reply.Todo = append(reply.Todo, "not all keys were rotated ("+err.Error()+"): the removed manager still knows the keys that were not rotated. Fix the cause, then restart the leader's daemon: the next leader completes the rotation")
 	}
+	if len(s.view().Operators()) > 0 {
+		reply.Todo = append(reply.Todo, "check the operators, their grants and their keys with `wardenctl operator ls`: the removed manager could add some in anybody's name")
+	}
 	reply.SecretsTodo = "rotate every secret with `wardenctl secret rotate`: the removed manager could read all of them"
 	reply.Todo = append(reply.Todo, reply.SecretsTodo)
 	return nil

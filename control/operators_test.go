@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/storetest"
 )
 
 // typedGrants parses grants as users type them, such as "viewer:a,b admin".
@@ -110,5 +111,18 @@ func TestUpdateOperator(t *testing.T) {
 	}
 	if reply := do[*api.ChangeReply](t, w.Server, "RemoveOperator", &api.ReferenceRequest{Reference: "alice"}); len(reply.SilentManagers) != 1 || len(w.store.View().Operators()) != 0 {
 		t.Errorf("RemoveOperator = %v, want the operator gone and the silent manager named", reply)
+	}
+}
+
+func TestRemovalOfAManagerAsksToCheckOperators(t *testing.T) {
+	other := storetest.Manager(warden.NewID())
+	w := newWorld(t, other)
+	do[*api.InviteOperatorReply](t, w.Server, "InviteOperator", &api.InviteOperatorRequest{Name: "alice", Grants: typedGrants("admin")})
+	reply := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: other.Id, Force: true})
+	if todo := strings.Join(reply.Todo, "\n"); !strings.Contains(todo, "wardenctl operator ls") {
+		t.Errorf("RemoveNode leaves %q to do, want a check of the operators", todo)
+	}
+	if w.store.View().Tokens()[0].RevokedNs == 0 {
+		t.Error("the invitation, which the removed manager knows, is still valid")
 	}
 }

@@ -165,6 +165,10 @@ func TestRefusals(t *testing.T) {
 		{method: "CreateZone", req: &api.CreateZoneRequest{}, code: warden.CodeInvalid},
 		{method: "CreateZone", req: &api.CreateZoneRequest{Name: "pci"}, code: warden.CodeExists, text: "another name"},
 		{method: "UpdateZone", req: &api.UpdateZoneRequest{Reference: "nobody"}, code: warden.CodeNotFound},
+		{method: "InviteOperator", req: &api.InviteOperatorRequest{Name: "alice"}, code: warden.CodeInvalid},
+		{method: "UpdateOperator", req: &api.UpdateOperatorRequest{Reference: "alice"}, code: warden.CodeNotFound},
+		{method: "RemoveOperator", req: ref("alice"), code: warden.CodeNotFound},
+		{method: "RenewKey", req: &api.RenewKeyRequest{}, code: warden.CodeInvalid},
 		{method: "RemoveZone", req: ref("nobody"), code: warden.CodeNotFound},
 		{method: "RemoveZone", req: ref("default"), code: warden.CodeDenied},
 		{method: "RemoveZone", req: ref("pci"), code: warden.CodeInUse, text: "secret card"},
@@ -312,7 +316,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
-		if m.MethodName != "Status" && m.MethodName != "RotateDEK" && m.MethodName != "ResetTime" && m.MethodName != "RotateTunnelKeys" && m.MethodName != "ResolveImage" && !methods[m.MethodName] {
+		if !slices.Contains([]string{"Status", "RotateDEK", "ResetTime", "RotateTunnelKeys", "ResolveImage", "WhoAmI", "CheckAudit"}, m.MethodName) && !methods[m.MethodName] {
 			t.Errorf("no refusal of %s is in the table", m.MethodName)
 		}
 	}
