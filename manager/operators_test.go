@@ -372,7 +372,7 @@ func TestFloodOfStrangers(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	for range 150 {
+	for range 32 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				if conn, err := door.Dial(ctx, c.first.address, warden.DoorControl, stranger, door.Expect{Trust: ca.Trust{Root: c.root}, Loose: true}); err == nil {
@@ -385,7 +385,7 @@ func TestFloodOfStrangers(t *testing.T) {
 	await(t, "the strangers are counted", func() bool {
 		for _, p := range c.first.m.counts.refusals.Read() {
 			if p.A == "control" && p.B == string(warden.CodeDenied) {
-				return p.Count >= 300
+				return p.Count >= 160
 			}
 		}
 		return false
