@@ -150,6 +150,9 @@ func (a *authors) check(c *api.Command) error {
 	if via == "" {
 		return fmt.Errorf("it came by %q, which is no host", actor.Via)
 	}
+	if actor.Kind == "operator" {
+		return checkOperator(c)
+	}
 	id, _, _ := strings.Cut(c.RequestId, "#")
 	call := a.asked[id]
 	uid, err := strconv.Atoi(actor.Name)
@@ -181,7 +184,7 @@ func (a *authors) check(c *api.Command) error {
 // remove one, or reports of nodes.
 func ofSystem(kind api.Kind, put bool) bool {
 	switch kind {
-	case api.Kind_KIND_ZONE, api.Kind_KIND_SECRET, api.Kind_KIND_SERVICE, api.Kind_KIND_TOMBSTONE:
+	case api.Kind_KIND_ZONE, api.Kind_KIND_SECRET, api.Kind_KIND_SERVICE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_OPERATOR:
 		return false
 	case api.Kind_KIND_TOKEN:
 		return !put

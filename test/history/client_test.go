@@ -55,12 +55,14 @@ type client struct {
 	n    int
 	rand *rand.Rand
 	seen map[string]*api.Service // as last read, which updates are made from
+	link *deskLink               // nil unless the client is connected as an operator
 }
 
 // loop makes calls until ctx ends, a few milliseconds apart.
 func (c *client) loop(ctx context.Context) {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
+	defer c.standUp()
 	for {
 		select {
 		case <-ctx.Done():
@@ -85,8 +87,10 @@ func (c *client) step() bool {
 		at = at.asOther()
 	}
 	switch n := c.rand.IntN(100); {
-	case n < 53:
+	case n < 45:
 		return c.secret(at)
+	case n < 53:
+		return c.operator(at)
 	case n < 66:
 		return c.service(at)
 	case n < 81:
@@ -139,7 +143,7 @@ func (r *run) outcome(err error) (out reply, sent bool) {
 
 // mayBeIdle are the calls that change nothing, and that no request ID is kept of, where all is as
 // they ask already: made again later, such a call may have its effect then.
-var mayBeIdle = map[string]bool{"scale": true, "availability": true, "role": true, "ttl": true, "on": true, "off": true, "revoke": true}
+var mayBeIdle = map[string]bool{"scale": true, "availability": true, "role": true, "ttl": true, "on": true, "off": true, "revoke": true, "grant": true}
 
 // record makes a call and writes it down for an object. A change whose answer was lost is often
 // made again, and so are others that were done: all of them by one request ID, so that there is one

@@ -5,6 +5,9 @@
 // I1 to I12 are checked as far as an outside observer can, while it runs and at the end on every
 // byte that is left.
 //
+// Some calls are those of operators, whose grants other clients change and remove meanwhile. Such a
+// call may succeed only at a moment at which its operator has the grant.
+//
 // Each object is checked by itself, so that a check takes milliseconds: calls on several objects
 // are in no common order. Renewals of single certificates are not modelled.
 //

@@ -72,6 +72,7 @@ type run struct {
 	users             zoneUsers
 	tokens            tokenPool
 	nodes             nodePool
+	staff             staff
 	authors           authors
 	tags, readers     atomic.Uint64
 	diskFull          atomic.Bool // somewhere: calls may fail for that
@@ -350,6 +351,7 @@ func newRun(t *testing.T) *run {
 
 	m, w := b.Cluster(3, 2, bed.WithDisk(96<<20))
 	m[0].Ctl("zone", "create", zones[1])
+	m[0].Ctl("zone", "create", desk)
 	extra := b.Hosts([]string{"w3"})
 	extra[0].Join(m[0].Token("--zone", zones[1], "worker"), m[0])
 	b.AwaitReady(m[0], 6)

@@ -1,0 +1,277 @@
+package history
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/anishathalye/porcupine"
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/door"
+	"warden/join"
+	"warden/store"
+	"warden/tokens"
+)
+
+// desk is the zone in which operators work. It has no nodes, so no grant gets in the way of a
+// promotion.
+const desk = "desk"
+
+// operatorCallsMax is the number of calls after which an operator is removed and replaced.
+const operatorCallsMax = 25
+
+// The grants that an operator gets in turn. The state of an operator is one of them, or removed.
+const (
+	deploys   = "deployer:" + desk
+	views     = "viewer:" + desk
+	elsewhere = "viewer:" + warden.DefaultZone
+)
+
+// operatorModel allows an operator's call to succeed only at a moment at which the operator has the
+// grant for it. A refusal proves nothing: a manager that is behind refuses by the grants that it
+// knows.
+var operatorModel = func() porcupine.Model {
+	m := model(deploys, func(s string, c call) (string, uint64, warden.Code) {
+		switch {
+		case s == removed:
+			return s, 0, warden.CodeNotFound
+		case c.Verb == "grant":
+			return c.Word, 0, ""
+		case c.Verb == "rm":
+			return removed, 0, ""
+		}
+		panic(c.Verb)
+	}, warden.CodeConflict)
+	step := m.Step
+	m.Step = func(state, input, output any) (bool, any) {
+		refused := output.(reply).Code != ""
+		switch input.(call).Verb {
+		case "write":
+			return refused || state == deploys, state
+		case "look":
+			return refused || state == deploys || state == views, state
+		}
+		return step(state, input, output)
+	}
+	return m
+}()
+
+// operator is one that has logged in.
+type operator struct {
+	name string
+	cert *tls.Certificate
+	root *x509.Certificate
+}
+
+func (o *operator) object() string { return "operator/" + o.name }
+
+// staff has the operator that clients use now. Safe for concurrent use; its zero value is ready.
+type staff struct {
+	hiring sync.Mutex // held by the client that invites the next operator
+	now    atomic.Pointer[operator]
+	names  atomic.Uint64
+}
+
+// deskLink is a client's connection as an operator. The client keeps it until a call fails, even
+// if the operator has been removed.
+type deskLink struct {
+	*grpc.ClientConn
+	as *operator
+}
+
+// operator changes the grants of an operator, or makes a call as the operator.
+func (c *client) operator(at *member) bool {
+	o := c.staff.now.Load()
+	if o == nil {
+		return c.hire(at)
+	}
+	change := func(what call, send func(ctx context.Context) error) bool {
+		_, sent := c.record(o.object(), what, patience, func(ctx context.Context) (uint64, any, error) { return 0, nil, send(ctx) })
+		return sent
+	}
+	calls, doubts := c.history.size(o.object())
+	switch n := c.rand.IntN(100); {
+	case calls >= operatorCallsMax || doubts >= doubtsMax:
+		defer c.staff.now.CompareAndSwap(o, nil)
+		return change(call{Verb: "rm"}, func(ctx context.Context) error {
+			_, err := at.control.RemoveOperator(ctx, &api.ReferenceRequest{Reference: o.name})
+			return err
+		})
+	case n < 15:
+		grant := []string{deploys, deploys, views, elsewhere}[c.rand.IntN(4)]
+		return change(call{Verb: "grant", Word: grant}, func(ctx context.Context) error {
+			_, err := at.control.UpdateOperator(ctx, &api.UpdateOperatorRequest{Reference: o.name, Grants: grantsOf(grant)})
+			return err
+		})
+	case n < 25:
+		_, sent := c.record(o.object(), call{Verb: read}, patience, func(ctx context.Context) (uint64, any, error) {
+			reply, err := at.control.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_OPERATOR, References: []string{o.name}})
+			switch {
+			case warden.CodeOf(api.FromError(err)) == warden.CodeNotFound:
+				return 0, removed, nil
+			case err != nil:
+				return 0, nil, err
+			}
+			return 0, api.GrantsText(reply.Objects[0].GetOperator().GetGrants()), nil
+		})
+		return sent
+	}
+	return c.work(at, o)
+}
+
+func grantsOf(text string) []*api.Grant {
+	role, zone, _ := strings.Cut(text, ":")
+	return []*api.Grant{{Role: role, Zones: []string{zone}}}
+}
+
+// hire invites an operator and logs in.
+func (c *client) hire(at *member) bool {
+	if !c.staff.hiring.TryLock() {
+		return true
+	}
+	defer c.staff.hiring.Unlock()
+	if c.staff.now.Load() != nil {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	name := fmt.Sprint("operator-", c.staff.names.Add(1))
+	invited, err := at.control.InviteOperator(ctx, &api.InviteOperatorRequest{Name: name, Grants: grantsOf(deploys)})
+	if err != nil {
+		return false
+	}
+	c.plant("the invitation of "+name, invited.Invitation)
+	invitation, err1 := tokens.ParseInvitation(invited.Invitation)
+	key, err2 := ca.NewKey()
+	if err := errors.Join(err1, err2); err != nil {
+		panic(err)
+	}
+	grant, err := join.Login(ctx, at.Address(), invitation, key, func(ctx context.Context, address string) (conn net.Conn, err error) {
+		err = inNetwork(at.Host, func() (err error) { conn, err = new(net.Dialer).DialContext(ctx, "tcp", address); return err })
+		return conn, err
+	})
+	if err != nil {
+		return false
+	}
+	o := &operator{name: name}
+	o.cert, err1 = door.SelfSigned(key)
+	o.root, err2 = x509.ParseCertificate(grant.Chain[0])
+	if err := errors.Join(err1, err2); err != nil {
+		panic(err)
+	}
+	c.history.object(o.object(), operatorModel)
+	c.staff.now.Store(o)
+	return true
+}
+
+// work makes a call as an operator. The connection comes from the manager's own host, so it also
+// reaches a manager that is cut off from the others.
+func (c *client) work(at *member, o *operator) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if c.link == nil && !c.sitDown(ctx, at, o) {
+		return false
+	}
+	o, control := c.link.as, api.NewControlClient(c.link)
+	began, what := c.history.now(), call{Verb: "look"}
+	var err error
+	if c.rand.IntN(2) == 0 {
+		what.Verb = "write"
+		_, err = control.CreateConfig(ctx, &api.CreateSecretRequest{Name: fmt.Sprint(o.name, ".", c.tags.Add(1)), Zones: []string{desk}, Data: []byte("text")})
+	} else {
+		_, err = control.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_ZONE, References: []string{desk}})
+	}
+	out, sent := c.outcome(err)
+	if sent && !out.Unknown {
+		c.history.add(c.n, o.object(), what, began, out)
+	}
+	if !sent || out.Unknown || err != nil && o != c.staff.now.Load() {
+		c.standUp()
+	}
+	return sent
+}
+
+// sitDown connects to the manager as the operator, and reports whether the door opened.
+func (c *client) sitDown(ctx context.Context, at *member, o *operator) bool {
+	var conn *tls.Conn
+	if inNetwork(at.Host, func() (err error) {
+		conn, err = door.Dial(ctx, at.Address(), warden.DoorControl, o.cert, door.Expect{Trust: ca.Trust{Root: o.root}, Loose: true})
+		return err
+	}) != nil {
+		return false
+	}
+	var used atomic.Bool
+	cc, err := grpc.NewClient("passthrough:///manager", grpc.WithTransportCredentials(door.Credentials()),
+		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
+			if used.Swap(true) {
+				return nil, errors.New("the connection has ended")
+			}
+			return conn, nil
+		}))
+	if err != nil {
+		panic(err)
+	}
+	c.link = &deskLink{cc, o}
+	return true
+}
+
+// standUp closes the client's connection as an operator, if it has one.
+func (c *client) standUp() {
+	if c.link != nil {
+		c.link.Close()
+		c.link = nil
+	}
+}
+
+// checkOperator returns what is wrong with a command of an operator: operators only log in, and
+// create configs that are named after them.
+func checkOperator(c *api.Command) error {
+	if i := slices.IndexFunc(c.Operations, func(op *api.Operation) bool {
+		kind, _ := store.Unwrap(op.GetPut().GetObject())
+		own := strings.HasPrefix(op.GetPut().GetObject().GetConfig().GetName(), c.Actor.Name+".")
+		return !own && kind != api.Kind_KIND_CONFIG_VERSION && op.GetAcceptInvitation() == nil && op.GetNote() == nil
+	}); i >= 0 {
+		return fmt.Errorf("operator %s did not ask for %v", c.Actor.Name, c.Operations[i])
+	}
+	if c.Actor.Id == "" || c.Actor.KeyId == "" || c.Actor.Address == "" {
+		return fmt.Errorf("the author %v lacks an ID, a key or an address", c.Actor)
+	}
+	return nil
+}
+
+// The model refuses a call that succeeds after the grant has gone, and allows one that overlaps.
+func TestOperatorModel(t *testing.T) {
+	for _, c := range []struct {
+		change call
+		verb   string
+		began  int64 // of the operator's call; the change lasts from 10 to 20
+		want   bool
+	}{
+		{call{Verb: "grant", Word: views}, "write", 15, true},
+		{call{Verb: "grant", Word: views}, "write", 25, false},
+		{call{Verb: "grant", Word: views}, "look", 25, true},
+		{call{Verb: "grant", Word: elsewhere}, "look", 25, false},
+		{call{Verb: "rm"}, "write", 25, false},
+		{call{Verb: "rm"}, "look", 25, false},
+	} {
+		got := porcupine.CheckOperations(operatorModel, []porcupine.Operation{
+			{Input: c.change, Call: 10, Output: reply{}, Return: 20},
+			{ClientId: 1, Input: call{Verb: c.verb}, Call: c.began, Output: reply{}, Return: 30},
+		})
+		if got != c.want {
+			t.Errorf("after %v, a %s that began at %d is allowed = %v, want %v", c.change, c.verb, c.began, got, c.want)
+		}
+	}
+}
