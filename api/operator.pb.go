@@ -310,8 +310,10 @@ type WhoAmIReply struct {
 	// The current managers and roots, with which a client keeps its context up to date.
 	Managers *ManagerList `protobuf:"bytes,10,opt,name=managers,proto3" json:"managers,omitempty"`
 	// The version and the executor of the manager that answered.
-	Version       string `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"`
-	Executor      string `protobuf:"bytes,12,opt,name=executor,proto3" json:"executor,omitempty"`
+	Version  string `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"`
+	Executor string `protobuf:"bytes,12,opt,name=executor,proto3" json:"executor,omitempty"`
+	// True if that manager knows no leader, so that a client can prefer another manager.
+	NoLeader      bool `protobuf:"varint,13,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -428,6 +430,13 @@ func (x *WhoAmIReply) GetExecutor() string {
 		return x.Executor
 	}
 	return ""
+}
+
+func (x *WhoAmIReply) GetNoLeader() bool {
+	if x != nil {
+		return x.NoLeader
+	}
+	return false
 }
 
 // RenewKeyRequest is one of the two steps in which operators replace their own key. The client
@@ -551,7 +560,7 @@ const file_operator_proto_rawDesc = "" +
 	"\x06remove\x18\x04 \x03(\v2\x10.warden.v1.GrantR\x06remove\x12\x1f\n" +
 	"\vremove_keys\x18\x05 \x03(\tR\n" +
 	"removeKeys\"\x0f\n" +
-	"\rWhoAmIRequest\"\x82\x03\n" +
+	"\rWhoAmIRequest\"\x9f\x03\n" +
 	"\vWhoAmIReply\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -567,7 +576,8 @@ const file_operator_proto_rawDesc = "" +
 	"\bmanagers\x18\n" +
 	" \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x1a\n" +
-	"\bexecutor\x18\f \x01(\tR\bexecutor\".\n" +
+	"\bexecutor\x18\f \x01(\tR\bexecutor\x12\x1b\n" +
+	"\tno_leader\x18\r \x01(\bR\bnoLeader\".\n" +
 	"\x0fRenewKeyRequest\x12\x1b\n" +
 	"\tnext_hash\x18\x01 \x01(\fR\bnextHash\"9\n" +
 	"\rRenewKeyReply\x12(\n" +

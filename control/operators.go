@@ -79,7 +79,7 @@ func (s *call) whoAmI(context.Context, *api.WhoAmIRequest) (*api.WhoAmIReply, er
 	reply := &api.WhoAmIReply{
 		Kind: s.actor.Kind, Name: s.actor.Name, Address: s.actor.Address, Grants: []*api.Grant{{Role: policy.Admin}},
 		ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID, Hostname: manager.GetHostname(), Managers: s.cfg.Cluster.Managers(),
-		Version: own.GetVersion(), Executor: own.GetExecutor(),
+		Version: own.GetVersion(), Executor: own.GetExecutor(), NoLeader: s.cfg.Store.Leader() == "",
 	}
 	if s.actor.Kind == policy.KindOperator {
 		o := v.Operator(s.actor.Id)

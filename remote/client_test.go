@@ -68,6 +68,19 @@ func TestARefusedKeyIsPresentedOnce(t *testing.T) {
 	})
 }
 
+func TestAManagerThatKnowsNoLeaderIsTheLastChoice(t *testing.T) {
+	c := newCluster(t)
+	cutOff, other := c.start(ca.RoleManager), c.start(ca.RoleManager)
+	cutOff.noLeader = true
+	if got, _, err := command(t.Context(), c.login(nil), "a"); got != other.address || err != nil {
+		t.Errorf("command = %s, %v, want %s", got, err, other.address)
+	}
+	other.server.Stop()
+	if got, _, err := command(t.Context(), c.login(nil), "a"); got != cutOff.address || err != nil {
+		t.Errorf("command without the other manager = %s, %v, want %s", got, err, cutOff.address)
+	}
+}
+
 func TestACallMovesFromAManagerWithoutLeader(t *testing.T) {
 	c := newCluster(t)
 	cutOff, other := c.start(ca.RoleManager), c.start(ca.RoleManager)

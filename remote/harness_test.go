@@ -65,6 +65,7 @@ type manager struct {
 	id, address string
 	server      *grpc.Server
 	trouble     error // the answer to changes and lists
+	noLeader    bool  // what the manager says of itself
 	proofs      int
 }
 
@@ -150,7 +151,7 @@ func (m *manager) WhoAmI(ctx context.Context, _ *api.WhoAmIRequest) (*api.WhoAmI
 	case !m.c.key.Accepts(hash):
 		return nil, api.Error(warden.Errorf(warden.CodeDenied, "", "the key is unknown"))
 	}
-	return &api.WhoAmIReply{NodeId: m.id, Key: api.Clone(m.c.key), Managers: api.Clone(m.c.list)}, nil
+	return &api.WhoAmIReply{NodeId: m.id, NoLeader: m.noLeader, Key: api.Clone(m.c.key), Managers: api.Clone(m.c.list)}, nil
 }
 
 func (m *manager) RenewKey(ctx context.Context, r *api.RenewKeyRequest) (*api.RenewKeyReply, error) {

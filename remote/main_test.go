@@ -8,6 +8,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	verdictWait = time.Minute // A busy machine can take seconds for a verdict.
+	verdictWait, spareWait = time.Minute, time.Minute // A busy machine can take seconds for a verdict.
 	leaktest.Main(m)
 }

@@ -32,6 +32,10 @@ const stagger = 250 * time.Millisecond
 // proof, too. A manager may spend a second catching up with the leader. Tests raise the limit.
 var verdictWait = 1500 * time.Millisecond
 
+// spareWait is how long a race goes on after a manager without a leader has accepted the key. Tests
+// raise the limit.
+var spareWait = time.Second
+
 // A manager that hangs still acknowledges TCP segments, so only a ping finds it out. gRPC allows no
 // shorter interval.
 var pings = keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}
@@ -77,9 +81,12 @@ func newRace(c *Context, options []grpc.DialOption) (*race, error) {
 }
 
 // run returns the first connection that is accepted, or else the errors of the attempts. It starts
-// the next attempt after stagger, or as soon as an attempt fails. A verdict against the key ends
-// the race, because all managers have the same record. All attempts end before run does.
-func (r *race) run(ctx context.Context, addresses []string) (winner *link, failures []error) {
+// the next attempt after stagger, or as soon as an attempt ends. A verdict against the key ends the
+// race, because all managers have the same record. All attempts end before run does.
+//
+// A manager that is cut off accepts connections until its lease ends, but lets calls wait. A
+// manager without a leader therefore wins only if no better manager answers within spareWait.
+func (r *race) run(ctx context.Context, addresses []string) (best *link, failures []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	failures = make([]error, len(addresses))
@@ -98,17 +105,29 @@ func (r *race) run(ctx context.Context, addresses []string) (winner *link, failu
 			}()
 		}
 		if running == 0 {
-			return winner, failures[:started]
+			return best, failures[:started]
 		}
+		var l *link
 		select {
 		case <-next:
-		case l := <-ended:
-			if running--; l != nil && winner != nil {
-				l.Close()
-			} else if l != nil {
-				winner = l
-				cancel()
-			}
+			continue
+		case l = <-ended:
+			running--
+		}
+		switch {
+		case l == nil:
+			continue
+		case best == nil:
+			best = l
+			defer time.AfterFunc(spareWait, cancel).Stop()
+		case best.me.GetNoLeader() && !l.me.GetNoLeader():
+			best.Close()
+			best = l
+		default:
+			l.Close()
+		}
+		if !best.me.GetNoLeader() {
+			cancel()
 		}
 	}
 }
@@ -136,7 +155,9 @@ func (r *race) attempt(ctx context.Context, address string) (_ *link, err error)
 	l := &link{address: address, made: time.Now()}
 	if l.ClientConn, err = over(conn, r.options); err == nil {
 		if l.me, err = api.NewControlClient(l).WhoAmI(ctx, &api.WhoAmIRequest{}); err == nil {
-			r.undecided.Add(-1)
+			if r.undecided.Add(-1); l.me.GetNoLeader() {
+				p.yield()
+			}
 			return l, nil
 		}
 		l.Close()

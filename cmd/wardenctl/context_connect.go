@@ -115,8 +115,8 @@ func needsHost(what, reference string) error {
 }
 
 // noOwnNode refuses a command that would use "this node" in a context.
-func (d *daemon) noOwnNode(why string) error {
-	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "context %s has no node of its own for this command: %s", d.context, why),
+func (d *daemon) noOwnNode() error {
+	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "in context %s, this change would go to whichever manager answers", d.context),
 		"name a node, as an argument or with --node; see `wardenctl node ls`")
 }
 

@@ -46,7 +46,7 @@ func (d *daemon) self(ctx context.Context, reference string) (string, error) {
 		return reference, nil
 	}
 	if d.remote != nil && !d.reads {
-		return "", d.noOwnNode("any manager may answer")
+		return "", d.noOwnNode()
 	}
 	info, err := d.local.Info(ctx, &api.InfoRequest{})
 	if err != nil {
@@ -65,20 +65,17 @@ func (d *daemon) self(ctx context.Context, reference string) (string, error) {
 
 // node looks one node up by a reference or the word "self".
 func (d *daemon) node(ctx context.Context, ref string, local bool) (*api.Node, *api.NodeState, error) {
-	id, err := d.self(ctx, ref)
+	ref, err := d.self(ctx, ref)
 	if err != nil {
 		return nil, nil, err
 	}
-	reply, err := d.list(ctx, api.Kind_KIND_NODE, local, id)
-	if d.remote != nil && id != ref && warden.CodeOf(api.FromError(err)) == warden.CodeNotFound {
-		return nil, nil, d.noOwnNode("the manager that answers is outside your zones")
-	}
+	reply, err := d.list(ctx, api.Kind_KIND_NODE, local, ref)
 	if err != nil {
 		return nil, nil, err
 	}
 	nodes := pick(reply, (*api.Object).GetNode)
 	if len(nodes) != 1 {
-		return nil, nil, noObject("node", id)
+		return nil, nil, noObject("node", ref)
 	}
 	return nodes[0], statesByID(reply.GetNodes())[nodes[0].GetId()], nil
 }

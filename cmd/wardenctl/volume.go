@@ -32,7 +32,7 @@ volume is on the node of its first task. Without NAME, the volume gets a random 
 				return err
 			}
 			if d.remote != nil && request.Node == "" {
-				return d.noOwnNode("any manager may answer")
+				return d.noOwnNode()
 			}
 			request.Name, request.Labels = warden.NewID(), labels
 			if len(args) > 0 {
