@@ -220,7 +220,7 @@ func (f Folder) add(ctx context.Context, name string, c *Context) error {
 	defer unlock()
 	old, err := f.Read(name)
 	if warden.CodeOf(err) != warden.CodeNotFound && (err != nil || old.ClusterID != c.ClusterID || old.Operator != c.Operator) {
-		return warden.Hint(warden.Errorf(warden.CodeExists, "", "context %s exists, and belongs to another operator or cluster", name),
+		return warden.Hint(warden.Errorf(warden.CodeExists, "", "context %s exists, and is damaged or belongs to another operator or cluster", name),
 			"repeat the command with another name, or after `wardenctl context rm "+name+"`")
 	}
 	return f.write(name, c)

@@ -24,8 +24,13 @@ func TestContexts(t *testing.T) {
 	m.Ctl("zone", "create", "prod")
 	w.Join(m.Token("worker", "--zone", "prod"), m)
 
-	// The invitation arrives with a line break. The login knows one manager, and can be repeated.
+	// The first login fails after it has used the invitation, and can be repeated. The invitation
+	// arrives with a line break.
 	alice, invitation := c.Machine("alice"), m.Line("operator", "invite", "-q", "alice", "--role", "deployer", "--zone", "prod")
+	if err := os.MkdirAll(filepath.Join(alice.Config, "contexts", "taken.json"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	wantRefusal(t, alice, "[exists]", "login", "--name", "taken", "--invitation", invitation, c.m[0].Address)
 	alice.CtlIn(invitation[:60]+"\r\n"+invitation[60:]+"\r\n", "login", "--invitation-file", "-", testcluster.Address(2377), c.m[0].Address)
 	alice.Ctl("login", "--invitation", invitation[:60], invitation[60:], c.m[0].Address)
 	wantRefusal(t, c.Machine("other"), "[used-up]", "login", "--invitation", invitation, c.m[0].Address)
@@ -53,6 +58,8 @@ func TestContexts(t *testing.T) {
 	}
 	alice.Ctl("service", "ls")
 	ci.Ctl("node", "inspect", "self")
+	ci.Ctl("context", "import", "kept", exported)
+	ci.Ctl("--context", "kept", "whoami")
 
 	// The manager that has answered so far hangs, and then dies.
 	c.m[0].Signal(syscall.SIGSTOP)
