@@ -17,7 +17,7 @@ func auditKeyCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "key",
 		Short: "Print the public key that verifies exports of the audit log",
-		Long: `Print the public key that verifies exports of the audit log. Give it to auditors on another way than the export.
+		Long: `Print the public key that verifies exports of the audit log. Send it to auditors separately from the export.
 
 The key is replaced when a manager is removed and when the cluster is recovered. The former manager still knows the replaced key, so use a replaced key only for an export that this manager could not write to.`,
 		Example: "  wardenctl audit key > audit.key\n  wardenctl audit key --all",
@@ -28,8 +28,12 @@ The key is replaced when a manager is removed and when the cluster is recovered.
 				return err
 			}
 			keys := cluster.GetAuditKeys()
-			if len(keys) == 0 {
+			switch {
+			case cluster.GetApplyVersion() < warden.AuditVersion:
 				return notUpgraded("the audit log")
+			case len(keys) == 0: // An operator who is limited to zones gets the record without them.
+				return warden.Hint(warden.Errorf(warden.CodeDenied, "reading the audit key", "the grant auditor is missing"),
+					"an admin can give it with `wardenctl operator update NAME --grant-add auditor`, or send you the key")
 			}
 			if !all {
 				keys = keys[len(keys)-1:]

@@ -99,7 +99,7 @@ func (c *cli) verifyExport(ctx context.Context, path string, keys []audit.Key) e
 		return warden.Recode(warden.CodeInvalid, op, err)
 	}
 	writeVerified(c.stdout, result)
-	fmt.Fprintf(c.stdout, "The manager had no later record at that time. The file cannot show whether later records were cut off.\n")
+	fmt.Fprintln(c.stdout, "The manager had no later record at that time. Records after that time may have been cut off.")
 	if rank(result.Last.Key) < rank(keys[len(keys)-1]) {
 		c.warn("the file ends with a key that was replaced, and a former manager knows that key. To cover the file with the newest key, append `wardenctl audit export --from %d`", result.Last.Size+1)
 	}

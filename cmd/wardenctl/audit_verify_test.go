@@ -81,7 +81,7 @@ func (m *auditManager) add(n int, action string) {
 func (m *auditManager) List(context.Context, *api.ListRequest) (*api.ListReply, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return &api.ListReply{Objects: []*api.Object{{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "c1", AuditKeys: m.keys}}}}}, nil
+	return &api.ListReply{Objects: []*api.Object{{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "c1", ApplyVersion: warden.AuditVersion, AuditKeys: m.keys}}}}}, nil
 }
 
 func (m *auditManager) WhoAmI(context.Context, *api.WhoAmIRequest) (*api.WhoAmIReply, error) {
@@ -155,7 +155,7 @@ func TestAuditVerifyFile(t *testing.T) {
 	export, key := m.audit("", "export", 0), m.audit("", "key", 0)
 	file := m.save("export", export)
 	windows, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(key, "\n", "\r\n"))
-	m.audit("", "verify "+file+" --key "+m.save("key", windows), 0, "Verified records 1 to 5 of cluster c1", "cannot show whether later records")
+	m.audit("", "verify "+file+" --key "+m.save("key", windows), 0, "Verified records 1 to 5 of cluster c1", "may have been cut off")
 	m.audit(strings.Replace(export, `"number":4`, `"number":9`, 1), "verify - --key "+key, 1, "Only records 1 to 3", "line 8: record 4 was changed", "[corrupt]")
 	m.audit("", "verify "+file, 2, "needs --key")
 	m.audit("", "verify --key "+key, 2, "needs a FILE")
@@ -169,6 +169,9 @@ func TestAuditVerifyFile(t *testing.T) {
 	m.audit(export, "verify - --key "+newKey, 3, "records 1 to 5 are not verified", "audit key --all")
 	m.audit(export, "verify - --key "+all, 0, "a key that was replaced", "audit export --from 6")
 	m.audit(export+m.audit("", "export --from 6", 0), "verify - --key "+newKey, 0, "Verified records 1 to 7")
+
+	m.change(func() { m.keys = nil })
+	m.audit("", "key", 3, "the grant auditor is missing")
 }
 
 func TestAuditVerifyIsAWitness(t *testing.T) {
