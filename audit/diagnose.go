@@ -19,12 +19,14 @@ type Fault string
 
 // The faults that Verify tells apart.
 const (
-	Changed     Fault = "changed"     // a line was changed or added
-	Dropped     Fault = "dropped"     // lines are missing
-	Duplicated  Fault = "duplicated"  // a line appears twice
-	Reordered   Fault = "reordered"   // a line is in the wrong place
-	Cut         Fault = "cut"         // the beginning or the end of a line or of the export is missing
-	Rewritten   Fault = "rewritten"   // records were changed, and the hashes in later records adjusted
+	Changed    Fault = "changed"    // a line was changed or added
+	Dropped    Fault = "dropped"    // lines are missing
+	Duplicated Fault = "duplicated" // a line appears twice
+	Reordered  Fault = "reordered"  // a line is in the wrong place
+	// the beginning or the end of a line or of the export is missing
+	Cut Fault = "cut"
+	// records were changed, and the hashes in later records adjusted
+	Rewritten   Fault = "rewritten"
 	Reformatted Fault = "reformatted" // a line is the same JSON in another spelling
 	Untrusted   Fault = "untrusted"   // the key of the last checkpoint is not trusted
 	Forked      Fault = "forked"      // two signed histories disagree
@@ -168,7 +170,8 @@ func (v *verifier) garbled() *Problem {
 	isRecord := bytes.HasPrefix(text, []byte(`{"n`))
 	if v.latest == nil {
 		switch {
-		case len(text) == 1 && v.lines.next() && bytes.ContainsAny(v.lines.text[:1], " \t"): // indented JSON
+		case len(text) == 1 && v.lines.next() && bytes.ContainsAny(v.lines.text[:1], " \t"):
+			// indented JSON
 			return v.reformatted(at, 0)
 		case isCheckpoint || fault == Cut:
 			return problem(fault, at, 0, 0, "the first checkpoint %s", what)

@@ -139,7 +139,8 @@ func (v *verifier) join(c *Checkpoint) *Problem {
 		return v.here(Reordered, 0, 0, "an export of epoch %d follows an export of epoch %d", c.Key.epoch, epoch)
 	}
 	if v.ahead.size > 0 {
-		// The previous export ended among repeated records, so no later checkpoint covers its lines.
+		// The previous export ended among repeated records, so no later checkpoint covers its
+		// lines.
 		if p := v.unsigned(v.first.Size); p != nil {
 			return p
 		}

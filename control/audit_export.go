@@ -25,7 +25,8 @@ type AuditConfig struct {
 }
 
 const (
-	// A piece of an export ends with a checkpoint, after exportRecords records or exportBytes bytes.
+	// A piece of an export ends with a checkpoint, after exportRecords records or exportBytes
+	// bytes.
 	exportRecords = 1000
 	exportBytes   = 256 << 10
 	// exportPause is the least time between two rounds of an export that follows the log. It bounds

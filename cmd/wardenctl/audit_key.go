@@ -31,7 +31,8 @@ The key is replaced when a manager is removed and when the cluster is recovered.
 			switch {
 			case cluster.GetApplyVersion() < warden.AuditVersion:
 				return notUpgraded("the audit log")
-			case len(keys) == 0: // An operator who is limited to zones gets the record without them.
+			case len(keys) == 0:
+				// An operator who is limited to zones gets the record without them.
 				return warden.Hint(warden.Errorf(warden.CodeDenied, "reading the audit key", "the grant auditor is missing"),
 					"an admin can give it with `wardenctl operator update NAME --grant-add auditor`, or send you the key")
 			}

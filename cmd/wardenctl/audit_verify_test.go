@@ -205,7 +205,8 @@ func TestAuditVerifyIsAWitness(t *testing.T) {
 	m.change(func() { m.add(1, "a"); m.second = &api.AuditCopy{Root: make([]byte, 32)} })
 	m.audit("", "verify", 1, "differs")
 	m.change(func() { m.second = nil })
-	m.audit("", "verify", 0, "extends the checkpoint for record 13") // A disputed checkpoint is not kept.
+	// A disputed checkpoint is not kept.
+	m.audit("", "verify", 0, "extends the checkpoint for record 13")
 
 	m.save("audit/c1.json", "{}")
 	m.audit("", "verify", 1, "does not hold a valid checkpoint")
