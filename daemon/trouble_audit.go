@@ -32,7 +32,7 @@ func (s stateDir) auditTroubles(m *manager.Manager) (troubles []error) {
 	if gap, ok := h.WorstGap(); ok && m.Ready() {
 		hint := "wait, and keep the other managers running until then"
 		if gap.Lost {
-			hint = "if a backup of this manager has the missing files of " + dir + ", copy them back and run `wardenctl audit verify`. " +
+			hint = "if a backup of this manager has the missing files of " + dir + ", copy them back. " +
 				"Otherwise this message stays until the records are older than the retention"
 		}
 		troubles = append(troubles, warden.Hint(warden.Recode(warden.CodeCorrupt, "the audit log is incomplete", gap), hint))

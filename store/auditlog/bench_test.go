@@ -4,6 +4,7 @@ import (
 	"flag"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -12,7 +13,19 @@ import (
 	"warden/store/storetest"
 )
 
-var benchRecords = flag.Int("records", 200_000, "number of records in the log of BenchmarkLog")
+var (
+	benchRecords = flag.Int("records", 200_000, "number of records in the log of BenchmarkLog")
+	benchQuiet   = flag.Bool("quiet", false, "give each record of BenchmarkLog its own block, as a quiet cluster does")
+)
+
+// processorTime returns the time that this process has computed, even on a busy machine.
+func processorTime(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
 
 // BenchmarkLog reads a log on disk whose records have about 450 bytes and are a second apart.
 func BenchmarkLog(b *testing.B) {
@@ -20,13 +33,15 @@ func BenchmarkLog(b *testing.B) {
 	var tree audit.Tree
 	l, now, action := auditlog.Open(cfg), epoch, strings.Repeat("x", 280)
 	l.Reset(tree, 1)
-	for range *benchRecords {
-		now = now.Add(time.Second)
-		l.Append([][]byte{nextLine(&tree, now, action)}, 1)
-	}
 	must := func(b *testing.B, err error) {
 		if err != nil {
 			b.Fatal(err)
+		}
+	}
+	for range *benchRecords {
+		now = now.Add(time.Second)
+		if l.Append([][]byte{nextLine(&tree, now, action)}, 1); *benchQuiet {
+			must(b, l.Flush())
 		}
 	}
 	must(b, l.Sync(tree))
@@ -55,9 +70,11 @@ func BenchmarkLog(b *testing.B) {
 	})
 	all := func(name string, read func(*testing.B)) {
 		b.Run(name, func(b *testing.B) {
+			before := processorTime(b)
 			for b.Loop() {
 				read(b)
 			}
+			b.ReportMetric(float64(b.N**benchRecords)/(processorTime(b)-before).Seconds(), "records/cpu-s")
 			b.ReportMetric(float64(b.N**benchRecords)/b.Elapsed().Seconds(), "records/s")
 		})
 	}

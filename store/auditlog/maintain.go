@@ -46,8 +46,9 @@ func (l *Log) Maintain(ctx context.Context, sources func() map[string]Source, ch
 	}
 }
 
-// Mend fetches as much of each gap as the sources have, the newest records first. It reports
-// whether no gap remains. Health says why a gap remains.
+// Mend fetches as much of each gap as the sources have, the newest records first. For the rest, it
+// looks for files that were put back. It reports whether no gap remains. Health says why a gap
+// remains.
 func (l *Log) Mend(ctx context.Context, sources map[string]Source) bool {
 	names := slices.Sorted(maps.Keys(sources))
 	below := l.Size() + 1 // the gaps from this record on were tried
@@ -60,6 +61,7 @@ func (l *Log) Mend(ctx context.Context, sources map[string]Source) bool {
 		g := open[len(open)-1]
 		fetched, obstacle := l.fetchFromAny(ctx, g, names, sources)
 		if !fetched && ctx.Err() == nil {
+			l.lookAgain(ctx, g)
 			l.remains(g, obstacle)
 			below = g.From
 		}
@@ -86,6 +88,19 @@ func (l *Log) fetchFromAny(ctx context.Context, g Gap, names []string, sources m
 		}
 	}
 	return false, obstacle
+}
+
+// lookAgain checks the files that could hold records of the gap.
+func (l *Log) lookAgain(ctx context.Context, g Gap) {
+	firsts, _ := l.candidates() // It fails only after Close.
+	for _, first := range slices.Backward(firsts) {
+		if first <= g.To {
+			_ = l.checkSegment(ctx, first) // After an error, the gap remains.
+		}
+		if first <= g.From {
+			return
+		}
+	}
 }
 
 // remains notes why a gap was not filled. Without an obstacle, the gap is lost.

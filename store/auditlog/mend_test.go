@@ -212,7 +212,9 @@ func TestLostRange(t *testing.T) {
 	wantGap(t, err, warden.CodeCorrupt, from, to)
 
 	r.replace(name, backup)
-	r.must(r.Check(t.Context()))
+	if !r.Mend(t.Context(), nil) {
+		t.Error("Mend does not find the file that was put back")
+	}
 	r.wantAll()
 	peer.Append(nil, to+1)
 	h.lines = h.lines[:60]
