@@ -27,8 +27,8 @@ type cluster struct {
 	services func() []*api.Service
 	// strategy is the default for services that set no placement strategy.
 	strategy api.PlacementStrategy
-	// named reports whether a service with the name exists.
-	named func(service string) bool
+	// named returns the service with the name, or nil.
+	named func(service string) *api.Service
 	// opens reports whether tasks of the zone may join the network. If opens is nil, every network
 	// is open to every zone.
 	opens func(networkID, zone string) bool
@@ -105,9 +105,9 @@ func newCluster(in Input) *cluster {
 	for _, t := range in.Tasks {
 		byNode[t.GetNodeId()] = append(byNode[t.GetNodeId()], t)
 	}
-	names := make(map[string]bool, len(in.Services))
+	names := make(map[string]*api.Service, len(in.Services))
 	for _, s := range in.Services {
-		names[s.GetSpec().GetName()] = true
+		names[s.GetSpec().GetName()] = s
 	}
 	volumes := make(map[string][]*api.Volume)
 	for _, v := range in.Volumes {
@@ -115,7 +115,7 @@ func newCluster(in Input) *cluster {
 	}
 	ids := func() []string { return slices.Sorted(maps.Keys(nodes)) }
 	return &cluster{ids: ids, volumes: func(name string) []*api.Volume { return volumes[name] }, tasks: func(id string) []*api.Task { return byNode[id] }, addresses: in.Addresses, zone: func(name string) *api.Zone { return zones[name] }, strategy: in.Strategy, services: func() []*api.Service { return in.Services }, service: func(id string) *api.Service { return services[id] }, opens: in.Opens,
-		named: func(name string) bool { return names[name] },
+		named: func(name string) *api.Service { return names[name] },
 		live:  in.Liveness, record: func(id string) *api.Node { return nodes[id] }, secret: func(id string) *api.Secret { return secrets[id] },
 		exists: in.Versions, present: func() []*api.Task { return in.Tasks }, version: in.ApplyVersion}
 }

@@ -407,7 +407,7 @@ func (o *Orchestrator) record(v *store.View, id string) *api.Node {
 func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 	c := &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) }, record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) api.Liveness { return o.live[id] },
 		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
-		named: func(name string) bool { return v.ServiceByName(name) != nil }, present: sync.OnceValue(v.PresentTasks), addresses: addresses(v), version: v.ApplyVersion()}
+		named: v.ServiceByName, present: sync.OnceValue(v.PresentTasks), addresses: addresses(v), version: v.ApplyVersion()}
 	c.slots = o.slots
 	c.take(o.hosts)
 	defer func() { o.hosts, o.slots = c.hosts, c.slots }()

@@ -58,6 +58,10 @@ func ExposureID(nodeID, secretID string, version uint64) string {
 	return state.ExposureID(nodeID, secretID, version)
 }
 
+// KeepsVolume reports whether the volume still belongs to s, the service that has the name in the
+// volume's record. s may be nil.
+func KeepsVolume(s *api.Service, v *api.Volume) bool { return state.KeepsVolume(s, v) }
+
 // VolumeID returns the ID of a node's volume.
 func VolumeID(nodeID, name string) string { return state.VolumeID(nodeID, name) }
 

@@ -1,0 +1,32 @@
+package orchestrator_test
+
+import (
+	"testing"
+
+	"warden/api"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// A deployer of another zone who takes the name of a removed service does not keep that service's
+// volume from its next user, who would otherwise start with an empty volume on another node.
+func TestNamesakeInAnotherZoneKeepsNoVolume(t *testing.T) {
+	b, _ := volumeBed(t, "a", "b")
+	db := b.service("db", 1, func(s *api.Service) {
+		storetest.Mount(s, "data").Spec.Task.Constraints = []string{"node.hostname==b"}
+	})
+	b.settle()
+	b.want(db, "1:assigned@b")
+	b.runAll(db)
+	b.apply(store.Delete(b.s.View().Service(db)))
+	b.settle()
+	b.endAll()
+	b.later()
+	b.service("db", 0, func(s *api.Service) { s.Spec.Task.Zone = "pci" })
+	next := b.service("next", 1, func(s *api.Service) { storetest.Mount(s, "data") })
+	b.later()
+	b.want(next, "1:assigned@b")
+	if volumes := b.s.View().Volumes(); len(volumes) != 1 || volumes[0].ServiceName != "next" {
+		t.Errorf("the volumes are %v, want one that belongs to the service next", volumes)
+	}
+}
