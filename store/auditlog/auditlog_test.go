@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/audit"
 	"warden/store/auditlog"
 )
 
@@ -48,6 +49,24 @@ func TestScanAndTreeAt(t *testing.T) {
 		if bytes.Contains(r.content(name), []byte("alice")) {
 			t.Errorf("%s holds a record in clear", name)
 		}
+	}
+}
+
+// The largest block is an almost full one that takes a record of the greatest length.
+func TestLargestBlock(t *testing.T) {
+	var tree audit.Tree
+	l := auditlog.Open(auditlog.Config{Files: auditlog.Memory()})
+	defer l.Close()
+	l.Reset(tree, 1)
+	var lines [][]byte
+	for _, size := range []int{64<<10 - 2, audit.LineMax} {
+		probe := tree
+		padding := size - len(nextLine(&probe, epoch, "x")) + 1
+		lines = append(lines, nextLine(&tree, epoch, strings.Repeat("x", padding)))
+	}
+	l.Append(lines, 1)
+	if err := l.Check(t.Context()); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -22,8 +22,8 @@ const (
 	frameBytes = 8
 	timesBytes = 16
 	blockBytes = 64 << 10 // a block takes no further line once it has this size
-	// blockBytesMax is the largest block that is read. It is far above the size of any record.
-	blockBytesMax = 32 << 20
+	// blockBytesMax bounds a sealed block. 1 KiB is enough for the times and the seal.
+	blockBytesMax = blockBytes + audit.LineMax + 1<<10
 )
 
 // block is the plaintext of a run of consecutive records.
@@ -107,8 +107,7 @@ type reader struct {
 	segment *segment
 	in      *bufio.Reader
 	at      position // of the next block
-	sealed  bytes.Buffer
-	block   block // the result of next
+	block   block    // the result of next
 }
 
 // reader returns a reader that starts at or before the record from.
@@ -117,7 +116,7 @@ func (s *segment) reader(f File, from uint64) *reader {
 	if p := s.resume.Load(); p != nil && p.first <= from {
 		at = *p
 	}
-	return &reader{segment: s, at: at, in: bufio.NewReaderSize(io.NewSectionReader(f, at.offset, math.MaxInt64-at.offset), blockBytes)}
+	return &reader{segment: s, at: at, in: bufio.NewReaderSize(io.NewSectionReader(f, at.offset, math.MaxInt64-at.offset), frameBytes+blockBytesMax)}
 }
 
 // frame returns the lengths of the next block without consuming anything.
@@ -148,10 +147,9 @@ func (r *reader) skipTo(number uint64) error {
 		if err != nil || r.at.first+count > number {
 			return err
 		}
-		if _, err := r.in.Discard(size); err != nil {
-			return r.short(err)
+		if err := r.skip(size, count); err != nil {
+			return err
 		}
-		r.at = position{r.at.offset + int64(size), r.at.first + count}
 	}
 }
 
@@ -161,18 +159,25 @@ func (r *reader) next() error {
 	if err != nil {
 		return err
 	}
-	// The buffer grows with the bytes that exist, because the length is not authenticated yet.
-	r.sealed.Reset()
-	if _, err := io.CopyN(&r.sealed, r.in, int64(size)); err != nil {
+	sealed, err := r.in.Peek(size)
+	if err != nil {
 		return r.short(err)
 	}
-	plain, err := r.segment.key.Open(r.sealed.Bytes()[frameBytes:], blockAAD(r.at.first, count))
+	plain, err := r.segment.key.Open(sealed[frameBytes:], blockAAD(r.at.first, count))
 	if err != nil || len(plain) < timesBytes {
 		return damaged("the block at byte %d does not authenticate", r.at.offset)
 	}
 	r.block = block{
 		first: r.at.first, count: count, lines: plain[timesBytes:],
 		minNs: int64(binary.BigEndian.Uint64(plain)), maxNs: int64(binary.BigEndian.Uint64(plain[8:])),
+	}
+	return r.skip(size, count)
+}
+
+// skip moves past the next block.
+func (r *reader) skip(size int, count uint64) error {
+	if _, err := r.in.Discard(size); err != nil {
+		return r.short(err)
 	}
 	r.at = position{r.at.offset + int64(size), r.at.first + count}
 	return nil
