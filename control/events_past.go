@@ -187,8 +187,6 @@ func pastDetail(o *api.AuditObject, action string) string {
 		return "node: " + fact(o, "node")
 	case api.Kind_KIND_EXPOSURE:
 		return "version: " + number("secret_version") + ", node: " + fact(o, "node")
-	case api.Kind_KIND_OPERATOR:
-		return "grants: " + fact(o, "grants")
 	}
 	return ""
 }

@@ -1,16 +1,18 @@
 #!/usr/bin/env bash
 # The main job in about a minute: three managers and three workers as real processes on loopback,
-# autolock, tokens, a secret on tmpfs in zone pci, refusal in the wrong zone, a new value of the
-# secret, a new unlock key, restart and unlock, eviction with what the node had seen, and a new host
-# in its place. Each step prints the command that a user would type, and its output. On a terminal
-# the cluster stays up until Ctrl-C; otherwise the demo ends by itself. Its last line says that it
-# worked.
+# autolock, tokens, a secret on tmpfs in zone pci, an operator who is refused in another zone, a new
+# value of the secret, a new unlock key, restart and unlock, eviction with what the node had seen, a
+# new host in its place, and the verified audit log. Each step prints the command that a user would
+# type, and its output. On a terminal the cluster stays up until Ctrl-C; otherwise the demo ends by
+# itself. Its last line says that it worked.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 BIN=$PWD/bin
 [ "$(id -u)" = 0 ] || { echo "demo: run it as root: tasks need namespaces of their own" >&2; exit 1; }
 
 D=$(mktemp -d /tmp/warden-demo-XXXXXX)
+export WARDEN_CONFIG=$D/admin # wardenctl must not touch the contexts of whoever runs the demo
+unset WARDEN_HOST WARDEN_CONTEXT
 HOSTS="m1 m2 m3 w1 w2 w3"
 NET=127.$((RANDOM % 200 + 30)).$((RANDOM % 250))
 PORT=$((20000 + RANDOM % 20000))
@@ -32,14 +34,19 @@ start() {
   done
   echo "demo: the daemon of $1 did not start:" >&2; tail -5 "$D/$1/log" >&2; exit 1
 }
-ctl() { local h=$1; shift; "$BIN/wardenctl" --host "unix://$D/$h/sock" "$@"; }
+# ctl HOST COMMAND...: wardenctl on that host. The host "alice" is an operator's laptop, without a
+# daemon.
+ctl() {
+  local h=$1; shift
+  if [ "$h" = alice ]; then WARDEN_CONFIG=$D/alice "$BIN/wardenctl" "$@"; else "$BIN/wardenctl" --host "unix://$D/$h/sock" "$@"; fi
+}
 
 # on HOST COMMAND...: print the command as a user on that host types it, then run it.
 on() {
   local h=$1 shown=() w; shift
   for w in "$@"; do
     case $w in
-      WDNTKN-1-*) w=${w:0:20}…${w: -8} ;;
+      WDNTKN-1-* | WDNINV-1-*) w=${w:0:20}…${w: -8} ;;
       *[\ \$\"\;\&\|\<\>]*) w="'$w'" ;;
     esac
     shown+=("$w")
@@ -109,20 +116,25 @@ mkdir "$D/late"; ADDR[late]=$NET.99:2377; start late
 refused late swarm join --token "$WORKER" "${ADDR[m1]}"
 kill "${PID[late]}"; unset 'PID[late]'
 
+say "Alice may deploy in zone pci. She logs in on her own machine, which makes her key"
+INVITED=$(on m1 operator invite alice --role deployer --zone pci 2>&1); echo "$INVITED"
+on alice login --invitation "$(grep -o 'WDNINV-1-[0-9a-z-]*' <<<"$INVITED")" "${ADDR[m2]}"
+
 say "A secret for zone pci only, read from standard input"
 PASSWORD=$(head -c 18 /dev/urandom | base64 | tr -dc a-zA-Z0-9)
-printf %s "$PASSWORD" | on m2 secret create --zone pci redis-password -
+printf %s "$PASSWORD" | on alice secret create --zone pci redis-password -
 
-say "The wrong zone is refused, with the reason"
+say "Alice is refused in another zone. Even root on a manager cannot take the secret there"
+refused alice service create --name miner --zone default host sleep 1000
 refused m1 service create --name thief --secret redis-password host cat /run/secrets/redis-password
 
 say "In the right zone, a real server reads its password from its own tmpfs"
 if command -v redis-server >/dev/null; then
-  on m1 service create --name redis --zone pci --secret source=redis-password,target=password host \
+  on alice service create --name redis --zone pci --secret source=redis-password,target=password host \
     sh -c "exec redis-server --port $PORT --bind 127.0.0.1 --save '' --dir /tmp --requirepass \"\$(cat /run/secrets/password)\""
 else
   echo "(redis-server is not installed: a shell takes its place)"
-  on m1 service create --name redis --zone pci --secret source=redis-password,target=password host sh -c 'cat /run/secrets/password >/dev/null && exec sleep 1000'
+  on alice service create --name redis --zone pci --secret source=redis-password,target=password host sh -c 'cat /run/secrets/password >/dev/null && exec sleep 1000'
 fi
 until_ok running m1 redis 1
 on m1 service ps redis
@@ -137,7 +149,7 @@ if grep -rls -- "$PASSWORD" "$D" /proc/mounts; then echo "demo: the secret is on
 say "A new value for the secret: the task is replaced, and the server takes the new password"
 OLD=$PASSWORD
 PASSWORD=$(head -c 18 /dev/urandom | base64 | tr -dc a-zA-Z0-9)
-printf %s "$PASSWORD" | on m2 secret rotate redis-password -
+printf %s "$PASSWORD" | on alice secret rotate redis-password -
 until_ok rolled m1 redis
 on m1 service ps redis
 if command -v redis-cli >/dev/null; then
@@ -180,6 +192,12 @@ PASSWORD=$(head -c 18 /dev/urandom | base64 | tr -dc a-zA-Z0-9)
 printf %s "$PASSWORD" | on m1 secret rotate redis-password -
 until_ok running m1 redis 1
 until_ok ctl m1 status
+
+say "The audit log has Alice's refusal and the nodes that had the secret, and all managers have the same log"
+until_ok says m1 miner audit ls --denied
+on m1 audit ls --operator alice --denied
+on m1 audit ls --object secret/redis-password --action expose --format 'table {{.Time}}\t{{.Node}}\t{{.Version}}'
+on m1 audit verify
 
 say "The whole cluster on one screen"
 on m1 status

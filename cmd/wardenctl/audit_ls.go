@@ -213,7 +213,8 @@ func auditRow(r *api.AuditRecord, o *api.AuditObject, hostnames map[string]strin
 		object += "/" + name
 	}
 	details := auditDetails(o, whole)
-	if ns := r.GetOccurredNs(); ns != 0 {
+	// A refusal is usually recorded within a second or two.
+	if ns := r.GetOccurredNs(); ns != 0 && (whole || time.Duration(r.GetTimeNs()-ns).Abs() > 5*time.Second) {
 		details = strings.TrimSpace("occurred=" + moment(ns) + " " + details)
 	}
 	return row{"Number": strconv.FormatUint(r.GetNumber(), 10), "Time": at, "Operator": actor, "Address": r.GetAddress(),

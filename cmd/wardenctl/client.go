@@ -25,7 +25,7 @@ import (
 // list without waiting for an acknowledgement.
 const pieceWindow = 512 << 10
 
-var windows = []grpc.DialOption{grpc.WithInitialWindowSize(pieceWindow), grpc.WithInitialConnWindowSize(2 * pieceWindow)}
+var flowControl = []grpc.DialOption{grpc.WithInitialWindowSize(pieceWindow), grpc.WithInitialConnWindowSize(2 * pieceWindow)}
 
 // daemon is a connection to a daemon's socket, or to the managers of a context.
 type daemon struct {
@@ -68,7 +68,7 @@ func (c *cli) connect() (*daemon, error) {
 
 // useSocket makes d call the daemon at its endpoint.
 func (d *daemon) useSocket() error {
-	conn, err := grpc.NewClient("passthrough:///localhost", append(slices.Clip(windows),
+	conn, err := grpc.NewClient("passthrough:///localhost", append(slices.Clip(flowControl),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(warden.MessageMax)),
 		grpc.WithUnaryInterceptor(d.unary),

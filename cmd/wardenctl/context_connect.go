@@ -39,7 +39,7 @@ func (c *cli) chosenContext() (string, error) {
 // useContext makes d call the managers of a context.
 func (d *daemon) useContext(reference string) (err error) {
 	d.context, d.to = reference, endpoint{name: "the managers of context " + reference}
-	if d.remote, err = remote.UserFolder().Open(reference, windows...); err != nil {
+	if d.remote, err = remote.UserFolder().Open(reference, flowControl...); err != nil {
 		return err
 	}
 	d.conn, d.control, d.local = d.remote, api.NewControlClient(overContext{d}), api.NewLocalClient(noHost{d})

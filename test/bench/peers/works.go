@@ -23,13 +23,14 @@ type row struct {
 }
 
 // titles are the contestants' names: products, and ways to have containers run on a Docker Engine.
-var titles = map[string]string{"warden": "Warden", "swarmkit": "SwarmKit", "swarmkit2": "SwarmKit, ElectionTick 2", "swarm": "swarm mode", "run1": "docker run, 1 client", "run20": "docker run, 20 clients"}
+var titles = map[string]string{"warden": "Warden", "swarmkit": "SwarmKit", "swarmkit2": "SwarmKit, ElectionTick 2", "swarm": "swarm mode", "run1": "docker run, 1 client", "run20": "docker run, 20 clients",
+	"unaudited": "without audit records", "local": "on the local socket", goal: "the goal"}
 
 const first = "warden" // the contestant that all others are compared with
 
 // sizes say how much work each measurement is.
 type sizes struct {
-	warm, nodes, agents, small, large, secrets, containers int
+	warm, nodes, agents, small, large, secrets, containers, records int
 	// nodes, by one client, by some, by many
 	joins  [3]int
 	writes [2]int // by one client, by many
@@ -37,8 +38,8 @@ type sizes struct {
 }
 
 var (
-	full  = sizes{warm: 50, nodes: 100, agents: 500, small: 1000, large: 10_000, secrets: 1000, containers: 20, joins: [3]int{100, 500, 1000}, writes: [2]int{300, 3000}, settle: 10 * time.Second}
-	quick = sizes{warm: 5, nodes: 10, agents: 50, small: 100, large: 500, secrets: 50, containers: 4, joins: [3]int{20, 50, 100}, writes: [2]int{50, 300}, settle: time.Second}
+	full  = sizes{warm: 50, nodes: 100, agents: 500, small: 1000, large: 10_000, secrets: 1000, containers: 20, records: 10_000_000, joins: [3]int{100, 500, 1000}, writes: [2]int{300, 3000}, settle: 10 * time.Second}
+	quick = sizes{warm: 5, nodes: 10, agents: 50, small: 100, large: 500, secrets: 50, containers: 4, records: 20_000, joins: [3]int{20, 50, 100}, writes: [2]int{50, 300}, settle: time.Second}
 )
 
 // clients of each part of a measurement.
@@ -92,7 +93,7 @@ func works(s sizes, k *kit) (all []work) {
 		containers.by = append(containers.by, other)
 		containers.rows = append(containers.rows, row{what: fmt.Sprintf("%d containers run on a Docker Engine", s.containers), unit: "s", against: other})
 	}
-	return append(all, containers)
+	return append(append(all, containers), auditWorks(s)...)
 }
 
 // dockerWork is the one that needs a kit.
