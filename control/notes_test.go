@@ -151,3 +151,23 @@ func TestNoteWithoutAnAnswer(t *testing.T) {
 		t.Errorf("the log has %q, %v, want %s", got, err, want)
 	}
 }
+
+// TestAttemptOnAHiddenObject: the operator learns nothing about a service of another zone, but the
+// audit log has the attempt. A name that no service has gets no record.
+func TestAttemptOnAHiddenObject(t *testing.T) {
+	far := storetest.Service("far", "pci")
+	alice := &api.Operator{Id: "alice", Name: "alice", Grants: []*api.Grant{{Role: "deployer", Zones: []string{"prod"}}},
+		Keys: []*api.OperatorKey{{Id: "key", Hash: storetest.Hash(), ExpiresNs: time.Now().Add(time.Hour).UnixNano()}}}
+	st := storetest.New(t, store.Wrap(storetest.Cluster(warden.NewID())), store.Wrap(storetest.Zone("prod")), store.Wrap(storetest.Zone("pci")), store.Wrap(far), store.Wrap(alice))
+	s := New(Config{Store: st, Logger: slog.New(slog.DiscardHandler)})
+	for _, name := range []string{"far", "typo"} {
+		_, err := s.As(operatorNamed("alice")).ScaleService(t.Context(), &api.ScaleServiceRequest{Reference: name})
+		if code := warden.CodeOf(api.FromError(err)); code != warden.CodeNotFound {
+			t.Errorf("ScaleService(%s) = %v, want [not-found]", name, err)
+		}
+	}
+	cmd, _ := s.notes.next(time.Now(), store.System("audit", ""))
+	if ops := cmd.GetOperations(); len(ops) != 1 || ops[0].GetNote().Code != "not-found" || ops[0].GetNote().Objects[0].Id != far.Id {
+		t.Errorf("the notes are %v, want one about the hidden service", ops)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 
+	"warden"
 	"warden/api"
 	"warden/store"
 )
@@ -73,14 +74,23 @@ var attempts = map[string]attempted{
 	"CheckAudit":       {action: "verify audit log"},
 }
 
-// recordDenial queues a note for the audit log if err is a denial, and returns err. Only the
-// manager that made the decision sees a denial, because forwarding keeps only an error's code and
-// texts. The apply records its own refusals. Each refusal therefore gets one record.
+// recordDenial queues a note for the audit log if err is a denial or hides an object, and returns
+// err. Only the manager that made the decision sees a denial, because forwarding keeps only an
+// error's code and texts. The apply records its own refusals. Each refusal therefore gets one
+// record.
 func (s *call) recordDenial(method string, req any, err error) error {
-	if _, ok := errors.AsType[denial](err); !ok {
-		return err
+	if err == nil {
+		return nil
 	}
 	a := attempts[path.Base(method)]
+	if _, ok := errors.AsType[denial](err); !ok {
+		if warden.CodeOf(err) == warden.CodeNotFound && s.limited() && a.kind != api.Kind_KIND_UNSPECIFIED {
+			if objects := s.hiddenNamed(a.kind, req); len(objects) > 0 {
+				s.refused(a.action, err, objects...)
+			}
+		}
+		return err
+	}
 	if r, ok := req.(*api.ListRequest); ok && r.Kind == api.Kind_KIND_CONFIG_VERSION {
 		a = attempted{"read config", api.Kind_KIND_CONFIG}
 	}
@@ -94,6 +104,25 @@ func (s *call) recordDenial(method string, req any, err error) error {
 	}
 	s.refused(cmp.Or(a.action, "call"), err, objects...)
 	return err
+}
+
+// hiddenNamed describes the objects that the request names and that the caller may not view.
+func (s *call) hiddenNamed(kind api.Kind, req any) (objects []*api.AuditObject) {
+	var references []string
+	switch r := req.(type) {
+	case interface{ GetReference() string }:
+		references = []string{r.GetReference()}
+	case interface{ GetReferences() []string }:
+		references = r.GetReferences()
+	}
+	v := s.view()
+	whole := v.Whole()
+	for _, reference := range references[:min(len(references), noteObjectsMax)] {
+		if id, err := whole.Resolve(kind, reference); err == nil && v.Object(kind, id) == nil {
+			objects = append(objects, describeStored(whole.Object(kind, id), &api.AuditObject{Kind: kind, Name: reference}))
+		}
+	}
+	return objects
 }
 
 // named describes the object that the request names. The description never reaches the caller.

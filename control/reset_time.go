@@ -67,7 +67,8 @@ func (s *call) mayResetTime(c *api.Cluster, force bool, now time.Time) error {
 	return nil
 }
 
-// revokedByReset says how many join tokens, invitations and approvals a reset of the time revokes. Pure.
+// revokedByReset says how many join tokens, invitations and approvals a reset of the time revokes.
+// Pure.
 func revokedByReset(v *store.View) string {
 	tokens, invitations, approvals := 0, 0, 0
 	for _, t := range v.Tokens() {

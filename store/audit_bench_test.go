@@ -55,20 +55,20 @@ func BenchmarkAuditedApply(b *testing.B) {
 
 // BenchmarkAuditedWrites updates services on two clusters of three managers, with real files and
 // TLS over loopback. Only one cluster has an audit log. The clusters take short turns, so that both
-// meet the same load on the machine.
+// meet the same load on the machine. cpu-ratio is the ratio that holds if only the CPU limits them.
 func BenchmarkAuditedWrites(b *testing.B) {
-	const writesATurn = 16 // by each client
+	const writesATurn = 4 // by each client
 	for _, clients := range []int{1, 16, 128} {
 		b.Run(fmt.Sprintf("%dclients", clients), func(b *testing.B) {
 			var leaders [2]*store.Store
-			var spent [2]time.Duration
+			var spent, used [2]time.Duration
 			for i, version := range auditedVersions {
 				p := newPeers(b, 3)
 				leaders[i] = p.bootstrapWith(genesisOf(version, p.id, p.all[0].id), nil).store
 			}
 			for round := uint64(0); b.Loop(); round++ {
 				for turn := range uint64(2) {
-					i, start := (round+turn)%2, time.Now()
+					i, start, before := (round+turn)%2, time.Now(), cpu()
 					var wg sync.WaitGroup
 					for client := range clients {
 						wg.Go(func() {
@@ -82,6 +82,7 @@ func BenchmarkAuditedWrites(b *testing.B) {
 						})
 					}
 					wg.Wait()
+					used[i] += cpu() - before
 					spent[i] += time.Since(start)
 				}
 			}
@@ -89,6 +90,7 @@ func BenchmarkAuditedWrites(b *testing.B) {
 			b.ReportMetric(writes/spent[0].Seconds(), "plain-writes/s")
 			b.ReportMetric(writes/spent[1].Seconds(), "audited-writes/s")
 			b.ReportMetric(spent[0].Seconds()/spent[1].Seconds(), "ratio")
+			b.ReportMetric(used[0].Seconds()/used[1].Seconds(), "cpu-ratio")
 		})
 	}
 }

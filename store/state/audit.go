@@ -99,9 +99,9 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 		}
 		records[i].Objects = append(records[i].Objects, o)
 	}
-	var asked map[Key]string
+	asked := map[Key]string{}
 	if len(keys) > 0 {
-		asked = x.askedActions()
+		x.askedActions(asked)
 	}
 	if slices.ContainsFunc(x.cmd.GetOperations(), func(o *api.Operation) bool { return o.GetResetTime() != nil }) {
 		add("reset time", x.clusterObject("old_time", timeText(x.s.time)))
@@ -127,6 +127,15 @@ func (x *tx) before(k Key) Record {
 	return first[Record](x.base, k.Kind, byID, k.ID)
 }
 
+// plainActions has actions such as "update service", by kind and change.
+var plainActions = func() map[api.Kind]map[string]string {
+	actions := map[api.Kind]map[string]string{}
+	for _, kind := range kinds {
+		actions[kind] = map[string]string{"create": "create " + Noun(kind), "update": "update " + Noun(kind), "remove": "remove " + Noun(kind)}
+	}
+	return actions
+}()
+
 // Two results of target stand for operations that usually get no record.
 const (
 	reports  = "report"  // DescribeNode and CountNodes
@@ -142,13 +151,13 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 		switch {
 		case r == nil || kind == api.Kind_KIND_TASK:
 		case of.Put.GetExpect() == 0:
-			return Key{kind, r.GetId()}, "create " + Noun(kind)
+			return Key{kind, r.GetId()}, plainActions[kind]["create"]
 		default:
-			return Key{kind, r.GetId()}, "update " + Noun(kind)
+			return Key{kind, r.GetId()}, plainActions[kind]["update"]
 		}
 	case *api.Operation_Delete:
 		if kind := of.Delete.GetKind(); kind != api.Kind_KIND_TASK && kind > 0 && kind <= api.Kind_KIND_OPERATOR {
-			return Key{kind, of.Delete.GetId()}, "remove " + Noun(kind)
+			return Key{kind, of.Delete.GetId()}, plainActions[kind]["remove"]
 		}
 	case *api.Operation_UseToken:
 		return Key{api.Kind_KIND_TOKEN, of.UseToken.GetTokenId()}, "use token"
@@ -176,17 +185,15 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 	return Key{}, ""
 }
 
-// askedActions returns the action for each object that an operation names. A report cannot hide
-// another operation on the same object.
-func (x *tx) askedActions() map[Key]string {
-	asked := map[Key]string{}
+// askedActions sets the action of each object that an operation names. A report cannot hide another
+// operation on the same object.
+func (x *tx) askedActions(asked map[Key]string) {
 	for _, o := range x.cmd.GetOperations() {
 		k, action := x.target(o)
 		if was := asked[k]; was == "" || was == reports || was == advances && action != reports {
 			asked[k] = action
 		}
 	}
-	return asked
 }
 
 // actionOn returns the action that describes the change of an object from old to next, or "" if the
@@ -204,7 +211,7 @@ func actionOn(kind api.Kind, old, next Record, asked string) string {
 		was, is := as[*api.Service](old).GetUpdateStatus(), as[*api.Service](next).GetUpdateStatus()
 		switch {
 		case next == nil:
-			return "remove " + Noun(kind)
+			return plainActions[kind]["remove"]
 		case was.GetIndex() != is.GetIndex():
 			return "update service"
 		case was.GetState() == is.GetState():
@@ -216,7 +223,7 @@ func actionOn(kind api.Kind, old, next Record, asked string) string {
 	case asked != "":
 		return asked
 	}
-	return changeOf(old, next) + " " + Noun(kind)
+	return plainActions[kind][changeOf(old, next)]
 }
 
 func changeOf(old, next Record) string {

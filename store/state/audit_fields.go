@@ -86,11 +86,10 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 		last = old
 	}
 	o.Version = metaOf(last).GetVersion()
-	o.Fields = x.facts(last)
+	f := x.facts(last)
 	if old != nil && next != nil {
-		o.Fields = withOldValues(o.Fields, x.facts(old))
+		f = withOldValues(f, x.facts(old))
 	}
-	f := facts(o.Fields)
 	if next != nil {
 		f.add("variables", changedVariables(as[*api.Service](old), as[*api.Service](next))...)
 		f.add("labels", changedKeys(as[*api.Node](old).GetLabels(), as[*api.Node](next).GetLabels())...)
@@ -98,17 +97,36 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 			f.add("changed", changedParts(old, next)...)
 		}
 	}
-	o.Fields = f
+	fields := make([]api.AuditField, len(f)) // one allocation for all fields
+	o.Fields = make([]*api.AuditField, len(f))
+	for i := range f {
+		fields[i].Name, fields[i].Values = f[i].name, f[i].values
+		o.Fields[i] = &fields[i]
+	}
 	return o
 }
 
 // facts is a list of fields under construction. Its methods leave out empty values.
-type facts []*api.AuditField
+type facts []fact
+
+type fact struct {
+	name   string
+	values []string
+}
 
 func (f *facts) add(name string, values ...string) {
 	if len(values) > 1 || len(values) == 1 && values[0] != "" {
-		*f = append(*f, &api.AuditField{Name: name, Values: values})
+		*f = append(*f, fact{name, values})
 	}
+}
+
+func (f facts) find(name string) []string {
+	for i := range f {
+		if f[i].name == name {
+			return f[i].values
+		}
+	}
+	return nil
 }
 
 func (f *facts) number(name string, n uint64) {
@@ -140,16 +158,15 @@ func timeText(ns int64) string { return time.Unix(0, ns).UTC().Format(time.RFC33
 // withOldValues appends a field "old_NAME" for each field whose values differ from those in old.
 // Such a field has no values if old lacks the field.
 func withOldValues(next, old facts) facts {
-	find := func(in facts, name string) []string { return (&api.AuditObject{Fields: in}).Field(name) }
 	all := next
 	for _, f := range next {
-		if was := find(old, f.Name); !slices.Equal(was, f.Values) {
-			all = append(all, &api.AuditField{Name: "old_" + f.Name, Values: was})
+		if was := old.find(f.name); !slices.Equal(was, f.values) {
+			all = append(all, fact{"old_" + f.name, was})
 		}
 	}
 	for _, f := range old {
-		if find(next, f.Name) == nil {
-			all = append(all, &api.AuditField{Name: "old_" + f.Name, Values: f.Values})
+		if next.find(f.name) == nil {
+			all = append(all, fact{"old_" + f.name, f.values})
 		}
 	}
 	return all
@@ -314,18 +331,18 @@ func referenceText(r *api.SecretReference) string {
 // changedVariables returns the sorted names of the variables that were added, changed or removed.
 func changedVariables(old, next *api.Service) []string {
 	was, is := old.GetSpec().GetTask().GetEnv(), next.GetSpec().GetTask().GetEnv()
-	if slices.Equal(was, is) {
-		return nil
-	}
-	byName := func(env []string) map[string]string {
-		m := make(map[string]string, len(env))
-		for _, e := range env {
-			name, value, _ := strings.Cut(e, "=")
-			m[name] = value
+	var names []string
+	for _, pair := range [...][2][]string{{was, is}, {is, was}} {
+		for i, variable := range pair[0] {
+			// Most variables keep their position.
+			if other := pair[1]; (i >= len(other) || other[i] != variable) && !slices.Contains(other, variable) {
+				name, _, _ := strings.Cut(variable, "=")
+				names = append(names, name)
+			}
 		}
-		return m
 	}
-	return changedKeys(byName(was), byName(is))
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // changedKeys returns the sorted keys that were added, changed or removed.

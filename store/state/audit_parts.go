@@ -2,6 +2,7 @@ package state
 
 import (
 	"maps"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -21,9 +22,6 @@ var (
 		audit_retention_ns sealed_audit_key audit_keys audit_epoch`)
 	nodeParts = partsOf(&api.Node{}, `hostname role desired_role zone next_zone availability labels description address ip added_ips key_hash
 		next_key_hash leaf issued network was_manager approved_ns`)
-	serviceParts = partsOf(&api.ServiceSpec{}, `name labels replicas update rollback ports endpoint_mode mode max_concurrent placement`)
-	taskParts    = partsOf(&api.TaskSpec{}, `image command env zone constraints secrets configs resources restart stop_grace_ns restart_delay_ns
-		restart_attempts_max restart_window_ns force network mounts health platforms edition templates logs`)
 	containerParts = partsOf(&api.Container{}, `confinement read_only user groups capability_add capability_drop hostname workdir entrypoint tty
 		stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts init`)
 	secretParts  = partsOf(&api.Secret{}, `labels zones current_version login template_driver`)
@@ -68,16 +66,7 @@ func changedParts(old, next Record) []string {
 	case *api.Node:
 		return nodeParts.changed(nil, old, next)
 	case *api.Service:
-		was, is := as[*api.Service](old).GetSpec(), next.GetSpec()
-		names := serviceParts.changed(nil, was, is)
-		if proto.Equal(was.GetTask(), is.GetTask()) {
-			return names
-		}
-		names = taskParts.changed(names, was.GetTask(), is.GetTask())
-		if !maps.Equal(was.GetTask().GetLabels(), is.GetTask().GetLabels()) {
-			names = append(names, "container_labels")
-		}
-		return containerParts.changed(names, was.GetTask().GetContainer(), is.GetTask().GetContainer())
+		return changedSpec(as[*api.Service](old).GetSpec(), next.GetSpec())
 	case *api.Secret:
 		return secretParts.changed(nil, old, next)
 	case *api.SecretVersion:
@@ -88,4 +77,65 @@ func changedParts(old, next Record) []string {
 		return volumeParts.changed(nil, old, next)
 	}
 	return nil
+}
+
+// changedSpec returns the names of the parts in which two specs of a service differ. Services
+// change more often than other objects, so the function avoids reflection.
+func changedSpec(old, next *api.ServiceSpec) (names []string) {
+	if old == next {
+		return nil
+	}
+	a, b := old.GetTask(), next.GetTask()
+	for _, part := range [...]struct {
+		name string
+		same bool
+	}{
+		{"name", old.GetName() == next.GetName()},
+		{"labels", maps.Equal(old.GetLabels(), next.GetLabels())},
+		{"replicas", old.GetReplicas() == next.GetReplicas()},
+		{"update", same(old.GetUpdate(), next.GetUpdate())},
+		{"rollback", same(old.GetRollback(), next.GetRollback())},
+		{"ports", slices.EqualFunc(old.GetPorts(), next.GetPorts(), same)},
+		{"endpoint_mode", old.GetEndpointMode() == next.GetEndpointMode()},
+		{"mode", old.GetMode() == next.GetMode()},
+		{"max_concurrent", old.GetMaxConcurrent() == next.GetMaxConcurrent()},
+		{"placement", same(old.GetPlacement(), next.GetPlacement())},
+		{"image", a.GetImage() == b.GetImage()},
+		{"command", slices.Equal(a.GetCommand(), b.GetCommand())},
+		{"env", slices.Equal(a.GetEnv(), b.GetEnv())},
+		{"zone", a.GetZone() == b.GetZone()},
+		{"constraints", slices.Equal(a.GetConstraints(), b.GetConstraints())},
+		{"secrets", slices.EqualFunc(a.GetSecrets(), b.GetSecrets(), same)},
+		{"configs", slices.EqualFunc(a.GetConfigs(), b.GetConfigs(), same)},
+		{"resources", same(a.GetResources(), b.GetResources())},
+		{"restart", a.GetRestart() == b.GetRestart()},
+		{"stop_grace", a.GetStopGraceNs() == b.GetStopGraceNs()},
+		{"restart_delay", a.GetRestartDelayNs() == b.GetRestartDelayNs()},
+		{"restart_attempts_max", a.GetRestartAttemptsMax() == b.GetRestartAttemptsMax()},
+		{"restart_window", a.GetRestartWindowNs() == b.GetRestartWindowNs()},
+		{"force", a.GetForce() == b.GetForce()},
+		{"network", same(a.GetNetwork(), b.GetNetwork())},
+		{"mounts", slices.EqualFunc(a.GetMounts(), b.GetMounts(), same)},
+		{"health", same(a.GetHealth(), b.GetHealth())},
+		{"platforms", same(a.GetPlatforms(), b.GetPlatforms())},
+		{"edition", a.GetEdition() == b.GetEdition()},
+		{"templates", a.GetTemplates() == b.GetTemplates()},
+		{"logs", same(a.GetLogs(), b.GetLogs())},
+		{"container_labels", maps.Equal(a.GetLabels(), b.GetLabels())},
+	} {
+		if !part.same {
+			names = append(names, part.name)
+		}
+	}
+	if same(a.GetContainer(), b.GetContainer()) {
+		return names
+	}
+	return containerParts.changed(names, a.GetContainer(), b.GetContainer())
+}
+
+func same[M interface {
+	comparable
+	proto.Message
+}](a, b M) bool {
+	return a == b || proto.Equal(a, b)
 }

@@ -6,6 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"warden/api"
 )
 
@@ -18,8 +22,6 @@ func TestPartsAreComplete(t *testing.T) {
 	}{
 		{clusterParts, "id meta leaf_ttl_changed_ns unlock_key_id keyset_generation dek_changed_ns"},
 		{nodeParts, "id meta token_id join_key_hash leaf_not_before_ns leaf_not_after_ns leaf_role leaf_zone leaf_generation leaf_dek_generation"},
-		{serviceParts, "task"},
-		{taskParts, "container labels service_labels"},
 		{containerParts, ""},
 		{secretParts, "id meta name config"},
 		{versionParts, "id meta secret_id version size_bytes config data"},
@@ -30,6 +32,42 @@ func TestPartsAreComplete(t *testing.T) {
 		for i := range fields.Len() {
 			if f := fields.Get(i); slices.Contains(c.listed, f) == slices.Contains(strings.Fields(c.others), string(f.Name())) {
 				t.Errorf("the field %s must be in exactly one of the two lists", f.FullName())
+			}
+		}
+	}
+}
+
+// TestChangedSpecIsComplete is like TestPartsAreComplete, for the spec of a service.
+func TestChangedSpecIsComplete(t *testing.T) {
+	others := map[string][]string{"ServiceSpec.task": nil, "TaskSpec.container": nil, "TaskSpec.service_labels": nil, "TaskSpec.labels": {"container_labels"}}
+	old := &api.ServiceSpec{Task: &api.TaskSpec{}}
+	for _, within := range []func(*api.ServiceSpec) protoreflect.Message{
+		(*api.ServiceSpec).ProtoReflect, func(s *api.ServiceSpec) protoreflect.Message { return s.Task.ProtoReflect() },
+	} {
+		fields := within(old).Descriptor().Fields()
+		for i := range fields.Len() {
+			f, next := fields.Get(i), api.Clone(old)
+			switch m := within(next); {
+			case f.IsMap():
+				m.Mutable(f).Map().Set(protoreflect.ValueOfString("a").MapKey(), protoreflect.ValueOfString("b"))
+			case f.IsList():
+				m.Mutable(f).List().Append(m.NewField(f).List().NewElement())
+			case f.Message() != nil:
+				m.Mutable(f)
+			case f.Kind() == protoreflect.StringKind:
+				m.Set(f, protoreflect.ValueOfString("a"))
+			default: // a number, an enum or a bool
+				raw := protowire.AppendVarint(protowire.AppendTag(nil, f.Number(), protowire.VarintType), 1)
+				if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(raw, m.Interface()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			want, other := others[string(f.Parent().Name()+"."+f.Name())]
+			if !other {
+				want = []string{strings.TrimSuffix(string(f.Name()), "_ns")}
+			}
+			if got := changedSpec(old, next); !slices.Equal(got, want) {
+				t.Errorf("changedSpec with another %s = %q, want %q", f.FullName(), got, want)
 			}
 		}
 	}

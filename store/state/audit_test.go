@@ -391,7 +391,9 @@ func TestResetTimeVoidsInvitations(t *testing.T) {
 	w.command(reset)
 	r := w.wantActions("reset time")[0]
 	if r.TimeNs != w.s.View().Time() || r.Objects[0].Field("old_time") == nil ||
-		!slices.ContainsFunc(r.Objects, func(o *api.AuditObject) bool { return o.Id == invitation.Id && o.Name == "alice" && o.Field("revoked") != nil }) {
+		!slices.ContainsFunc(r.Objects, func(o *api.AuditObject) bool {
+			return o.Id == invitation.Id && o.Name == "alice" && o.Field("revoked") != nil
+		}) {
 		t.Errorf("the record lacks a time or the revoked invitation: %s", w.s.Audited())
 	}
 	w.command(store.Command(&api.Actor{Kind: "operator", Name: "alice", Id: operator.Id, KeyId: invitation.Id},
