@@ -19,14 +19,12 @@ type Fault string
 
 // The faults that Verify tells apart.
 const (
-	Changed    Fault = "changed"    // a line was changed or added
-	Dropped    Fault = "dropped"    // lines are missing
-	Duplicated Fault = "duplicated" // a line appears twice
-	Reordered  Fault = "reordered"  // a line is in the wrong place
-	// the beginning or the end of a line or of the export is missing
-	Cut Fault = "cut"
-	// records were changed, and the hashes in later records adjusted
-	Rewritten   Fault = "rewritten"
+	Changed     Fault = "changed"     // a line was changed or added
+	Dropped     Fault = "dropped"     // lines are missing
+	Duplicated  Fault = "duplicated"  // a line appears twice
+	Reordered   Fault = "reordered"   // a line is in the wrong place
+	Cut         Fault = "cut"         // a line or the export lacks its beginning or end
+	Rewritten   Fault = "rewritten"   // records were changed, and later hashes adjusted
 	Reformatted Fault = "reformatted" // a line is the same JSON in another spelling
 	Untrusted   Fault = "untrusted"   // the key of the last checkpoint is not trusted
 	Forked      Fault = "forked"      // two signed histories disagree
@@ -171,7 +169,7 @@ func (v *verifier) garbled() *Problem {
 	if v.latest == nil {
 		switch {
 		case len(text) == 1 && v.lines.next() && bytes.ContainsAny(v.lines.text[:1], " \t"):
-			// indented JSON
+			// A tool has indented the JSON.
 			return v.reformatted(at, 0)
 		case isCheckpoint || fault == Cut:
 			return problem(fault, at, 0, 0, "the first checkpoint %s", what)
