@@ -33,7 +33,9 @@ func (d *day) now() time.Time { return time.Now().Add(time.Duration(d.skipped.Lo
 // running tasks.
 func newDay(t testing.TB, nodes, tasks int) *day {
 	d := &day{TB: t}
-	d.s = storetest.Configured(t, store.Config{ClusterID: warden.NewID(), NodeID: warden.NewID(), Now: d.now, TrailingLogs: 1})
+	// The audit log is on disk, because it grows with each update.
+	d.s = storetest.Configured(t, store.Config{ClusterID: warden.NewID(), NodeID: warden.NewID(), Now: d.now, TrailingLogs: 1,
+		Dir: t.TempDir(), Sealer: storetest.NewKeyring(t)})
 	populate(t, d.s, nodes)
 	d.o = orchestrator.New(orchestrator.Config{Store: d.s, NodeID: warden.NewID(), Now: d.now, LivenessChanged: func() <-chan struct{} { return nil },
 		Liveness: func(string) api.Liveness { return api.Liveness_LIVENESS_READY }})

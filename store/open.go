@@ -158,7 +158,11 @@ func orDiscard(l *slog.Logger) *slog.Logger {
 // openStores opens the sealed files in cfg.Dir, or returns cfg.Stores if that is set.
 func openStores(cfg Config) (*Stores, error) {
 	if cfg.Stores != nil {
-		if cfg.Stores.Audit == nil {
+		switch {
+		case cfg.Stores.Audit != nil:
+		case cfg.Dir != "" && cfg.Sealer != nil:
+			cfg.Stores.Audit = auditlog.Dir(filepath.Join(cfg.Dir, auditDir))
+		default:
 			cfg.Stores.Audit = auditlog.Memory()
 		}
 		return cfg.Stores, nil

@@ -52,7 +52,8 @@ type Stores struct {
 	// Require marks the log so that a build that does not know the apply version refuses to open
 	// it. Require is nil if the log is only in memory.
 	Require func(version uint32) error
-	// Audit holds the segments of the audit log. If Audit is nil, Open sets it to files in memory.
+	// Audit holds the segments of the audit log. If Audit is nil, Open sets it to files in
+	// Config.Dir, or to files in memory unless both Config.Dir and Config.Sealer are set.
 	Audit auditlog.Files
 }
 
