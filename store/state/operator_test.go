@@ -169,14 +169,20 @@ func TestKeyRenewal(t *testing.T) {
 	wantOutcome(t, "renewing with the replaced key", alice.renew(first, storetest.Hash()), warden.CodeWrongKey, "replaced")
 	wantOutcome(t, "returning to the replaced key", alice.renew(second, first), warden.CodeWrongKey, "in use")
 
-	for range 20 {
-		next := storetest.Hash()
-		alice.renew(second, next)
-		wantOutcome(t, "another renewal", alice.renew(next, nil), "", "")
-		second = next
+	// A thief renews as often as possible, so that the key forgets the hash of the owner's copy.
+	wantOutcome(t, "an early renewal", alice.renew(second, storetest.Hash()), warden.CodeLimited, "too recently")
+	for w.now < expires+int64(7*24*time.Hour) {
+		w.now += int64(time.Hour)
+		if next := storetest.Hash(); alice.renew(second, next).Code == "" {
+			wantOutcome(t, "another renewal", alice.renew(next, nil), "", "")
+			second = next
+		}
+		if _, k := w.s.View().OperatorByKey(first); k == nil && w.now < expires {
+			t.Fatalf("the first key is forgotten %s before it would have expired", time.Duration(expires-w.now))
+		}
 	}
-	if n := len(key().Replaced); n != 7 {
-		t.Errorf("the key remembers %d hashes, want 7", n)
+	if n := len(key().Replaced); n != 32 {
+		t.Errorf("the key remembers %d hashes, want 32", n)
 	}
 	w.now += int64(warden.OperatorKeyTTL)
 	if r := alice.renew(second, storetest.Hash()); r.Code == "" {

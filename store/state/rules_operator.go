@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,15 +14,20 @@ import (
 	"warden/policy"
 )
 
-// replacedKept is how many replaced hashes a key remembers. At one renewal a day, a copy of a
-// context is recognised for a week.
-const replacedKept = 7
+// A key remembers replacedKept replaced hashes, and its renewals are at least renewalsApart apart.
+// The product exceeds a key's lifetime. So a thief cannot renew a stolen key until the owner's copy
+// is forgotten, which would avoid the alarm.
+const (
+	replacedKept  = 32
+	renewalsApart = warden.OperatorKeyRenew - time.Hour
+)
 
 // ruleOperator checks an operator's record. A Put can remove keys, but only acceptInvitation and
 // renewKey can add or change one.
 func ruleOperator(x *tx, old, next *api.Operator) error {
 	for i, k := range next.GetKeys() {
-		if !proto.Equal(k, old.Key(k.GetId())) || old.Key(k.GetId()) == nil || next.Key(k.GetId()) != next.Keys[i] {
+		stored, repeated := old.Key(k.GetId()), next.Key(k.GetId()) != next.Keys[i]
+		if stored == nil || repeated || !proto.Equal(k, stored) {
 			return invalid("a key can only be added with an invitation")
 		}
 	}
@@ -100,7 +106,7 @@ func acceptInvitation(x *tx, a *api.AcceptInvitation) error {
 	case old == nil:
 		return warden.Errorf(warden.CodeUnknownToken, op, "there is no invitation %s", warden.Clip(a.GetTokenId()))
 	case actor.GetKind() != policy.KindOperator || actor.GetId() != old.GetId():
-		return warden.Errorf(warden.CodeDenied, op, "only the invited operator may accept it")
+		return warden.Errorf(warden.CodeDenied, op, "only the invited operator may accept the invitation")
 	}
 	if err := firstError(useToken(x, token.GetId()), checkKeyUnused(x, a.GetKeyHash())); err != nil {
 		return err
@@ -153,6 +159,9 @@ func renewKey(x *tx, r *api.RenewKey) error {
 	default:
 		if err := checkKeyUnused(x, announced); err != nil {
 			return warden.Wrap(op, err)
+		}
+		if len(key.Replaced) > 0 && x.now-key.GetIssuedNs() < int64(renewalsApart) {
+			return warden.Hint(warden.Errorf(warden.CodeLimited, op, "the key was renewed too recently"), "the key stays valid, and a later command will renew it")
 		}
 		key.NextHash = announced
 	}
