@@ -79,19 +79,23 @@ func (set grantSet) sorted() (grants []*api.Grant) {
 	return grants
 }
 
-// changedGrants returns the grants that an operator has after the request.
+// changedGrants returns the grants that an operator has after the request. Removals come before
+// additions, so that one request can replace the zones of a role.
 func changedGrants(v *store.View, now []*api.Grant, r *api.UpdateOperatorRequest) ([]*api.Grant, error) {
 	if len(r.Grants) > 0 {
 		now = r.Grants
 	}
 	set := grantSet{}
-	if err := set.add(v, slices.Concat(now, r.Add)); err != nil {
+	if err := set.add(v, now); err != nil {
 		return nil, err
 	}
 	for _, g := range r.Remove {
 		if err := set.remove(g); err != nil {
 			return nil, err
 		}
+	}
+	if err := set.add(v, r.Add); err != nil {
+		return nil, err
 	}
 	return set.sorted(), nil
 }

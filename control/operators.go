@@ -33,7 +33,11 @@ func (s *call) updateOperator(ctx context.Context, r *api.UpdateOperatorRequest)
 		now := v.Operator(c.id)
 		next := api.Clone(now)
 		c.name = now.Name
-		if next.Grants, err = changedGrants(v, now.Grants, r); err != nil {
+		next.Grants, err = changedGrants(v, now.Grants, r)
+		if warden.CodeOf(err) == warden.CodeNotFound && s.request.effect(v) != nil {
+			c.already = now.Meta // An earlier run of this call has removed the grant.
+			return c, nil
+		} else if err != nil {
 			return c, warden.Wrap(op, err)
 		}
 		for _, id := range slices.Compact(slices.Sorted(slices.Values(r.RemoveKeys))) {

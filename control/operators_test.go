@@ -90,6 +90,7 @@ func TestUpdateOperator(t *testing.T) {
 		{"", "viewer:default auditor", "", "auditor viewer:default,pci"},
 		{"", "auditor", "", "auditor viewer:default,pci"},
 		{"", "deployer:pci", "viewer:pci", "auditor deployer:pci viewer:default"},
+		{"", "viewer:pci", "viewer", "auditor deployer:pci viewer:pci"},
 		{"", "", "viewer auditor", "deployer:pci"},
 		{"", "", "deployer:pci", "none"},
 		{"admin", "", "", "admin"},
@@ -111,6 +112,21 @@ func TestUpdateOperator(t *testing.T) {
 	}
 	if reply := do[*api.ChangeReply](t, w.Server, "RemoveOperator", &api.ReferenceRequest{Reference: "alice"}); len(reply.SilentManagers) != 1 || len(w.store.View().Operators()) != 0 {
 		t.Errorf("RemoveOperator = %v, want the operator gone and the silent manager named", reply)
+	}
+}
+
+// After a lost reply, the repeated call finds that the grant is gone. It must still succeed, and
+// wait for the managers.
+func TestUpdateOperatorRepeated(t *testing.T) {
+	w := newWorld(t)
+	do[*api.InviteOperatorReply](t, w.Server, "InviteOperator", &api.InviteOperatorRequest{Name: "alice", Grants: typedGrants("auditor viewer:pci")})
+	w.cluster.silent = []string{"m3"}
+	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(api.RequestIDKey, "once"))
+	for try := range 2 {
+		reply, err := call(ctx, w.Server, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "alice", Remove: typedGrants("auditor")})
+		if err != nil || len(reply.(*api.ChangeReply).SilentManagers) != 1 {
+			t.Fatalf("try %d of UpdateOperator = %v, %v, want success and the silent manager", try, reply, err)
+		}
 	}
 }
 
