@@ -238,7 +238,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		limiter: limiter, counts: &m.counts, logger: m.logger,
 	}
 	operators, admitted, refused := m.newOperatorKeeper(), door.NewListener(), door.NewListener()
-	calls := &operatorCalls{nodeID: m.cfg.NodeID, control: m.control, explain: m.explain, counts: &m.counts, open: map[string]int{}}
+	calls := m.newOperatorCalls()
 	joins := &join.Server{
 		Admit: m.admission.Admit, Login: m.admission.Login, Token: m.admission.Token, Limiter: limiter, Logger: m.logger.With("part", "join"),
 		InvitationRefused: func(a join.Admission, err error) { operators.refusedInvitation(m.admission.Invited(a), a.Login, err) },

@@ -12,6 +12,8 @@ import (
 	"warden/api"
 	"warden/control"
 	"warden/door"
+	"warden/internal/allowance"
+	"warden/store"
 )
 
 // Limits on the calls of operators.
@@ -25,6 +27,10 @@ const (
 	finishWithin = time.Minute
 	// stopGrace is how long a manager that stops lets open calls send their answers.
 	stopGrace = time.Second
+	// Every operator may renew a key, and each step is a command in the log. So a key gets
+	// renewalsBurst steps at once, and then one per renewalsEvery.
+	renewalsBurst = 8
+	renewalsEvery = time.Minute
 )
 
 // finishes lists the calls with which admins can cut their own connection. Such a call runs to its
@@ -38,9 +44,19 @@ type operatorCalls struct {
 	control *control.Server
 	explain func(error) error // adds this manager's obstacle to an error
 	counts  *counts
+	store   *store.Store
+
+	renewals allowance.Allowance // by key ID
 
 	mu   sync.Mutex     // guards open; held for map access only
 	open map[string]int // calls in progress, by the operator's ID
+}
+
+func (m *Manager) newOperatorCalls() *operatorCalls {
+	return &operatorCalls{
+		nodeID: m.cfg.NodeID, control: m.control, explain: m.explain, counts: &m.counts, store: m.store,
+		renewals: allowance.Allowance{Burst: renewalsBurst, Period: renewalsEvery}, open: map[string]int{},
+	}
 }
 
 // server returns a gRPC server with the service Control and no other.
@@ -48,8 +64,8 @@ func (o *operatorCalls) server() *grpc.Server {
 	s := grpc.NewServer(grpc.Creds(door.Credentials()), grpc.MaxRecvMsgSize(warden.MessageMax), grpc.MaxSendMsgSize(warden.MessageMax),
 		grpc.MaxConcurrentStreams(streamsPerConnection), grpc.MaxHeaderListSize(headerBytesMax), grpc.ConnectionTimeout(warden.HandshakeTimeout),
 		grpc.StaticStreamWindowSize(operatorWindow), grpc.StaticConnWindowSize(2*operatorWindow),
-		// TCP notices a dead host. Pings notice a dead client behind a proxy. They leave a
-		// suspended command some minutes.
+		// TCP notices a dead host, and pings notice a dead client behind a proxy. The timeout is
+		// long, so that a command survives being suspended for a few minutes.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: 5 * time.Minute}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 4 * time.Second, PermitWithoutStream: true}))
 	// Calls with one reply are registered as streams, which looks the same to clients. The limit on
@@ -92,6 +108,10 @@ func (o *operatorCalls) handler(run func(api.ControlServer, *operatorCall) error
 			err = c.Check()
 		}
 		if err == nil {
+			method, _ := grpc.MethodFromServerStream(stream)
+			err = o.admit(c.Operator, method)
+		}
+		if err == nil {
 			err = o.begin(c.Operator)
 		}
 		if err != nil {
@@ -111,6 +131,20 @@ func (o *operatorCalls) handler(run func(api.ControlServer, *operatorCall) error
 		}
 		return api.Error(o.explain(err))
 	}
+}
+
+// admit refuses a call over a connection whose key was replaced, and a flood of renewals. Errors:
+// CodeUnavailable, CodeLimited.
+func (o *operatorCalls) admit(who door.Operator, method string) error {
+	now := time.Now()
+	if err := judgeCall(o.store.View(), who, now); err != nil || method != api.Control_RenewKey_FullMethodName {
+		return err
+	}
+	if ok, _ := o.renewals.Spend(who.KeyID, "", now); !ok {
+		return warden.Hint(warden.Errorf(warden.CodeLimited, "renewing the key", "key %s of operator %s has had too many attempts", who.KeyID, who.Name),
+			"the key stays valid, and a later command will renew it")
+	}
+	return nil
 }
 
 // begin counts a call until end is called. Errors: CodeLimited.

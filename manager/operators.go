@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -21,15 +22,20 @@ import (
 
 // Limits on what refused keys can cause.
 const (
-	// Unknown keys make a manager ask the leader at most once in catchUpEvery, however many arrive.
+	// However many unknown keys arrive, a manager asks the leader catchUpBurst times at once, and
+	// then once per catchUpEvery.
 	catchUpEvery = 250 * time.Millisecond
 	catchUpBurst = 4
 	// catchUpWait is how long a client with an unknown key waits for the leader's answer.
 	catchUpWait = 2 * time.Second
-	// An expired or replaced key gets loggedBurst log lines at once, and then one in loggedEvery.
+	// An expired or replaced key gets loggedBurst log lines at once, and then one per loggedEvery.
 	loggedBurst = 4
 	loggedEvery = time.Minute
 )
+
+// replacedGrace is how long a connection takes new calls after its key was replaced. It lets a
+// command finish while another command renews the key.
+const replacedGrace = 10 * time.Minute
 
 // operatorKeeper decides who may use the operators' door. Safe for concurrent use.
 type operatorKeeper struct {
@@ -73,7 +79,7 @@ func (k *operatorKeeper) admit(ctx context.Context, keyHash [32]byte, remote net
 	}
 	if code := warden.CodeOf(err); code == warden.CodeDenied || code == warden.CodeExpired {
 		if k.awaitLeader(ctx, arrived) != nil {
-			return o, warden.Hint(warden.Errorf(warden.CodeUnavailable, "checking the key", "this manager does not accept the key, and no leader answers whether that is still right"), leaderlessHint)
+			return o, warden.Hint(warden.Errorf(warden.CodeUnavailable, "checking the key", "this manager does not accept the key, but may be out of date, because no leader answers"), leaderlessHint)
 		}
 		o, err = judgeKey(k.store.View(), keyHash, time.Now())
 	}
@@ -170,7 +176,7 @@ func judgeKey(v *store.View, keyHash [32]byte, now time.Time) (door.Operator, er
 }
 
 // judgeConnection decides whether an admitted operator may keep a connection, and until when. The
-// renewal of the key changes nothing but that time.
+// renewal of the key only extends that time.
 //
 // Errors: CodeDenied after a removal; CodeExpired; CodeUnavailable after a change of the grants,
 // because a new connection will be admitted. Pure.
@@ -189,6 +195,20 @@ func judgeConnection(v *store.View, o door.Operator, now time.Time) (until time.
 		err = warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the grants of operator %s have changed", o.Name), "run the command again; `wardenctl whoami` shows the new grants")
 	}
 	return until, err
+}
+
+// judgeCall decides whether a new call may begin on an open connection. A client whose key was
+// replaced must connect again. The owner then presents the new key, and a thief raises the alarm.
+// Calls in progress go on, so that a renewal interrupts no stream. Errors: CodeUnavailable. Pure.
+func judgeCall(v *store.View, o door.Operator, now time.Time) error {
+	key := v.Operator(o.ID).Key(o.KeyID)
+	if key == nil || key.Accepts(o.KeyHash[:]) { // judgeConnection refuses a key that was removed.
+		return nil
+	}
+	if n := len(key.Replaced); n > 0 && bytes.Equal(key.Replaced[n-1], o.KeyHash[:]) && now.Sub(time.Unix(0, key.IssuedNs)) < replacedGrace {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "accepting the call", "the key of this connection was replaced"), "run the command again")
 }
 
 func inviteHint(name string) string {

@@ -129,6 +129,7 @@ func TestOperators(t *testing.T) {
 	run("Cuts", testCuts)
 	run("OwnRecord", testOwnRecord)
 	run("Renewal", testRenewal)
+	run("RenewalAbuse", testRenewalAbuse)
 	run("Expiry", testExpiry)
 	run("Limits", testCallLimits)
 }
@@ -254,6 +255,42 @@ func testRenewal(t *testing.T, c *cluster, b *host) {
 		t.Errorf("a viewer sees the alarm: %v", status.Unwell)
 	}
 	c.awaitNotes("eve", "connect wrong-key")
+
+	v := b.m.store.View()
+	oldHash, later := must[[32]byte](t)(ca.KeyHash(old.Public())), time.Now().Add(replacedGrace+time.Minute)
+	for _, tc := range []struct {
+		what   string
+		hash   [32]byte
+		now    time.Time
+		served bool
+	}{
+		{"the new key", hash, later, true},
+		{"the old key after the grace period", oldHash, later, false},
+		{"any earlier key", [32]byte{1}, time.Now(), false},
+	} {
+		err := judgeCall(v, door.Operator{ID: v.OperatorByName("eve").Id, KeyID: invitation.ID, KeyHash: tc.hash}, tc.now)
+		if (err == nil) != tc.served {
+			t.Errorf("judgeCall(%s) = %v, want served = %v", tc.what, err, tc.served)
+		}
+	}
+}
+
+// A viewer must not fill the log with renewals, or go on calling with a key that the record has
+// dropped.
+func testRenewalAbuse(t *testing.T, c *cluster, _ *host) {
+	key, dropped := c.login(c.invite("hal", "viewer")), c.newKey()
+	client, _ := c.follow(c.first, key)
+	hash := must[[32]byte](t)(ca.KeyHash(dropped.Public()))
+	must[*api.RenewKeyReply](t)(client.RenewKey(t.Context(), &api.RenewKeyRequest{NextHash: hash[:]}))
+	stale, _ := c.follow(c.first, dropped)
+	var err error
+	for i := 0; i < 10*renewalsBurst && err == nil; i++ {
+		hash[0]++
+		_, err = client.RenewKey(t.Context(), &api.RenewKeyRequest{NextHash: hash[:]})
+	}
+	wantRefusal(t, "a flood of renewals", err, warden.CodeLimited, "too many")
+	_, err = stale.WhoAmI(t.Context(), &api.WhoAmIRequest{})
+	wantRefusal(t, "a call with a dropped key", err, warden.CodeUnavailable, "was replaced")
 }
 
 func testExpiry(t *testing.T, c *cluster, b *host) {

@@ -254,8 +254,9 @@ func (c *Client) Maintain(ctx context.Context) (warning error) {
 	}
 	defer done()
 	if time.Since(l.made) > listFresh {
-		if me, err := api.NewControlClient(l).WhoAmI(ctx, &api.WhoAmIRequest{}); err == nil {
-			c.learn(ctx, l.address, me)
+		// The call may need a new link, because a link with a replaced key takes no more calls.
+		if me, err := api.NewControlClient(c).WhoAmI(ctx, &api.WhoAmIRequest{}); err == nil {
+			c.learn(ctx, c.Address(), me)
 		}
 	}
 	if c.Context().due(time.Now()) {
