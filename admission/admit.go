@@ -201,7 +201,7 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	return r.grant(ctx, first, a) // Package join logs the join, or the loss of the reply.
 }
 
-// joiner returns the node as the author of what it asks for at the join door.
+// joiner returns the node as the author of the commands that its request at the join door causes.
 func (r *Registrar) joiner(n *api.Node, a join.Admission) *api.Actor {
 	actor := &api.Actor{Kind: "node", Name: n.Id, Via: r.cfg.NodeID}
 	if a.IP.IsValid() {

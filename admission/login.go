@@ -40,7 +40,7 @@ func (r *Registrar) Login(ctx context.Context, a join.Admission) (*api.JoinGrant
 }
 
 // Invited returns the operator whose invitation the request has proven, as the author of a command.
-// It returns nil if the token is no invitation, or has been removed.
+// It returns nil if the token is not an invitation, or has been removed.
 func (r *Registrar) Invited(a join.Admission) *api.Actor {
 	v := r.cfg.Store.View()
 	o := v.Operator(v.Token(a.TokenID).GetOperatorId())
@@ -55,7 +55,7 @@ func (r *Registrar) Invited(a join.Admission) *api.Actor {
 }
 
 // loggedIn returns the grant if the view shows the login, and an error if the token cannot be used.
-// It returns nil twice if the login can be proposed.
+// If both results are nil, the login can be proposed.
 func loggedIn(v *store.View, a join.Admission) (*api.JoinGrant, error) {
 	t := v.Token(a.TokenID)
 	if t == nil {

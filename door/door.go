@@ -106,7 +106,7 @@ type Config struct {
 	// Handlers maps each door to the function that serves it. A handler owns the connection, which
 	// is closed when the handler returns. A door without a handler refuses all clients.
 	Handlers map[string]func(ctx context.Context, c *Conn)
-	// Operators decides at the operators' door. If it is nil, that door refuses all clients.
+	// Operators decides who may use the operators' door. If it is nil, that door refuses everybody.
 	Operators *Operators
 	Logger    *slog.Logger
 }
@@ -152,7 +152,7 @@ func (c *Conn) Close() error {
 }
 
 // cut cancels the handler's context with the reason, and closes the connection after the door's
-// grace period. While the connection is held, the period begins again.
+// grace period. If the connection is held at the end of the period (Hold), another period begins.
 func (c *Conn) cut(why error) {
 	c.cancel(why)
 	if g := policies[c.Door].grace; g > 0 {

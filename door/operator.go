@@ -129,8 +129,8 @@ func (s *Server) enterOperator(c *Conn) error {
 	return err
 }
 
-// keep checks an operator's connection again, and cuts it if it has lost its access. A cut is
-// final: keep then always returns its reason.
+// keep checks an operator's connection again, and cuts the connection if the operator has lost
+// access. It returns when the key expires. A cut is final: keep then always returns the reason.
 func (s *Server) keep(c *Conn) (time.Time, error) {
 	until, err := s.cfg.Operators.Keep(c.Operator)
 	if err != nil && c.ctx.Err() == nil {

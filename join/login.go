@@ -14,11 +14,11 @@ import (
 
 const inviteAgain = "ask an admin for a new invitation: `wardenctl operator invite NAME`"
 
-// The errors of a login whose counterparts for a join speak of tokens.
+// A login shares its protocol with a join. These errors replace those that speak of join tokens.
 var (
-	errUnknownInvitation = warden.Hint(warden.Errorf(warden.CodeUnknownToken, "", "this cluster has no such invitation: it was removed, or it ended more than a day ago"), inviteAgain)
+	errUnknownInvitation = warden.Hint(warden.Errorf(warden.CodeUnknownToken, "", "this cluster has no such invitation: it was removed, or it expired or was revoked more than a day ago"), inviteAgain)
 	errRootReplaced      = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "", "the root CA that the invitation names was replaced"), inviteAgain)
-	errOtherRoot         = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "verifying the manager", "it does not have the root CA that the invitation names"),
+	errOtherRoot         = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "verifying the manager", "the manager does not have the root CA that the invitation names"),
 		"check that the address belongs to the cluster that invited you. If it does, "+inviteAgain)
 	// A login has no host name. A manager that knows no logins therefore refuses the request as
 	// malformed, and cannot mistake it for the join of a node.
@@ -55,9 +55,9 @@ func checkLogin(g *api.JoinGrant, pinned *x509.Certificate, pub crypto.PublicKey
 	}
 	switch keys := g.GetOperator().GetKeys(); {
 	case len(keys) != 1 || !keys[0].Accepts(hash[:]):
-		return warden.Errorf(warden.CodeWrongKey, op, "it does not confirm the operator's key")
+		return warden.Errorf(warden.CodeWrongKey, op, "the grant does not confirm the operator's key")
 	case len(g.GetChain()) != 1 || !g.GetManagers().Leads(pinned.Raw, g.Chain[0]):
-		return warden.Errorf(warden.CodeWrongRoot, op, "its root is not the root that the invitation names")
+		return warden.Errorf(warden.CodeWrongRoot, op, "the grant's root is not the root that the invitation names")
 	}
 	return nil
 }

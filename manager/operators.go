@@ -146,7 +146,7 @@ const leaderlessHint = "if no manager answers, the cluster may have lost its maj
 
 var errNoLease = warden.Hint(warden.Errorf(warden.CodeUnavailable, "serving operators", "this manager has had no answer from a leader for %s", warden.LeaseHold), leaderlessHint)
 
-// leased refuses operators while this manager could have missed a removal.
+// leased returns an error while this manager has no lease, and so could have missed a removal.
 func (k *operatorKeeper) leased() error {
 	switch {
 	case !k.lease.Ready():
@@ -215,7 +215,7 @@ func inviteHint(name string) string {
 	return "to log in again, ask an admin for an invitation: `wardenctl operator invite " + name + "`"
 }
 
-// actorOf returns the author of what an operator does through the manager via.
+// actorOf returns the operator as the author of commands. via is the ID of this manager.
 func actorOf(o door.Operator, via string, remote netip.Addr) *api.Actor {
 	return &api.Actor{Kind: policy.KindOperator, Name: o.Name, Id: o.ID, KeyId: o.KeyID, KeyHash: o.KeyHash[:], Via: via, Address: remote.String()}
 }

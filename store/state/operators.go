@@ -21,8 +21,8 @@ func (v *View) OperatorByName(name string) *api.Operator {
 // Operators returns all operators.
 func (v *View) Operators() []*api.Operator { return all[*api.Operator](v, api.Kind_KIND_OPERATOR) }
 
-// OperatorByKey returns the operator and the key whose current, next or replaced hash is hash, or
-// nil twice. The caller must still check the expiry and OperatorKey.Accepts.
+// OperatorByKey returns the operator and the key whose current, next or replaced hash is hash.
+// Both are nil if there is none. The caller must still check the expiry and OperatorKey.Accepts.
 func (v *View) OperatorByKey(hash []byte) (*api.Operator, *api.OperatorKey) {
 	o := first[*api.Operator](v.txn(), api.Kind_KIND_OPERATOR, byKey, hex.EncodeToString(hash))
 	for _, k := range o.GetKeys() {

@@ -14,12 +14,12 @@ import (
 	"warden/policy"
 )
 
-// A key remembers replacedKept replaced hashes, and its renewals are at least renewalsApart apart.
-// The product exceeds a key's lifetime. So a thief cannot renew a stolen key until the owner's copy
-// is forgotten, which would avoid the alarm.
+// A key remembers replacedKept replaced hashes, and its renewals are at least renewalInterval
+// apart. Together they cover more than a key's lifetime. So a thief cannot renew a stolen key until
+// the owner's copy is forgotten, which would avoid the alarm.
 const (
-	replacedKept  = 32
-	renewalsApart = warden.OperatorKeyRenew - time.Hour
+	replacedKept    = 32
+	renewalInterval = warden.OperatorKeyRenew - time.Hour
 )
 
 // ruleOperator checks an operator's record. A Put can remove keys, but only acceptInvitation and
@@ -160,7 +160,7 @@ func renewKey(x *tx, r *api.RenewKey) error {
 		if err := checkKeyUnused(x, announced); err != nil {
 			return warden.Wrap(op, err)
 		}
-		if len(key.Replaced) > 0 && x.now-key.GetIssuedNs() < int64(renewalsApart) {
+		if len(key.Replaced) > 0 && x.now-key.GetIssuedNs() < int64(renewalInterval) {
 			return warden.Hint(warden.Errorf(warden.CodeLimited, op, "the key was renewed too recently"), "the key stays valid, and a later command will renew it")
 		}
 		key.NextHash = announced

@@ -9,9 +9,9 @@ import (
 	"warden/policy"
 )
 
-// The rules in this file keep the tasks of limited operators away from managers. A task on a
-// manager is one escape away from all keys of the cluster, so a deployer who could start a task
-// there would not be limited to a zone.
+// The rules in this file keep the tasks of limited operators away from managers. A task that
+// escapes from its container on a manager gets all keys of the cluster, so a deployer who could
+// start a task there would not be limited to a zone.
 
 // deploysOnlyIn reports whether the grants give the right to deploy in the zone, but not in the
 // whole cluster.
