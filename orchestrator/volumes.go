@@ -92,7 +92,7 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 				use = scheduler.VolumeClosed
 			// A volume stays taken as long as its service exists, even if the service is scaled
 			// down.
-			case inUse[v.GetId()], store.KeepsVolume(c.named(v.GetServiceName()), v):
+			case inUse[v.GetId()], store.KeepsVolume(c.named(v.GetServiceName()), v, c.version):
 				use = scheduler.VolumeTaken
 			}
 			found.on[v.GetNodeId()][name] = use

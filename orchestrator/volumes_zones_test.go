@@ -3,6 +3,7 @@ package orchestrator_test
 import (
 	"testing"
 
+	"warden"
 	"warden/api"
 	"warden/store"
 	"warden/store/storetest"
@@ -10,8 +11,23 @@ import (
 
 // A deployer of another zone who takes the name of a removed service does not keep that service's
 // volume from its next user, who would otherwise start with an empty volume on another node.
+// While older managers exist, the scheduler follows their rule, by which the name is enough.
 func TestNamesakeInAnotherZoneKeepsNoVolume(t *testing.T) {
-	b, _ := volumeBed(t, "a", "b")
+	b, next := afterNamesake(t, warden.ApplyVersion)
+	b.want(next, "1:assigned@b")
+	if volumes := b.s.View().Volumes(); len(volumes) != 1 || volumes[0].ServiceName != "next" {
+		t.Errorf("the volumes are %v, want one that belongs to the service next", volumes)
+	}
+	b, next = afterNamesake(t, warden.OperatorsVersion-1)
+	b.want(next, "1:assigned@a")
+}
+
+// afterNamesake removes the service db, which leaves a volume on node b, and creates a service db
+// in another zone. It returns the ID of a third service, which asks for the volume.
+func afterNamesake(t *testing.T, version uint32) (*bed, string) {
+	b := newBedOf(t, version)
+	b.node("a", b.token)
+	b.node("b", b.token)
 	db := b.service("db", 1, func(s *api.Service) {
 		storetest.Mount(s, "data").Spec.Task.Constraints = []string{"node.hostname==b"}
 	})
@@ -25,8 +41,5 @@ func TestNamesakeInAnotherZoneKeepsNoVolume(t *testing.T) {
 	b.service("db", 0, func(s *api.Service) { s.Spec.Task.Zone = "pci" })
 	next := b.service("next", 1, func(s *api.Service) { storetest.Mount(s, "data") })
 	b.later()
-	b.want(next, "1:assigned@b")
-	if volumes := b.s.View().Volumes(); len(volumes) != 1 || volumes[0].ServiceName != "next" {
-		t.Errorf("the volumes are %v, want one that belongs to the service next", volumes)
-	}
+	return b, next
 }

@@ -60,7 +60,9 @@ func ExposureID(nodeID, secretID string, version uint64) string {
 
 // KeepsVolume reports whether the volume still belongs to s, the service that has the name in the
 // volume's record. s may be nil.
-func KeepsVolume(s *api.Service, v *api.Volume) bool { return state.KeepsVolume(s, v) }
+func KeepsVolume(s *api.Service, v *api.Volume, applyVersion uint32) bool {
+	return state.KeepsVolume(s, v, applyVersion)
+}
 
 // VolumeID returns the ID of a node's volume.
 func VolumeID(nodeID, name string) string { return state.VolumeID(nodeID, name) }

@@ -68,7 +68,7 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 		case old.GetRemoving():
 			return warden.Errorf(warden.CodeNoFit, "", "volume %s of node %s is being removed", name, node.GetHostname())
 		// The volume has no owner, or the service that owned it was removed.
-		case !isOwned(x, old):
+		case !KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName()), old, x.version()):
 			next := api.Shallow(old)
 			next.ServiceName, next.Slot = t.GetServiceName(), t.GetSlot()
 			x.amend(api.Kind_KIND_VOLUME, next)
@@ -78,15 +78,12 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 }
 
 // KeepsVolume reports whether the volume still belongs to s, the service that has the name in the
-// volume's record. s may be nil. A service in another zone counts only if it may have moved there,
-// so that a deployer cannot claim another zone's volume by taking the name of a removed service.
-func KeepsVolume(s *api.Service, v *api.Volume) bool {
-	return s != nil && (s.GetSpec().GetTask().GetZone() == v.GetZone() || s.GetMeta().GetCreatedNs() <= v.GetMeta().GetCreatedNs())
-}
-
-func isOwned(x *tx, v *api.Volume) bool {
-	s := first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, v.GetServiceName())
-	return s != nil && x.version() < warden.OperatorsVersion || KeepsVolume(s, v)
+// volume's record. s may be nil. From warden.OperatorsVersion on, a service in another zone counts
+// only if it is not younger than the volume, and so may have moved there. A deployer can therefore
+// not claim another zone's volume by taking the name of a removed service.
+func KeepsVolume(s *api.Service, v *api.Volume, applyVersion uint32) bool {
+	return s != nil && (applyVersion < warden.OperatorsVersion || s.GetSpec().GetTask().GetZone() == v.GetZone() ||
+		s.GetMeta().GetCreatedNs() <= v.GetMeta().GetCreatedNs())
 }
 
 // forgetVolumes removes the records of a node's volumes. Their data stays on the host.
