@@ -166,85 +166,92 @@ func (e estate) ways() map[string]way {
 	mark := func(node string) ops {
 		return ops{put(v.Volume(e.node(node).Id, "data"), func(v *api.Volume) { v.Removing = true })}
 	}
+	subnet := func(prefix string) ops {
+		n := storetest.Network("new", "default")
+		n.Subnet = prefix
+		return ops{store.Put(n, 0)}
+	}
 	forged := evictionOf(e.node("w1"))
 	forged[0].GetPut().GetObject().GetTombstone().KeyHashes = [][]byte{e.pci.KeyHash}
 	const deployer, maintainer, admin = "--grant-add deployer:pci`", "--grant-add maintainer:pci`", "--grant-add admin`"
 	const worker = api.Role_ROLE_WORKER
 	return map[string]way{
-		"a service":                   {ops{store.Put(storetest.Service("new", "default", follows(e.secret("shared"))), 0)}, ""},
-		"an update":                   {service("own", force), ""},
-		"a rollback":                  {ops{rollBackOf(e.service("own"))}, ""},
-		"a rebalancing":               {ops{rebalanceOf(e.service("own"))}, ""},
-		"a shared network joined":     {ops{store.Put(storetest.Attach(storetest.Service("new", "default"), v.NetworkByName("shared")), 0)}, ""},
-		"a zoneless secret dropped":   {service("legacy", func(s *api.ServiceSpec) { s.Task.Secrets = nil }), ""},
-		"a legacy service removed":    {ops{remove(e.service("legacy"))}, ""},
-		"an update of a moved one":    {service("moved", force), ""},
-		"a service in pci":            {ops{store.Put(storetest.Service("new", "pci"), 0)}, deployer},
-		"a service moved out":         {service("moved", func(s *api.ServiceSpec) { s.Task.Zone = "pci" }), deployer},
-		"a service taken over":        {service("vault", func(s *api.ServiceSpec) { s.Task.Zone, s.Task.Secrets = "default", nil }), deployer},
-		"a service of pci removed":    {ops{remove(e.service("vault"))}, deployer},
-		"a rebalancing in pci":        {ops{rebalanceOf(e.service("vault"))}, deployer},
-		"a rollback into pci":         {ops{rollBackOf(e.service("moved"))}, deployer},
-		"a rollback to a secret":      {ops{rollBackOf(e.service("cleaned"))}, "secret open, which names no zone"},
-		"a port in pci":               {service("edge", func(s *api.ServiceSpec) { s.Replicas++ }), deployer},
-		"a port in pci closed":        {service("edge", func(s *api.ServiceSpec) { s.Ports = nil }), deployer},
-		"a zoneless secret added":     {service("own", func(s *api.ServiceSpec) { s.Task.Secrets[0] = follows(e.open) }), "secret create --zone default"},
-		"a zoneless secret kept":      {service("legacy", force), "secret open, which names no zone"},
-		"a zoneless login":            {service("own", func(s *api.ServiceSpec) { s.Task.Image = "open.test/private" }), "registry login --zone default"},
-		"a secret":                    {secret("default"), ""},
-		"a rotation":                  {nextVersion(e.secret("own")), ""},
-		"a secret removed":            {ops{remove(e.secret("spare"))}, ""},
-		"a zoneless secret":           {secret(), admin},
-		"a secret for both":           {secret("default", "pci"), deployer},
-		"a secret drawn in":           {ops{put(e.secret("spare-pci"), func(s *api.Secret) { s.Zones = []string{"default"} })}, deployer},
-		"a secret let out":            {ops{put(e.secret("spare"), func(s *api.Secret) { s.Zones = nil })}, admin},
-		"a shared secret rotated":     {nextVersion(e.secret("shared")), deployer},
-		"a shared secret removed":     {ops{remove(e.secret("shared"))}, "belongs to several zones"},
-		"a zoneless secret removed":   {ops{remove(e.secret("spare-open"))}, admin},
-		"a zoneless version removed":  {ops{remove(v.SecretVersion(e.open.Id, 1))}, admin},
-		"a version sealed again":      {ops{put(v.SecretVersion(e.secret("own").Id, 1), func(s *api.SecretVersion) { s.WrappedKey = []byte("x") })}, admin},
-		"a rotation beside a secret":  {nextVersion(e.secret("mixed")), "service legacy would get the new version"},
-		"a rotation into an old task": {nextVersion(e.secret("live")), "task cleaned.1"},
-		"a network":                   {ops{store.Put(storetest.Network("new", "default"), 0)}, ""},
-		"a network removed":           {ops{remove(v.NetworkByName("own"))}, ""},
-		"a network for both":          {ops{store.Put(storetest.Network("new", "default", "pci"), 0)}, deployer},
-		"a network drawn in":          {ops{put(v.NetworkByName("pci"), func(n *api.Network) { n.Zones = []string{"default"} })}, deployer},
-		"a shared network removed":    {ops{remove(v.NetworkByName("shared"))}, deployer},
-		"a volume":                    {ops{store.Put(e.newVolume("w1", "new"), 0)}, ""},
-		"a volume removed":            {mark("w1"), ""},
-		"a volume in pci":             {ops{store.Put(e.newVolume("p1", "new"), 0)}, deployer},
-		"a volume of pci removed":     {mark("p1"), deployer},
-		"a volume that came along":    {mark("came"), "data of another zone"},
-		"a token":                     {token(worker, ""), ""},
-		"a token revoked":             {revoke(e.workers), ""},
-		"a token for pci":             {token(worker, "pci"), maintainer},
-		"a token of pci revoked":      {revoke(e.pciToken), maintainer},
-		"a token for managers":        {token(api.Role_ROLE_MANAGER, "default"), admin},
-		"an invitation":               {token(api.Role_ROLE_UNSPECIFIED, ""), admin},
-		"a worker drained":            {node("w1", drain), ""},
-		"a worker removed":            {evictionOf(e.node("w1")), ""},
-		"a worker of pci":             {node("p1", drain), maintainer},
-		"a worker of pci removed":     {evictionOf(e.node("p1")), maintainer},
-		"a tombstone alone":           {evictionOf(e.node("p1"))[:1], maintainer},
-		"a tombstone for other keys":  {forged, "does not match"},
-		"a worker drawn in":           {node("p1", func(n *api.Node) { n.NextZone = "default" }), maintainer},
-		"a worker moved out":          {node("w1", func(n *api.Node) { n.NextZone = "pci" }), maintainer},
-		"a move cancelled":            {node("leaving", func(n *api.Node) { n.NextZone = "" }), maintainer},
-		"a promotion":                 {node("w1", func(n *api.Node) { n.DesiredRole = api.Role_ROLE_MANAGER }), admin},
-		"a manager":                   {node(e.manager, func(n *api.Node) { n.Labels = map[string]string{"a": "b"} }), admin},
-		"a former manager removed":    {evictionOf(e.node("former")), admin},
-		"a node with foreign volumes": {evictionOf(e.node("came")), "volumes of another zone"},
-		"an added address":            {node("w1", func(n *api.Node) { n.AddedIps = []string{"192.0.2.7"} }), admin},
-		"a next key":                  {node("w1", func(n *api.Node) { n.NextKeyHash = storetest.Hash() }), admin},
-		"a join":                      {storetest.Join(storetest.Node("new", e.workers)), admin},
-		"a task":                      {ops{store.Put(storetest.Task(e.web, 9), 0)}, admin},
-		"a report":                    {ops{storetest.Report(e.running, api.TaskState_TASK_FAILED)}, admin},
-		"a description":               {ops{storetest.Connect(e.pci, storetest.Hash())}, admin},
-		"an update ended":             {ops{storetest.Advance(e.service("vault"), api.UpdateState_UPDATE_PAUSED)}, admin},
-		"the own zone":                {ops{put(v.Zone("default"), func(z *api.Zone) { z.HostNetworkForbidden = true })}, admin},
-		"the cluster":                 {ops{put(v.Cluster(), func(c *api.Cluster) { c.TunnelEpoch++ })}, admin},
-		"the own grants":              {ops{put(e.alice.record(), func(o *api.Operator) { o.Grants = []*api.Grant{grantOf("admin")} })}, admin},
-		"a second operation":          {append(service("own", force), remove(e.service("vault"))), deployer},
+		"a service":                    {ops{store.Put(storetest.Service("new", "default", follows(e.secret("shared"))), 0)}, ""},
+		"an update":                    {service("own", force), ""},
+		"a rollback":                   {ops{rollBackOf(e.service("own"))}, ""},
+		"a rebalancing":                {ops{rebalanceOf(e.service("own"))}, ""},
+		"a shared network joined":      {ops{store.Put(storetest.Attach(storetest.Service("new", "default"), v.NetworkByName("shared")), 0)}, ""},
+		"a zoneless secret dropped":    {service("legacy", func(s *api.ServiceSpec) { s.Task.Secrets = nil }), ""},
+		"a legacy service removed":     {ops{remove(e.service("legacy"))}, ""},
+		"an update of a moved one":     {service("moved", force), ""},
+		"a service in pci":             {ops{store.Put(storetest.Service("new", "pci"), 0)}, deployer},
+		"a service moved out":          {service("moved", func(s *api.ServiceSpec) { s.Task.Zone = "pci" }), deployer},
+		"a service taken over":         {service("vault", func(s *api.ServiceSpec) { s.Task.Zone, s.Task.Secrets = "default", nil }), deployer},
+		"a service of pci removed":     {ops{remove(e.service("vault"))}, deployer},
+		"a rebalancing in pci":         {ops{rebalanceOf(e.service("vault"))}, deployer},
+		"a rollback into pci":          {ops{rollBackOf(e.service("moved"))}, deployer},
+		"a rollback to a secret":       {ops{rollBackOf(e.service("cleaned"))}, "secret open, which names no zone"},
+		"a port in pci":                {service("edge", func(s *api.ServiceSpec) { s.Replicas++ }), deployer},
+		"a port in pci closed":         {service("edge", func(s *api.ServiceSpec) { s.Ports = nil }), deployer},
+		"a zoneless secret added":      {service("own", func(s *api.ServiceSpec) { s.Task.Secrets[0] = follows(e.open) }), "secret create --zone default"},
+		"a zoneless secret kept":       {service("legacy", force), "secret open, which names no zone"},
+		"a zoneless login":             {service("own", func(s *api.ServiceSpec) { s.Task.Image = "open.test/private" }), "registry login --zone default"},
+		"a secret":                     {secret("default"), ""},
+		"a rotation":                   {nextVersion(e.secret("own")), ""},
+		"a secret removed":             {ops{remove(e.secret("spare"))}, ""},
+		"a zoneless secret":            {secret(), admin},
+		"a secret for both":            {secret("default", "pci"), deployer},
+		"a secret drawn in":            {ops{put(e.secret("spare-pci"), func(s *api.Secret) { s.Zones = []string{"default"} })}, deployer},
+		"a secret let out":             {ops{put(e.secret("spare"), func(s *api.Secret) { s.Zones = nil })}, admin},
+		"a shared secret rotated":      {nextVersion(e.secret("shared")), deployer},
+		"a shared secret removed":      {ops{remove(e.secret("shared"))}, "belongs to several zones"},
+		"a zoneless secret removed":    {ops{remove(e.secret("spare-open"))}, admin},
+		"a zoneless version removed":   {ops{remove(v.SecretVersion(e.open.Id, 1))}, admin},
+		"a version sealed again":       {ops{put(v.SecretVersion(e.secret("own").Id, 1), func(s *api.SecretVersion) { s.WrappedKey = []byte("x") })}, admin},
+		"a rotation beside a secret":   {nextVersion(e.secret("mixed")), "service legacy would get the new version"},
+		"a rotation into an old task":  {nextVersion(e.secret("live")), "task cleaned.1"},
+		"a network":                    {ops{store.Put(storetest.Network("new", "default"), 0)}, ""},
+		"a subnet in the pools":        {subnet("10.200.0.0/24"), ""},
+		"a subnet routed by a manager": {subnet("172.20.0.0/16"), "which has a manager"},
+		"a network removed":            {ops{remove(v.NetworkByName("own"))}, ""},
+		"a network for both":           {ops{store.Put(storetest.Network("new", "default", "pci"), 0)}, deployer},
+		"a network drawn in":           {ops{put(v.NetworkByName("pci"), func(n *api.Network) { n.Zones = []string{"default"} })}, deployer},
+		"a shared network removed":     {ops{remove(v.NetworkByName("shared"))}, deployer},
+		"a volume":                     {ops{store.Put(e.newVolume("w1", "new"), 0)}, ""},
+		"a volume removed":             {mark("w1"), ""},
+		"a volume in pci":              {ops{store.Put(e.newVolume("p1", "new"), 0)}, deployer},
+		"a volume of pci removed":      {mark("p1"), deployer},
+		"a volume that came along":     {mark("came"), "data of another zone"},
+		"a token":                      {token(worker, ""), ""},
+		"a token revoked":              {revoke(e.workers), ""},
+		"a token for pci":              {token(worker, "pci"), maintainer},
+		"a token of pci revoked":       {revoke(e.pciToken), maintainer},
+		"a token for managers":         {token(api.Role_ROLE_MANAGER, "default"), admin},
+		"an invitation":                {token(api.Role_ROLE_UNSPECIFIED, ""), admin},
+		"a worker drained":             {node("w1", drain), ""},
+		"a worker removed":             {evictionOf(e.node("w1")), ""},
+		"a worker of pci":              {node("p1", drain), maintainer},
+		"a worker of pci removed":      {evictionOf(e.node("p1")), maintainer},
+		"a tombstone alone":            {evictionOf(e.node("p1"))[:1], maintainer},
+		"a tombstone for other keys":   {forged, "does not match"},
+		"a worker drawn in":            {node("p1", func(n *api.Node) { n.NextZone = "default" }), maintainer},
+		"a worker moved out":           {node("w1", func(n *api.Node) { n.NextZone = "pci" }), maintainer},
+		"a move cancelled":             {node("leaving", func(n *api.Node) { n.NextZone = "" }), maintainer},
+		"a promotion":                  {node("w1", func(n *api.Node) { n.DesiredRole = api.Role_ROLE_MANAGER }), admin},
+		"a manager":                    {node(e.manager, func(n *api.Node) { n.Labels = map[string]string{"a": "b"} }), admin},
+		"a former manager removed":     {evictionOf(e.node("former")), admin},
+		"a node with foreign volumes":  {evictionOf(e.node("came")), "volumes of another zone"},
+		"an added address":             {node("w1", func(n *api.Node) { n.AddedIps = []string{"192.0.2.7"} }), admin},
+		"a next key":                   {node("w1", func(n *api.Node) { n.NextKeyHash = storetest.Hash() }), admin},
+		"a join":                       {storetest.Join(storetest.Node("new", e.workers)), admin},
+		"a task":                       {ops{store.Put(storetest.Task(e.web, 9), 0)}, admin},
+		"a report":                     {ops{storetest.Report(e.running, api.TaskState_TASK_FAILED)}, admin},
+		"a description":                {ops{storetest.Connect(e.pci, storetest.Hash())}, admin},
+		"an update ended":              {ops{storetest.Advance(e.service("vault"), api.UpdateState_UPDATE_PAUSED)}, admin},
+		"the own zone":                 {ops{put(v.Zone("default"), func(z *api.Zone) { z.HostNetworkForbidden = true })}, admin},
+		"the cluster":                  {ops{put(v.Cluster(), func(c *api.Cluster) { c.TunnelEpoch++ })}, admin},
+		"the own grants":               {ops{put(e.alice.record(), func(o *api.Operator) { o.Grants = []*api.Grant{grantOf("admin")} })}, admin},
+		"a second operation":           {append(service("own", force), remove(e.service("vault"))), deployer},
 	}
 }
 
@@ -367,6 +374,41 @@ func TestTokensDoNotOutliveTheRightToMintThem(t *testing.T) {
 		if left := strings.Join(slices.Sorted(maps.Keys(minted)), " "); left != c.left || len(e.s.View().OutstandingTokens(e.now)) != others+len(minted) {
 			t.Errorf("the tokens %q are left, want %q and those of others", left, c.left)
 		}
+	}
+}
+
+// A withdrawn join returns its use to the token, so a token that is used up must be revoked too.
+func TestWithdrawalRevivesNoTokenOfARemovedOperator(t *testing.T) {
+	e := newEstate(t)
+	token := storetest.Token(api.Role_ROLE_WORKER)
+	token.UsesMax = 1
+	wantOutcome(t, "minting", e.alice.commit(store.Put(token, 0)), "", "")
+	parked := storetest.Node("parked", token)
+	parked.Description = nil
+	e.ok(storetest.Join(parked)...)
+	e.ok(remove(e.alice.record()))
+	e.ok(withdraw(parked.Id))
+	wantOutcome(t, "a later join", e.apply(storetest.Join(storetest.Node("later", token))...), warden.CodeRevoked, "")
+}
+
+func TestTokenApprovesOnlyWhatItsMinterCould(t *testing.T) {
+	e := newEstate(t)
+	maintainers, admins := storetest.Token(api.Role_ROLE_WORKER), storetest.Token(api.Role_ROLE_WORKER)
+	wantOutcome(t, "minting", e.alice.commit(store.Put(maintainers, 0)), "", "")
+	wantOutcome(t, "minting", e.login("boss", grantOf("admin")).commit(store.Put(admins, 0)), "", "")
+	for _, c := range []struct {
+		token *api.Token
+		node  string
+		want  warden.Code
+	}{
+		{maintainers, "w1", ""},
+		{maintainers, "former", warden.CodeDenied},
+		{maintainers, "leaving", warden.CodeDenied},
+		{admins, "former", ""},
+		{e.workers, "leaving", ""},
+	} {
+		r := e.apply(storetest.UseToken(c.token.Id), put(e.node(c.node), func(n *api.Node) { n.ApprovedNs = 1 }))
+		wantOutcome(t, "approving "+c.node, r, c.want, "")
 	}
 }
 

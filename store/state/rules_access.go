@@ -21,7 +21,7 @@ func (v *View) Acting(a *api.Actor) (*api.Operator, error) {
 }
 
 // Authorise returns the denial that the apply would give the actor for these operations, or nil. It
-// checks nothing else, and it ignores the limits of a narrowed view. Errors: CodeDenied.
+// checks only the grants, and it sees all records even if the view is narrowed. Errors: CodeDenied.
 func (v *View) Authorise(a *api.Actor, ops []*api.Operation) error {
 	g := v.guard(a)
 	if g == nil {
@@ -70,7 +70,8 @@ func (v *View) AuthorisePull(a *api.Actor, image, zone string) error {
 	return v.guard(a).ifLimited(func(g *guard) error { return g.taskSpec(&api.TaskSpec{Image: image, Zone: zone}) })
 }
 
-// guard checks what one operator does. It is nil for all other actors, and then allows everything.
+// guard checks what one operator does. An actor who is not an operator has a nil guard, which
+// allows everything.
 type guard struct {
 	operator *api.Operator // as it was before the command
 	gone     error         // why the operator cannot act at all

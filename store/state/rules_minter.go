@@ -6,8 +6,9 @@ import (
 	"warden/policy"
 )
 
-// The rules in this file make sure that a token does not outlive the right of the operator who
-// minted it. A thief could otherwise keep a way into the cluster after the stolen key is removed.
+// The rules in this file make sure that a token neither exceeds nor outlives the right of the
+// operator who minted it. A thief could otherwise keep a way into the cluster after the stolen key
+// is removed.
 
 // noteMinter records in a new token which operator minted it, and with which key.
 func noteMinter(x *tx, t *api.Token) {
@@ -20,13 +21,34 @@ func noteMinter(x *tx, t *api.Token) {
 	}
 }
 
-// revokeMinted revokes the outstanding tokens and invitations that an operator has minted and could
-// not mint again: the operator, the key or the grant is gone.
+// checkApprover refuses the approval of a node with a token whose minter could not approve that
+// node. Tokens have minters only from warden.OperatorsVersion on.
+func checkApprover(x *tx, old, next *api.Node) error {
+	if x.version() < warden.OperatorsVersion || old == nil || next.GetApprovedNs() == 0 || next.GetApprovedNs() == old.GetApprovedNs() {
+		return nil
+	}
+	for _, op := range x.cmd.GetOperations() {
+		t := as[*api.Token](x.find(api.Kind_KIND_TOKEN, op.GetUseToken().GetTokenId()))
+		if t.GetMinterId() == "" {
+			continue
+		}
+		minter := &guard{operator: as[*api.Operator](x.find(api.Kind_KIND_OPERATOR, t.GetMinterId()))}
+		// The refusal goes to the node's host, so it names neither the minter nor the grants.
+		if minter.limited() && minter.worker(old) != nil {
+			return warden.Hint(warden.Errorf(warden.CodeDenied, "", "a maintainer's token cannot approve a former manager, or a node that is moving to a zone of others"),
+				"ask an admin to run `wardenctl node approve "+old.GetId()+"`")
+		}
+	}
+	return nil
+}
+
+// revokeMinted revokes the tokens and invitations that an operator has minted and could not mint
+// again, because the operator, the key or the grant is gone.
 func revokeMinted(x *tx, operatorID string) {
 	o := as[*api.Operator](x.find(api.Kind_KIND_OPERATOR, operatorID))
 	minter := &guard{operator: o}
 	for _, old := range list[*api.Token](x.txn, api.Kind_KIND_TOKEN, byID+"_prefix", "") {
-		if old.GetMinterId() != operatorID || !isOutstanding(old, x.now) {
+		if old.GetMinterId() != operatorID || !mayAdmit(old, x.now) {
 			continue
 		}
 		if o.Key(old.GetMinterKeyId()) != nil && (!minter.limited() || minter.token(old) == nil) {
@@ -38,7 +60,13 @@ func revokeMinted(x *tx, operatorID string) {
 	}
 }
 
-// revokeAfterwards has revokeMinted run when all operations of the command are done.
+// mayAdmit reports whether the token is outstanding or can become so again. A join token that is
+// used up gets a use back when a node withdraws its join.
+func mayAdmit(t *api.Token, now int64) bool {
+	return isOutstanding(t, now) || t.GetOperatorId() == "" && t.GetRevokedNs() == 0 && t.GetExpiresNs() > now
+}
+
+// revokeAfterwards schedules revokeMinted for the end of the command.
 func revokeAfterwards(x *tx, operatorID string) {
 	x.after = append(x.after, func(x *tx) error { revokeMinted(x, operatorID); return nil })
 }

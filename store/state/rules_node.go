@@ -59,6 +59,9 @@ func ruleNode(x *tx, old, next *api.Node) error {
 			return err
 		}
 	}
+	if err := checkApprover(x, old, next); err != nil {
+		return err
+	}
 	if x.version() >= warden.ApprovalsVersion {
 		ruleApproval(x, old, next)
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 // This file says which records an operator who is not an admin may write. docs/roles.md explains
-// the rules to users. A rule covers what the other rules change along with the record, such as the
-// services that follow a secret.
+// the rules to users. The check of a record also covers the records that change along with it, such
+// as the services that follow a secret.
 
 // write checks the change of a record from old to next. Either may be nil.
 func (g *guard) write(old, next Record) error {
@@ -44,7 +44,7 @@ func (g *guard) write(old, next Record) error {
 		}
 		return nil
 	case *api.Network:
-		return both(old, next, g.network, nil)
+		return both(old, next, g.network, g.subnet)
 	case *api.Volume:
 		return both(old, next, g.volume, nil)
 	case *api.Token:
@@ -109,8 +109,8 @@ func (g *guard) reach(s *api.ServiceSpec) error {
 }
 
 // taskSpec requires the zone of the spec. It refuses secrets, configs and logins that name no zone,
-// because they may enter every zone and so belong to none. The other rules keep out those that name
-// only other zones.
+// because they may enter every zone and so belong to none. filesMayEnter and loginForImage keep out
+// those that name only other zones.
 func (g *guard) taskSpec(t *api.TaskSpec) error {
 	zone := t.GetZone()
 	if err := g.require(policy.Deploy, zone); err != nil {
@@ -168,6 +168,30 @@ func (g *guard) network(n *api.Network) error {
 		return g.require(policy.Deploy, "")
 	}
 	return g.shared("network "+warden.Clip(n.GetName()), n.GetZones())
+}
+
+// subnet refuses a new network that would change the routes of a manager. All nodes of a network's
+// zones, even drained ones, route its subnet into the cluster. A subnet outside the address pools
+// could therefore cut a manager off from operators, registries or its KMS.
+func (g *guard) subnet(old, next *api.Network) error {
+	p, err := parsePrefix(next.GetSubnet())
+	if old != nil || err != nil { // ruleNetwork refuses a malformed subnet.
+		return nil
+	}
+	s := spanOf(p)
+	within, _ := pools(first[*api.Cluster](g.txn, api.Kind_KIND_CLUSTER, byID+"_prefix", ""))
+	if slices.ContainsFunc(within, func(pool span) bool { return pool.first <= s.first && s.last <= pool.last }) {
+		return nil
+	}
+	for n := range each[*api.Node](g.txn, api.Kind_KIND_NODE, byManager, yes) {
+		for _, zone := range zonesOf(n) {
+			if slices.Contains(next.GetZones(), zone) {
+				return warden.Hint(g.adminOnly(fmt.Sprintf("use a subnet outside the address pools in zone %s, which has a manager", zone)),
+					"leave out --subnet, or ask an admin to create the network")
+			}
+		}
+	}
+	return nil
 }
 
 // shared requires all zones of a record.
