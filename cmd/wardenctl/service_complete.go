@@ -45,7 +45,7 @@ func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *a
 	}
 	if t := spec.GetTask(); u.create && t.GetZone() == "" {
 		var err error
-		if t.Zone, err = d.ownZone(ctx, opt.ApplyVersion); err != nil {
+		if t.Zone, err = d.ownZone(ctx, policy.Deploy); err != nil {
 			return nil, warden.Wrap("creating service "+spec.GetName(), err)
 		}
 	}
@@ -61,18 +61,18 @@ func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *a
 	return spec, err
 }
 
-// ownZone returns the only zone in which the caller may deploy, or "" if the caller is not limited
-// to zones. Errors: CodeInvalid if there are several such zones.
-func (d *daemon) ownZone(ctx context.Context, applyVersion uint32) (string, error) {
-	if d.remote == nil || applyVersion < warden.OperatorsVersion { // A user at a socket has all zones.
+// ownZone returns the only zone in which the caller has the right, or "" if the caller is not
+// limited to zones. Errors: CodeInvalid if there are several such zones.
+func (d *daemon) ownZone(ctx context.Context, right policy.Right) (string, error) {
+	if d.remote == nil { // A user at a socket has all zones.
 		return "", nil
 	}
 	me, err := d.remote.Connect(ctx)
 	if err != nil {
 		return "", err
 	}
-	if seen := policy.ZonesWith(me.GetGrants(), policy.View); len(seen) == 1 && !policy.Holds(me.GetGrants(), policy.Deploy, "") {
+	if seen := policy.ZonesWith(me.GetGrants(), policy.View); len(seen) == 1 && !policy.Holds(me.GetGrants(), right, "") {
 		return seen[0], nil // The refusal of a viewer then names the right zone.
 	}
-	return policy.OwnZone(me.GetGrants(), policy.Deploy)
+	return policy.OwnZone(me.GetGrants(), right)
 }

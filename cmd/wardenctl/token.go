@@ -14,6 +14,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/policy"
 )
 
 func joinTokenCommand(c *cli) *cobra.Command {
@@ -41,6 +42,12 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 			}
 			request.Role, request.TtlNs = role, int64(ttl)
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
+				// The managers would choose the same zone, but their reply does not name it.
+				if request.Zone == "" && role == api.Role_ROLE_WORKER {
+					if request.Zone, err = d.ownZone(ctx, policy.Maintain); err != nil {
+						return warden.Wrap("minting a token for a worker", err)
+					}
+				}
 				reply, err := d.control.CreateToken(ctx, &request)
 				if err != nil {
 					return err
@@ -58,7 +65,7 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 	flags.BoolVarP(&quiet, "quiet", "q", false, "print only the token")
 	flagOf(flags, &ttl, "ttl", "duration", "lifetime of the token (default "+warden.TokenTTLDefault.String()+")", parseDuration)
 	flags.Uint64Var(&request.UsesMax, "uses", 0, "let `N` nodes join with the token (0: no limit)")
-	flags.StringVar(&request.Zone, "zone", "", "`ZONE` of the nodes that join with it (default \""+warden.DefaultZone+"\")")
+	flags.StringVar(&request.Zone, "zone", "", "`ZONE` of the nodes that join with it (default \""+warden.DefaultZone+"\", or a maintainer's only zone)")
 	flags.StringVar(&request.Hostname, "node-name", "", "allow only a node with the host name `NAME`")
 	flags.StringVar(&request.Cidr, "cidr", "", "allow only this `NETWORK`, such as 192.0.2.0/24")
 	return cmd

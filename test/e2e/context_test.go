@@ -46,6 +46,10 @@ func TestContexts(t *testing.T) {
 		t.Errorf("the server's version in a context = %q", got)
 	}
 
+	if got := m.Invite("mia", "--role", "maintainer", "--zone", "prod").Ctl("swarm", "join-token", "worker"); !strings.Contains(got, ", zone prod.") {
+		t.Error("a maintainer's join-token does not name the zone prod")
+	}
+
 	// CI gets a file that nothing ever updates.
 	exported := filepath.Join(c.Dir, "ci.json")
 	m.Invite("ci", "--role", "admin", "--static").Ctl("context", "export", "ci", exported)
