@@ -14,8 +14,7 @@ import (
 // the raft log or among the stored results.
 
 // planAllowed plans one attempt at a change, and refuses the change if the apply would deny it. It
-// also refuses a change that has nothing to do, so that the answer reveals nothing about the
-// record.
+// checks the planned operations even if the object is already as the caller wants it.
 func (s *call) planAllowed(v *store.View, plan func(*store.View) (change, error)) (change, error) {
 	if s.actor.Kind != policy.KindOperator {
 		return plan(v)
@@ -37,7 +36,7 @@ func (s *call) authorise(v *store.View, ops ...*api.Operation) error {
 	return denied(v.Authorise(s.actor, ops))
 }
 
-// owns refuses a record that the caller sees but may not change. Plans call it first, so that the
+// owns refuses a record that the caller sees but may not change. Plans call owns first, so that the
 // caller hears of the missing grant instead of some other obstacle.
 func (s *call) owns(v *store.View, r store.Record) error {
 	if n, ok := r.(*api.Node); ok { // The removal of a node needs more than a change does.

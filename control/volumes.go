@@ -30,7 +30,8 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 		if v.ApplyVersion() < warden.ContainersVersion {
 			return c, upgradeFirst(op, "older managers do not know volumes")
 		}
-		if r.Node == "" && s.limited() { // The default is a manager, which takes none of their tasks.
+		// The default is a manager, which runs no tasks of limited operators.
+		if r.Node == "" && s.limited() {
 			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the node is missing"), "name the node that is to have it: --node NODE")
 		}
 		node, err := nodeOf(v, cmp.Or(r.Node, s.actor.Via))

@@ -110,8 +110,8 @@ var table = map[string]need{
 	local + "Reconnect":   {atSocket, "", "reconnect a node"},
 }
 
-// Permit returns nil if the grants let the operator with the name make the call. For a call about
-// zones, that is only the first check: see Require. zone is the zone that the request names, or
+// Permit returns nil if the grants let the named operator make the call. For a call that concerns
+// zones, this is only the first check: see Require. zone is the zone that the request names, or
 // empty, and only appears in the refusal. Errors: CodeDenied.
 func Permit(name string, grants []*api.Grant, action, zone string) error {
 	n, known := table[action]
@@ -135,7 +135,7 @@ func Permit(name string, grants []*api.Grant, action, zone string) error {
 	return Refuse(name, n.what, n.right, cmp.Or(zone, "ZONE"))
 }
 
-// Require returns nil if the grants give the operator with the name the right in the zone. An empty
+// Require returns nil if the grants give the named operator the right in the zone. An empty
 // zone asks for the right in the whole cluster. The refusal names the missing grant, and its hint
 // names the command that gives it. Errors: CodeDenied.
 func Require(name string, grants []*api.Grant, right Right, zone string) error {

@@ -68,7 +68,7 @@ var operatorModel = func() porcupine.Model {
 	return m
 }()
 
-// operator is one that has logged in.
+// operator holds the credentials of an operator who has logged in.
 type operator struct {
 	name string
 	cert *tls.Certificate
@@ -77,7 +77,7 @@ type operator struct {
 
 func (o *operator) object() string { return "operator/" + o.name }
 
-// staff has the operator that clients use now. Safe for concurrent use; its zero value is ready.
+// staff holds the operator that all clients use. Safe for concurrent use; its zero value is ready.
 type staff struct {
 	hiring sync.Mutex // held by the client that invites the next operator
 	now    atomic.Pointer[operator]
