@@ -58,7 +58,8 @@ func Sees(grants []*api.Grant, kind api.Kind, zones []string) bool {
 	return extentOf(grants, policy.View).hasAny(zones)
 }
 
-// sight holds the zones in which an operator has each of the rights that show something.
+// sight holds the zones in which an operator has the rights to view, to read and to maintain. These
+// rights decide what the operator sees.
 type sight struct {
 	operatorID           string
 	view, read, maintain extent
@@ -137,6 +138,18 @@ func (s *sight) sees(db source, record any) bool {
 	return false
 }
 
+// pass returns the record as a view with this sight holds it, or nil if the record is hidden. A nil
+// sight passes every record unchanged.
+func (s *sight) pass(db source, record any) any {
+	switch {
+	case s == nil:
+		return record
+	case s.sees(db, record):
+		return s.veiled(db, record)
+	}
+	return nil
+}
+
 // source is what records are read from: a transaction of memdb, or a lens on one.
 type source interface {
 	First(table, index string, args ...any) (any, error)
@@ -144,7 +157,7 @@ type source interface {
 	LowerBound(table, index string, args ...any) (memdb.ResultIterator, error)
 }
 
-// txn is the only way from a view to its records.
+// txn returns the records of the view. Code that reads v.db instead sees every zone.
 func (v *View) txn() source {
 	if v.sight == nil {
 		return v.db.Txn(false)
@@ -188,8 +201,8 @@ func (it seen) Next() any {
 		if record == nil {
 			return nil
 		}
-		if l := it.lens; l.sight.sees(l.db, record) {
-			return l.sight.veiled(l.db, record)
+		if record = it.lens.sight.pass(it.lens.db, record); record != nil {
+			return record
 		}
 	}
 }

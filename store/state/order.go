@@ -57,12 +57,14 @@ func (v *View) BySlot(serviceID string, slot uint64) iter.Seq[*api.Task] {
 		return each[*api.Task](v.txn(), api.Kind_KIND_TASK, byService, serviceID)
 	}
 	return func(yield func(*api.Task) bool) {
-		it, err := v.txn().LowerBound(table(api.Kind_KIND_TASK), byService, position(slotKey(serviceID, slot)))
+		// A lens would search the tasks of all following services for one that is visible.
+		db := v.db.Txn(false)
+		it, err := db.LowerBound(table(api.Kind_KIND_TASK), byService, position(slotKey(serviceID, slot)))
 		if err != nil {
 			return
 		}
-		for raw := it.Next(); raw != nil; raw = it.Next() {
-			if t := raw.(*api.Task); t.GetServiceId() != serviceID || !yield(t) {
+		for raw := it.Next(); raw != nil && raw.(*api.Task).GetServiceId() == serviceID; raw = it.Next() {
+			if t, ok := v.sight.pass(db, raw).(*api.Task); ok && !yield(t) {
 				return
 			}
 		}

@@ -109,3 +109,18 @@ func TestPresentTasks(t *testing.T) {
 		t.Errorf("TasksBySlot(web, 2) = %s", show(got))
 	}
 }
+
+// A service that has moved has tasks in two zones.
+func TestBySlotSkipsHiddenTasks(t *testing.T) {
+	web := storetest.Service("web", "a")
+	var objects []*api.Object
+	for slot, zone := range []string{"a", "x", "a", "x"} {
+		task := api.Clone(storetest.Task(web, uint64(slot+1)))
+		task.Spec.Zone, task.Status.Error = zone, "sesame"
+		objects = append(objects, state.Wrap(task))
+	}
+	v := storetest.New(t, objects...).View().Narrow(&api.Operator{Grants: []*api.Grant{{Role: "viewer", Zones: []string{"a"}}}})
+	if got := slices.Collect(v.BySlot(web.Id, 2)); len(got) != 1 || got[0].Slot != 3 || got[0].Status.Error == "sesame" {
+		t.Errorf("BySlot(web, 2) = %v, want the task of slot 3 without its error", got)
+	}
+}
