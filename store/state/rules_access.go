@@ -184,7 +184,7 @@ func (g *guard) dropRollbacks(x *tx) {
 	for _, key := range sortedKeys(x.written) {
 		if s := as[*api.Service](x.written[key]); s.GetPrevious() != nil && g.spec(s.GetPrevious().GetSpec()) != nil {
 			next := api.Shallow(s)
-			next.Previous = nil
+			next.Previous, next.UpdateStatus = nil, x.confinedMessage(s, s.GetPrevious().GetSpec())
 			x.amend(api.Kind_KIND_SERVICE, next)
 		}
 	}

@@ -140,6 +140,7 @@ func rollBack(x *tx, r *api.RollBack) (uint64, error) {
 		done.Previous = nil
 	}
 	done.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_ROLLING_BACK, Index: x.index, StartedNs: x.now, Message: warden.Cut(r.GetMessage(), statusTextMax)}
+	done.UpdateStatus = x.confinedMessage(done, old.GetSpec())
 	x.amend(api.Kind_KIND_SERVICE, done)
 	return version, nil
 }
