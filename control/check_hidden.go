@@ -10,9 +10,9 @@ import (
 
 var aService = regexp.MustCompile(`\bservice ([\w.-]*\w)`)
 
-// withoutHidden replaces each finding of a node that is about a record which the view hides. A node
-// also talks to nodes of other zones, and serves the ports that their services publish in its zone.
-// The replacement keeps the class, so the operator learns that there is a problem. Pure.
+// withoutHidden replaces a node's findings about hidden records with a single finding, which says
+// only that there is a problem. Such findings exist because a node also talks to nodes of other
+// zones, and serves the ports that their services publish in its zone. Pure.
 func withoutHidden(v *store.View, found []*api.NetworkFinding) (out []*api.NetworkFinding) {
 	if v.SeesAllZones() {
 		return found

@@ -73,7 +73,7 @@ func (s *call) pastEvents(ctx context.Context, r *api.EventsRequest, kinds []api
 				continue
 			}
 			last = &api.Event{TimeNs: record.TimeNs, Index: record.Index, Kind: o.Kind, Id: o.Id, Name: o.Name}
-			if completePast(last, o, sees) {
+			if completePast(last, o, sees) && !onHiddenNode(v, o) {
 				if err := send(last); err != nil {
 					return err
 				}
@@ -109,6 +109,13 @@ type seer func(kind api.Kind, zones []string) bool
 func (s *call) seer(v *store.View) seer {
 	all, grants := v.SeesAllZones(), v.Whole().Operator(s.actor.Id).GetGrants()
 	return func(kind api.Kind, zones []string) bool { return all || store.Sees(grants, kind, zones) }
+}
+
+// onHiddenNode reports whether o is a volume on a node that the view hides. A volume keeps its zone
+// when its node moves, but then only those who see the node see the volume.
+func onHiddenNode(v *store.View, o *api.AuditObject) bool {
+	id := fact(o, "node")
+	return o.Kind == api.Kind_KIND_VOLUME && !v.SeesAllZones() && v.Node(id) == nil && v.Tombstone(id) == nil
 }
 
 // before returns the values that a field had before the change.
@@ -148,7 +155,8 @@ func completePast(e *api.Event, o *api.AuditObject, sees seer) bool {
 	return true
 }
 
-// pastDetail returns what a live event would have said, as far as the record tells.
+// pastDetail returns the detail that the live event had, as far as the audit record holds the
+// facts.
 func pastDetail(o *api.AuditObject, action string) string {
 	number := func(name string) string { return cmp.Or(fact(o, name), "0") }
 	flag := func(name string) string { return cmp.Or(fact(o, name), "false") }

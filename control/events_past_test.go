@@ -92,7 +92,8 @@ func TestPastEventsJoinLiveOnes(t *testing.T) {
 func TestPastEventsKeepToZones(t *testing.T) {
 	key := &api.OperatorKey{Id: "key000000001", Hash: storetest.Hash(), ExpiresNs: time.Now().Add(time.Hour).UnixNano()}
 	o := &api.Operator{Id: warden.NewID(), Name: "alice", Grants: typedGrants("viewer:pci"), Keys: []*api.OperatorKey{key}}
-	w := newWorld(t, o)
+	moved := worker("moved")
+	w := newWorld(t, o, moved, &api.Volume{Id: store.VolumeID(moved.Id, "left"), Meta: firstVersion(), Name: "left", NodeId: moved.Id, Zone: "pci"})
 	index := w.store.View().Index()
 	web := storetest.Service("web", "default")
 	storetest.Propose(t, w.store, store.Put(web, 0), store.Put(storetest.Service("hidden", "default"), 0))
@@ -105,6 +106,7 @@ func TestPastEventsKeepToZones(t *testing.T) {
 	do[proto.Message](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "everywhere", Data: []byte("x")})
 	do[proto.Message](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "mine", Zones: []string{"pci"}, Data: []byte("x")})
 	do[proto.Message](t, w.Server, "CreateToken", &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER, Zone: "pci"})
+	do[proto.Message](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "moved", Compromised: true})
 	var got []string
 	for _, e := range past(t, w, &api.Actor{Kind: "operator", Name: o.Name, Id: o.Id, KeyId: key.Id, KeyHash: key.Hash}, index) {
 		got = append(got, e.Action+" "+e.Name)

@@ -289,10 +289,11 @@ func (l *logCall) relay(ctx context.Context, t *api.Task, log *taskLog, out *sou
 
 // host names the task's node.
 func (l *logCall) host(t *api.Task) string {
-	if n := l.s.view().Node(t.NodeId); n != nil {
+	v := l.s.view()
+	if n := v.Node(t.NodeId); n != nil {
 		return "node " + cmp.Or(n.Hostname, n.Id)
 	}
-	if !l.s.view().SeesAllZones() {
+	if !v.SeesAllZones() && v.Tombstone(t.NodeId) == nil {
 		return "node " + t.NodeId + ", which has left the zone,"
 	}
 	return "node " + t.NodeId + ", which was removed,"

@@ -97,7 +97,7 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 			return c, warden.Hint(warden.Errorf(warden.CodeConflict, op, "somebody else changed it: it has version %d, and this update is based on version %d", now.Meta.Version, r.Version),
 				"read it again, and repeat the update")
 		}
-		if err := s.placeSpec(next.Spec); err != nil {
+		if err := cmp.Or(s.placeSpec(next.Spec), s.checkNothingHidden(now.Spec.Task, next.Spec.Task)); err != nil {
 			return c, warden.Wrap(op, err)
 		}
 		if err := checkService(v, op, next.Spec, now.Spec.Task); err != nil {

@@ -150,7 +150,6 @@ func TestValuesNeedTheRightToRead(t *testing.T) {
 	}
 	for grants, want := range map[string]bool{"viewer:a": false, "auditor": false, "deployer:b viewer:a": false, "deployer:a": true, "auditor deployer:a": true, "admin": true} {
 		amongTenants(t, grants, func(t *testing.T, w tenancy) {
-
 			for _, r := range reads {
 				replies, err := w.ask(t.Context(), w.alice, r.method, r.request)
 				text := fmt.Sprint(replies, err)

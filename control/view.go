@@ -1,6 +1,8 @@
 package control
 
 import (
+	"warden"
+	"warden/api"
 	"warden/policy"
 	"warden/store"
 )
@@ -16,4 +18,15 @@ func (s *call) narrow(v *store.View) *store.View {
 		return v
 	}
 	return v.Narrow(v.Operator(s.actor.Id))
+}
+
+// checkNothingHidden refuses an operator's update that would replace a value with the placeholder
+// that viewers get instead of the value. Errors: CodeInvalid.
+func (s *call) checkNothingHidden(now, next *api.TaskSpec) error {
+	part := store.HiddenPart(next)
+	if s.actor.Kind != policy.KindOperator || part == "" || part == store.HiddenPart(now) {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s has the value (hidden), which viewers get instead of the real value", part),
+		"read the service again with the role deployer, and repeat the update")
 }

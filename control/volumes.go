@@ -224,7 +224,7 @@ func volumeServices(v *store.View, volume *api.Volume, idle bool) []string {
 	for _, t := range v.TasksByVolume(volume.Id) {
 		names = append(names, t.ServiceName)
 	}
-	if owner := v.ServiceByName(volume.ServiceName); owner != nil {
+	if owner := v.ServiceByName(volume.ServiceName); store.KeepsVolume(owner, volume, v.ApplyVersion()) {
 		node := v.Node(volume.NodeId)
 		next := &api.Task{ServiceId: owner.Id, ServiceName: volume.ServiceName, Slot: volume.Slot, Spec: owner.Spec.Task}
 		if idle && next.On(node).HasVolume(volume.Name) {

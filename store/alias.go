@@ -64,6 +64,10 @@ func KeepsVolume(s *api.Service, v *api.Volume, applyVersion uint32) bool {
 	return state.KeepsVolume(s, v, applyVersion)
 }
 
+// HiddenPart names a part of the spec whose value a narrowed view has hidden. See
+// [state.HiddenPart].
+func HiddenPart(spec *api.TaskSpec) string { return state.HiddenPart(spec) }
+
 // VolumeID returns the ID of a node's volume.
 func VolumeID(nodeID, name string) string { return state.VolumeID(nodeID, name) }
 

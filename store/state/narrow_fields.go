@@ -2,8 +2,10 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	"warden"
 	"warden/api"
 )
 
@@ -135,6 +137,25 @@ func (s *sight) shownTask(spec *api.TaskSpec) *api.TaskSpec {
 		out.Health.Test = hideAfter(1, h.Test) // The first word is the form of the test.
 	}
 	return out
+}
+
+// HiddenPart names a part of the spec that holds the placeholder which Shown puts in place of a
+// value, such as "variable PASSWORD". It returns "" if no part does. Pure.
+func HiddenPart(spec *api.TaskSpec) string {
+	for _, variable := range spec.GetEnv() {
+		if name, value, _ := strings.Cut(variable, "="); value == hidden {
+			return "variable " + warden.Clip(name)
+		}
+	}
+	switch {
+	case slices.Contains(spec.GetCommand(), hidden):
+		return "the command"
+	case slices.Contains(spec.GetContainer().GetEntrypoint(), hidden):
+		return "the entrypoint"
+	case slices.Contains(spec.GetHealth().GetTest(), hidden):
+		return "the health check"
+	}
+	return ""
 }
 
 // hideAfter keeps the first n words, and replaces all others with a single word.
