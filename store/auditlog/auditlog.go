@@ -23,6 +23,7 @@ package auditlog
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"math"
 	"sync"
@@ -89,7 +90,8 @@ type Log struct {
 	mu    sync.Mutex
 	first uint64 // see First
 	size  uint64 // see Size
-	// the last record in queue, or written.Size(); below size if records were dropped
+	// queued is the last record in queue, or written.Size() if queue is empty. It is below size if
+	// records were dropped.
 	queued  uint64
 	queue   []*block
 	waiting int           // the bytes in queue
@@ -142,8 +144,10 @@ func (l *Log) load(first uint64) (*segment, error) {
 		return s, err
 	}
 	s.Last, s.good, s.MinNs, s.MaxNs, s.dirty = first-1, first-1, math.MaxInt64, math.MinInt64, true
-	// The read always ends with an error, at the end of the file or at a torn block.
-	_ = l.blocks(context.Background(), s, first, math.MaxUint64, func(b *block) error { s.include(b); return nil })
+	// The read always ends with an error. The end of the file and a torn block both count as damage.
+	err = l.blocks(context.Background(), s, first, math.MaxUint64, func(b *block) error { s.include(b); return nil })
+	cause, _ := errors.AsType[unreadable](err)
+	s.endUnknown = warden.CodeOf(cause.error) != warden.CodeCorrupt
 	return s, nil
 }
 

@@ -128,6 +128,12 @@ func (l *Log) current(first uint64) *segment {
 		s, _ := l.load(first)
 		return s
 	}
+	// If a gap follows the segment, the file may have more records than it had when it was loaded.
+	if !l.cutDue && known.Last < l.written.Size() && l.holder(known.Last+1) == nil {
+		if s, err := l.load(first); err == nil && s.Last > known.Last {
+			return s
+		}
+	}
 	s, err := l.readSegment(first)
 	if warden.CodeOf(err) == warden.CodeCorrupt || err == nil && (s.dirty || !bytes.Equal(s.Key, known.Key)) {
 		known.dirty = true

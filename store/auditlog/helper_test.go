@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -65,11 +66,14 @@ func (h *history) treeAt(size uint64) (tree audit.Tree) {
 	return tree
 }
 
-// faulty is a directory whose writes or syncs can be made to fail.
+// faulty is a directory whose reads, writes or syncs can be made to fail.
 type faulty struct {
 	auditlog.Files
 	write, sync atomic.Pointer[error]
 	read        atomic.Int64 // bytes
+	readable    atomic.Int64 // if not 0, a read fails at this offset
+	// fullAfterHeader leaves room for headers, but not for blocks.
+	fullAfterHeader atomic.Bool
 }
 
 type faultyFile struct {
@@ -87,6 +91,9 @@ func (f *faulty) Open(name string, flag int) (auditlog.File, error) {
 
 func (f faultyFile) ReadAt(p []byte, at int64) (int, error) {
 	n, err := f.File.ReadAt(p, at)
+	if end := f.in.readable.Load(); end != 0 && at+int64(n) > end {
+		n, err = int(max(0, end-at)), syscall.EIO
+	}
 	f.in.read.Add(int64(n))
 	return n, err
 }
@@ -96,6 +103,9 @@ func (f faultyFile) WriteAt(p []byte, at int64) (int, error) {
 	if err := f.in.write.Load(); err != nil {
 		n, _ := f.File.WriteAt(p[:len(p)/2], at)
 		return n, *err
+	}
+	if f.in.fullAfterHeader.Load() && at >= headerBytes {
+		return 0, syscall.ENOSPC
 	}
 	return f.File.WriteAt(p, at)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -219,6 +220,64 @@ func TestLostRange(t *testing.T) {
 	peer.Append(nil, to+1)
 	h.lines = h.lines[:60]
 	peer.wantAll()
+}
+
+// The header of the segment that was active at a stop does not say where the segment ends. If the
+// next start cannot read that segment to its end, the records return as soon as the file is whole.
+func TestUnfinishedSegmentBecomesReadable(t *testing.T) {
+	for _, harm := range []string{"cut short", "read error", "read error and restart", "read error and new key"} {
+		t.Run(harm, func(t *testing.T) {
+			h := newHistory()
+			r := newReplica(t, h)
+			for range 4 {
+				h.add(1, r)
+				r.takeSnapshot()
+			}
+			r.Close()
+			name := r.names()[0]
+			whole := r.content(name)
+			if harm == "cut short" {
+				r.replace(name, whole[:len(whole)-1])
+			} else {
+				r.files.readable.Store(int64(len(whole) - 1))
+			}
+			r.open()
+			if err := r.Check(t.Context()); err == nil {
+				t.Fatal("Check finds no gap")
+			}
+			if harm == "read error and new key" {
+				r.keys.Rotate(t)
+				r.must(r.Reseal(t.Context()))
+				r.keys.Drop(t)
+			}
+			r.files.readable.Store(0)
+			switch harm {
+			case "cut short":
+				r.replace(name, whole)
+			case "read error and restart":
+				r.restart()
+			}
+			r.Mend(t.Context(), nil)
+			r.wantAll()
+			r.restart()
+			r.wantAll()
+		})
+	}
+}
+
+// A full disk can leave a segment without records. Such a segment says nothing about the times in
+// a gap, so a search must not pass over the gap.
+func TestGapAfterAnEmptySegment(t *testing.T) {
+	h := newHistory()
+	r := newReplica(t, h)
+	r.files.fullAfterHeader.Store(true)
+	h.add(2, r)
+	if err := r.Flush(); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("Flush = %v, want a full disk", err)
+	}
+	r.install()
+	_, err := r.scan(auditlog.Range{UntilNs: h.now.UnixNano()})
+	wantGap(t, err, warden.CodeUnavailable, 1, 2)
 }
 
 func TestMaintain(t *testing.T) {

@@ -50,6 +50,9 @@ type segment struct {
 	key   keyset.Set
 	dirty bool // the header on disk is out of date
 	trim  bool // the blocks after the record Last are to be cut off
+	// endUnknown is true if an I/O error stopped the search for the last record. The file may have
+	// records after Last, so the header on disk must not get this value of Last.
+	endUnknown bool
 	// resume is the block that was read last, so that the next read need not search the file.
 	resume *atomic.Pointer[position]
 }
@@ -212,7 +215,11 @@ func (l *Log) finish(s *segment) error {
 		return err
 	}
 	defer f.Close()
-	if err := l.rewriteHeader(f, s.first, s.header); err != nil {
+	h := s.header
+	if s.endUnknown {
+		h = header{Key: s.Key, Start: s.Start}
+	}
+	if err := l.rewriteHeader(f, s.first, h); err != nil {
 		return err
 	}
 	if s.trim {

@@ -274,10 +274,11 @@ func (l *Log) release() {
 func (l *Log) rewind() {
 	l.release()
 	end := l.floor.Size()
-	l.segments = slices.DeleteFunc(l.segments, func(s *segment) bool { return s.first > end })
+	// A segment is empty if its first block could not be written.
+	l.segments = slices.DeleteFunc(l.segments, func(s *segment) bool { return s.first > end || s.Last < s.first })
 	if n := len(l.segments); n > 0 {
 		if s := l.segments[n-1]; s.Last > end || s.Last == end && s.dirty {
-			s.Last, s.good, s.dirty, s.trim = end, min(s.good, end), true, true
+			s.Last, s.good, s.dirty, s.trim, s.endUnknown = end, min(s.good, end), true, true, false
 		}
 	}
 	l.written, l.cutDue, l.sweepDue = l.floor, true, true
@@ -288,8 +289,8 @@ func (l *Log) rewind() {
 	signal(l.wake)
 }
 
-// completeCut makes the last rewind durable. No record may be written before, because the records
-// that were cut off can belong to another history.
+// completeCut makes the last rewind durable. No record may be written until then, because the
+// records that were cut off can belong to another history.
 func (l *Log) completeCut() error {
 	if !l.cutDue {
 		return nil
