@@ -30,7 +30,7 @@ func (s stateDir) auditTroubles(m *manager.Manager) (troubles []error) {
 	}
 	// Until the replica has caught up, a gap may consist of records that were pruned since.
 	if gap, ok := h.WorstGap(); ok && m.Ready() {
-		hint := "wait, and keep the other managers running until then"
+		hint := "wait, and keep the other managers running until this manager has fetched the records"
 		if gap.Lost {
 			hint = "if a backup of this manager has the missing files of " + dir + ", copy them back. " +
 				"Otherwise this message stays until the records are older than the retention"

@@ -60,6 +60,10 @@ func TestAuditCopyIsMended(t *testing.T) {
 	if err := demote(); warden.CodeOf(err) != warden.CodeInUse || !strings.Contains(err.Error(), "audit records 1 to ") {
 		t.Fatalf("demoting the manager with the only copy = %v, want [in-use] and the range", err)
 	}
+	// A follower has no reports, like a leader that was just elected.
+	if err := second.m.members.KeepsHistory(t.Context(), c.first.id); err == nil {
+		t.Error("KeepsHistory allows the demotion of a manager that has not reported its records")
+	}
 
 	close(unblock)
 	await(t, "the gap is filled", func() bool { return len(log.Health().Gaps) == 0 && !says("audit log") })

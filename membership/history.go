@@ -3,6 +3,7 @@ package membership
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -10,9 +11,9 @@ import (
 	"warden/api"
 )
 
-// KeepsHistory returns CodeInUse if the manager id has audit records that no other manager has,
-// because a demoted manager deletes its copy. It waits up to LeasePush for the others to report
-// such records. Call it only on the leader.
+// KeepsHistory returns CodeInUse if the manager id may have audit records that no other manager
+// has, because a demoted manager deletes its copy. It waits up to LeasePush for the others to
+// report such records. Call it only on the leader.
 func (m *Members) KeepsHistory(ctx context.Context, id string) error {
 	op := "demoting manager " + id
 	size, term := m.cfg.Store.Audit().Size(), m.cfg.Store.Term()
@@ -27,7 +28,12 @@ func (m *Members) KeepsHistory(ctx context.Context, id string) error {
 			}
 		}
 		// The manager id may be down and return later, so its report counts at any age.
-		only := heldOnlyBy(m.auditHeld(id, time.Duration(1<<63-1)), others, v.AuditFirst(), size)
+		own := m.auditHeld(id, math.MaxInt64)
+		if len(own) == 0 && v.Node(id).GetWasManager() {
+			// A new leader has no report yet, and must assume that the manager has every record.
+			own = []*api.AuditSpan{{From: 1, To: size}}
+		}
+		only := heldOnlyBy(own, others, v.AuditFirst(), size)
 		switch {
 		case only == nil:
 			return nil

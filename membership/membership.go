@@ -34,7 +34,7 @@ type Reports interface {
 	Describe(*api.NodeState)                    // adds the leader's knowledge of a node
 }
 
-// Config holds the dependencies of Members. All fields are required.
+// Config holds the dependencies of Members. All fields except Complete are required.
 type Config struct {
 	NodeID  string
 	Store   *store.Store

@@ -144,7 +144,8 @@ func (l *Log) load(first uint64) (*segment, error) {
 		return s, err
 	}
 	s.Last, s.good, s.MinNs, s.MaxNs, s.dirty = first-1, first-1, math.MaxInt64, math.MinInt64, true
-	// The read always ends with an error. The end of the file and a torn block both count as damage.
+	// The read always ends with an error. The end of the file and a torn block both count as
+	// damage.
 	err = l.blocks(context.Background(), s, first, math.MaxUint64, func(b *block) error { s.include(b); return nil })
 	cause, _ := errors.AsType[unreadable](err)
 	s.endUnknown = warden.CodeOf(cause.error) != warden.CodeCorrupt
