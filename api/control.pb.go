@@ -135,8 +135,8 @@ type ListRequest struct {
 	// For nodes only. If true, the reply contains only the leader's NodeState of each node, without
 	// the records. The references must then be IDs.
 	States bool `protobuf:"varint,4,opt,name=states,proto3" json:"states,omitempty"`
-	// For config versions only. If true, the reply leaves out their data, so the caller needs no right
-	// to read the data, and the audit log records no read. Older managers send the data anyway.
+	// For config versions only. If true, the reply leaves out their data, so the caller needs no
+	// right to read the data, and the audit log records no read. Older managers send the data anyway.
 	NoData        bool `protobuf:"varint,5,opt,name=no_data,json=noData,proto3" json:"no_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

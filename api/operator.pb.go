@@ -179,7 +179,7 @@ func (x *InviteOperatorReply) GetWarnings() []string {
 type UpdateOperatorRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
-	// If not empty, these grants replace all grants, before add and remove are applied.
+	// If not empty, these grants replace all grants, before remove and then add are applied.
 	Grants []*Grant `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
 	Add    []*Grant `protobuf:"bytes,3,rep,name=add,proto3" json:"add,omitempty"`
 	// A grant without zones removes its role in all zones.

@@ -140,7 +140,8 @@ func askInTurn(ctx context.Context, invitation tokens.Token, der []byte, address
 	first := failures[max(0, slices.IndexFunc(failures, func(err error) bool { return !api.Transient(err) }))]
 	var texts, reasons []string
 	for _, err := range failures {
-		if reason := cmp.Or(errors.Unwrap(err), err).Error(); !slices.Contains(reasons, reason) { // Managers refuse alike.
+		// Managers refuse alike.
+		if reason := cmp.Or(errors.Unwrap(err), err).Error(); !slices.Contains(reasons, reason) {
 			texts, reasons = append(texts, err.Error()), append(reasons, reason)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	verdictWait, spareWait = time.Minute, time.Minute // A busy machine can take seconds for a verdict.
+	// A busy machine can take seconds for a verdict.
+	verdictWait, spareWait = time.Minute, time.Minute
 	leaktest.Main(m)
 }

@@ -46,7 +46,8 @@ func (s sizes) audited() func(context.Context, string, string, func(int, float64
 		if waiting[by] == nil {
 			both := map[string][]float64{}
 			for i, clients := range auditedClients {
-				rounds := max(1, 10*s.writes[i]/(16*clients)) // In a round, each client writes 16 times.
+				// In a round, each client writes 16 times.
+				rounds := max(1, 10*s.writes[i]/(16*clients))
 				values, err := benchmark(ctx, dir, "warden/store", fmt.Sprintf("AuditedWrites$/^%dclients$", clients), rounds, nil, "audited-writes/s", "plain-writes/s")
 				if err != nil {
 					return err
