@@ -120,6 +120,13 @@ func (v *verifier) headless() *Problem {
 	return v.here(Cut, 0, 0, "the beginning is missing: an export begins with a checkpoint that holds the tree so far")
 }
 
+// unfinishedRepeat explains that an export ends among the records that it repeats. Verify keeps no
+// earlier records, so it can compare the two copies only at the last record of the earlier exports.
+func (v *verifier) unfinishedRepeat() *Problem {
+	return problem(Cut, max(v.latestLine, v.previousLine), v.tree.size+1, v.ahead.size,
+		"the export ends after record %d, so it cannot be compared with the earlier exports, which end with record %d", v.tree.size, v.ahead.size)
+}
+
 func (v *verifier) reformatted(line, record uint64) *Problem {
 	what := "the line"
 	if record > 0 {

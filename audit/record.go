@@ -11,8 +11,8 @@ import (
 )
 
 // This file fixes the bytes of a record for apply version 7. Every manager hashes these bytes, so
-// they must not depend on a library's choices. A change
-// needs a new apply version. testdata/records.jsonl holds examples.
+// they must not depend on a library's choices. A change needs a new apply version.
+// testdata/records.jsonl holds examples.
 
 // timeLayout is RFC 3339 with a fixed width, so that times sort as text.
 const timeLayout = "2006-01-02T15:04:05.000000000Z"

@@ -40,6 +40,12 @@ func (t *Tree) appendLeaf(leaf tlog.Hash) {
 	t.size++
 }
 
+// set is like *t = *from, but copies only the part of the edge that either tree uses.
+func (t *Tree) set(from *Tree) {
+	copy(t.edge[:], from.edge[:max(bits.OnesCount64(t.size), bits.OnesCount64(from.size))])
+	t.size, t.last = from.size, from.last
+}
+
 // Root returns the hash of the whole tree (RFC 6962, section 2.1).
 func (t *Tree) Root() tlog.Hash {
 	n := bits.OnesCount64(t.size)

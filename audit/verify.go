@@ -30,8 +30,9 @@ type Result struct {
 }
 
 // Verify checks an export, or several exports that were appended to each other. Each export must
-// begin at or before the record that follows the previous one. Verify stops at the first problem.
-// Its memory does not depend on the length of the input.
+// begin at or before the record that follows the previous export. An export that repeats records
+// must reach the last record before it, or the next export must continue where it has stopped.
+// Verify stops at the first problem. Its memory does not depend on the length of the input.
 //
 // Errors: the error of r, or a *Problem with CodeCorrupt. If only the key is not trusted, the code
 // is CodeUnauthentic.
@@ -75,9 +76,11 @@ type verifier struct {
 	first, latest *Checkpoint // of the current export
 	latestLine    uint64
 	// While an export repeats records of the previous ones, ahead is the tree of those exports, and
-	// aheadEpoch is their last epoch. Otherwise ahead is empty.
+	// aheadEpoch is their last epoch. Otherwise ahead is empty. The repeated records, and a kept
+	// checkpoint among them, prove nothing until tree has grown into ahead.
 	ahead      Tree
 	aheadEpoch uint64
+	repeatFrom uint64 // the first repeated record
 }
 
 // appendHeader appends the beginning of the line of the record that follows t.
@@ -91,19 +94,21 @@ func appendHeader(dst []byte, t *Tree) []byte {
 
 // record takes a line that has the expected number, and the hash of the previous record.
 func (v *verifier) record() *Problem {
-	v.previous, v.previousLine, v.before = append(v.previous[:0], v.lines.text...), v.lines.number, v.tree
+	v.previous, v.previousLine = append(v.previous[:0], v.lines.text...), v.lines.number
+	v.before.set(&v.tree)
 	v.tree.Append(v.lines.text)
 	v.passKept()
 	if v.tree.size != v.ahead.size {
 		return nil
 	}
 	if v.tree != v.ahead {
-		return v.forked(v.aheadEpoch, v.first, v.first.Size+1, v.tree.size)
+		return v.forked(v.aheadEpoch, v.first, v.repeatFrom, v.tree.size)
 	}
-	v.ahead, v.result.First = Tree{}, min(v.result.First, v.first.Size+1)
+	v.ahead, v.result.First = Tree{}, min(v.result.First, v.repeatFrom)
 	return nil
 }
 
+// passKept notes the root if the tree has the size of the kept checkpoint.
 func (v *verifier) passKept() {
 	if kept := v.result.kept; kept != nil && kept.Size == v.tree.size {
 		v.result.keptRoot = v.tree.Root()
@@ -138,15 +143,9 @@ func (v *verifier) join(c *Checkpoint) *Problem {
 	case c.Key.epoch < epoch:
 		return v.here(Reordered, 0, 0, "an export of epoch %d follows an export of epoch %d", c.Key.epoch, epoch)
 	}
-	if v.ahead.size > 0 {
-		// The previous export ended among repeated records, so no later checkpoint covers its
-		// lines.
-		if p := v.unsigned(v.first.Size); p != nil {
-			return p
-		}
-		v.tree, v.ahead, epoch = v.ahead, Tree{}, v.aheadEpoch
-	}
 	switch size := v.tree.size; {
+	case v.ahead.size > 0 && c.Size != size:
+		return v.unfinishedRepeat()
 	case c.Size > size:
 		return v.here(Dropped, size+1, c.Size, "%s missing between two exports", recordsAre(size+1, c.Size))
 	case c.LogSize < size && c.Key.epoch == epoch:
@@ -154,7 +153,7 @@ func (v *verifier) join(c *Checkpoint) *Problem {
 	case c.LogSize < size:
 		return v.forked(epoch, c, c.LogSize+1, size)
 	case c.Size < size:
-		v.ahead, v.aheadEpoch = v.tree, epoch
+		v.ahead, v.aheadEpoch, v.repeatFrom = v.tree, epoch, c.Size+1
 	case c.Root != v.tree.Root() && c.Key.epoch != epoch:
 		return v.forked(epoch, c, size, size)
 	case c.Root != v.tree.Root():
@@ -193,30 +192,20 @@ func (v *verifier) accept(c *Checkpoint) {
 	}
 }
 
-// end checks that the input ends where an export ends.
+// end checks that the input ends with a trusted checkpoint that completes an export.
 func (v *verifier) end() *Problem {
 	switch {
 	case v.lines.tooLong():
 		return problem(Changed, v.lines.number+1, 0, 0, "the line has more than %d bytes, which no line of an export has", exportLineMax)
 	case v.latest == nil:
 		return problem(Cut, 0, 0, 0, "the input is empty")
+	case v.ahead.size > 0:
+		return v.unfinishedRepeat()
 	}
 	proved := v.result.First - 1
 	if v.result.Last != nil {
 		proved = v.result.Last.Size
 	}
-	if p := v.unsigned(proved); p != nil {
-		return p
-	}
-	if c := v.latest; c.Size < c.LogSize {
-		return problem(Cut, v.latestLine, c.Size+1, c.LogSize, "the export is cut after this checkpoint: %s missing", recordsAre(c.Size+1, c.LogSize))
-	}
-	return nil
-}
-
-// unsigned checks that the last line was a trusted checkpoint. The records up to proved are known
-// to be good.
-func (v *verifier) unsigned(proved uint64) *Problem {
 	switch c := v.latest; {
 	case v.tree.size > c.Size && isCutShort(v.previous):
 		return problem(Cut, v.previousLine, v.tree.size, v.tree.size, "the export is cut inside record %d, so %s not verified", v.tree.size, recordsAre(c.Size+1, v.tree.size))
@@ -226,6 +215,8 @@ func (v *verifier) unsigned(proved uint64) *Problem {
 		return problem(Untrusted, v.latestLine, proved+1, c.Size, "%s not verified: the checkpoint is signed by key %s, which is not among the trusted keys", recordsAre(proved+1, c.Size), c.Key.Name())
 	case !v.trust(c.Key):
 		return problem(Untrusted, v.latestLine, 0, 0, "the checkpoint is signed by key %s, which is not among the trusted keys", c.Key.Name())
+	case c.Size < c.LogSize:
+		return problem(Cut, v.latestLine, c.Size+1, c.LogSize, "the export is cut after this checkpoint: %s missing", recordsAre(c.Size+1, c.LogSize))
 	}
 	return nil
 }

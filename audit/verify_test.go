@@ -200,8 +200,13 @@ func TestVerify(t *testing.T) {
 		{"appended", file(h[:5].export(signer1, 1, 4), h.export(signer1, 6, 4)), one, "1-12", "", ""},
 		{"resumed between checkpoints", file(whole[:8], h.export(signer1, 7, 4)), one, "1-12", "", ""},
 		{"overlapping", file(h[:9].export(signer1, 5, 4), h.export(signer1, 2, 4)), one, "2-12", "", ""},
-		{"interrupted in the overlap", file(h[:9].export(signer1, 1, 4), h.export(signer1, 2, 4)[:6], h.export(signer1, 10, 4)), one, "1-12", "", ""},
-		{"unsigned records in the overlap", file(h[:9].export(signer1, 1, 4), forged.export(signer1, 2, 4)[:7], h.export(signer1, 10, 4)), one, "1-9", Cut, "record 6 is not verified"},
+		{"interrupted in the overlap", file(h[:9].export(signer1, 1, 4), h.export(signer1, 2, 4)[:6], h.export(signer1, 10, 4)), one, "1-9", Cut, "line 19: the export ends after record 5"},
+		{"resumed in the overlap", file(h[:9].export(signer1, 4, 4), h.export(signer1, 2, 4)[:7], h.export(signer1, 7, 4)), one, "2-12", "", ""},
+		{"another history resumed in the overlap", file(h[:9].export(signer1, 1, 4), forged.export(signer1, 2, 4)[:7], h.export(signer1, 7, 4)), one, "1-9", Changed, "record 6"},
+		{"the old key inserts records", file(h[:9].export(signer1, 1, 4), forged.export(signer1, 6, 2)[:4], h.export(signer2, 10, 4)), both, "1-9", Cut, "ends after record 7"},
+		{"the old key appends records", file(h.export(signer2, 1, 4), forged.export(signer1, 6, 2)[:1], forged[:7].export(signer1, 6, 2)[1:]), both, "1-12", Cut, "ends after record 7"},
+		{"only the overlap is trusted", file(h.export(signer2, 1, 4), h.export(signer1, 6, 2)[:1], h[:7].export(signer1, 6, 2)[1:]), one, "", Cut, "ends after record 7"},
+		{"unsigned records in the overlap", file(h[:9].export(signer1, 1, 4), forged.export(signer1, 2, 4)[:7], h.export(signer1, 10, 4)), one, "1-9", Cut, "ends after record 6"},
 		{"gap", file(h[:5].export(signer1, 1, 4), h.export(signer1, 8, 4)), one, "1-5", Dropped, "line 9: records 6 to 7 are missing between two exports"},
 		{"exports out of order", file(h.export(signer1, 6, 4), h[:5].export(signer1, 1, 4)), one, "6-12", Reordered, "out of order"},
 		{"two histories", file(whole, forged.grow(1, "b").export(signer1, 3, 4)), one, "1-12", Forked, "disagree about the records up to 12"},
@@ -303,6 +308,45 @@ func TestExtends(t *testing.T) {
 		}
 		if err := r.Extends(); problemOf(err).Fault != c.want {
 			t.Errorf("Extends(%s) = %v, want the fault %q", c.name, err, c.want)
+		}
+	}
+}
+
+// TestSplicedExportsHaveOneHistory is the law of appended exports. The holder of the key splices
+// pieces of two histories. If Verify succeeds, all records belong to the history of the result, and
+// only the true history extends the kept checkpoint.
+func TestSplicedExportsHaveOneHistory(t *testing.T) {
+	h := history{}.grow(4, "a")
+	forged := h[:1].grow(3, "b")
+	kept, _ := ParseCheckpoint([]byte(h[:2].export(signer1, 1, 2)[3]))
+	var pieces [][]string
+	for _, of := range []history{h, forged} {
+		for _, from := range []int{1, 3, 5} {
+			lines := of.export(signer1, from, 2)
+			for end := 1; end <= len(lines); end += 3 {
+				pieces = append(pieces, lines[:end])
+			}
+		}
+	}
+	o := trusting(signer1)
+	o.Kept = kept
+	for _, a := range pieces {
+		for _, b := range pieces {
+			for _, last := range []history{h, forged} {
+				text := file(a, b, last.export(signer1, 5, 2))
+				r, err := Verify(strings.NewReader(text), o)
+				if err != nil {
+					continue
+				}
+				if isTrue := last[3] == h[3]; !isTrue && r.Extends() == nil {
+					t.Fatalf("Extends(a rewritten log) = nil\n%s", text)
+				}
+				for line := range strings.Lines(text) {
+					if number, _, _ := splitRecord([]byte(line)); number > 0 && line != last[number-1]+"\n" {
+						t.Fatalf("Verify(record %d of another history) = nil\n%s", number, text)
+					}
+				}
+			}
 		}
 	}
 }

@@ -35,8 +35,7 @@ func auditLsCommand(c *cli) *cobra.Command {
 		Short:   "List records of the audit log",
 		Long: `List the records of the audit log that meet all filters, the oldest first. A record has one line for each of its objects.
 
---object finds removed objects, too, and what belongs to an object: the versions and exposures of a secret, and the exposures and volumes of a
-node. An exposure says that a node has received a version of a secret.`,
+--object finds removed objects, too, and what belongs to an object: the versions and exposures of a secret, and the exposures and volumes of a node. An exposure says that a node has received a version of a secret.`,
 		Example: `  wardenctl audit ls --object service/web --since 7d
   wardenctl audit ls --operator alice
   wardenctl audit ls --object secret/db-password --kind exposure

@@ -21,7 +21,7 @@ func auditVerifyCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify [FILE --key KEY]",
 		Short: "Verify the audit log on all managers, or an exported file",
-		Long: `Without FILE, verify the cluster's log. The command computes the tree from the records, has every manager check its own copy, and compares the trees. It keeps the newest checkpoint on this machine, and the next run demands that the log still contains those records. --timeout bounds each wait for the manager, not the whole verification.
+		Long: `Without FILE, verify the cluster's log. The command computes the tree from the records, has every manager check its own copy, and compares the trees. It keeps the newest checkpoint on this machine, and the next run demands that the log still begins with those records. --timeout bounds each wait for the manager, not the whole verification.
 
 With FILE, verify the output of "wardenctl audit export". This needs no daemon. "-" is standard input.
 
