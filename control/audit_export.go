@@ -29,6 +29,8 @@ const (
 	// bytes.
 	exportRecords = 1000
 	exportBytes   = 256 << 10
+	// exportSlack is room for a usual record and a checkpoint, so that a piece is rarely copied.
+	exportSlack = 2 << 10
 	// exportPause is the least time between two rounds of an export that follows the log. It bounds
 	// the number of signatures.
 	exportPause = 100 * time.Millisecond
@@ -137,8 +139,8 @@ func (e *exporter) round(ctx context.Context) error {
 		}
 	}
 	for e.tree.Size() < end.Size() {
-		var piece []byte
 		next := e.tree.Size() + 1
+		piece := make([]byte, 0, min((end.Size()-e.tree.Size())*exportSlack, exportBytes)+exportSlack)
 		err := e.log.Scan(ctx, auditlog.Range{From: next, To: min(end.Size(), next+exportRecords-1)}, func(_ uint64, line []byte) error {
 			if piece = e.export.AppendRecord(piece, line); len(piece) >= exportBytes {
 				return errPieceFull

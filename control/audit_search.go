@@ -47,9 +47,6 @@ func (s *call) searchAudit(ctx context.Context, r *api.SearchAuditRequest, send 
 		piece.Hostnames = hostnamesOf(s.view(), piece.Records)
 		return send(piece)
 	})
-	if oldest, err := headOf(ctx, q.log, kept.From); kept.From > 1 && err == nil && oldest.TimeNs > r.SinceNs && r.Tail == 0 {
-		q.piece.KeptSinceNs = oldest.TimeNs
-	}
 	return warden.Wrap(op, q.run(ctx, kept))
 }
 
@@ -119,7 +116,12 @@ func newSearch(r *api.SearchAuditRequest, log *auditlog.Log, send func(*api.Sear
 // run sends the matching records among kept.
 func (q *search) run(ctx context.Context, kept auditlog.Range) error {
 	kept.SinceNs, kept.UntilNs = q.r.SinceNs, q.r.UntilNs
-	skip, err := q.narrowToTail(ctx, &kept)
+	skip, full, err := q.narrowToTail(ctx, &kept)
+	if err == nil && !full && kept.From > 1 { // Pruned records might have matched, too.
+		if oldest, err := headOf(ctx, q.log, kept.From); err == nil && oldest.TimeNs > q.r.SinceNs {
+			q.piece.KeptSinceNs = oldest.TimeNs
+		}
+	}
 	if err == nil {
 		err = q.scan(ctx, kept, func(r *api.AuditRecord, size int) error {
 			if skip > 0 {
@@ -137,22 +139,23 @@ func (q *search) run(ctx context.Context, kept auditlog.Range) error {
 }
 
 // narrowToTail moves the start of within close to the first record of the tail, and returns how
-// many matches precede that record. It counts backwards in windows that double, so it needs no
-// memory and reads little more than the tail.
-func (q *search) narrowToTail(ctx context.Context, within *auditlog.Range) (skip uint64, err error) {
+// many matches precede that record. full reports whether the log has as many matches as the tail
+// asks for. narrowToTail counts backwards in windows that double, so it needs no memory and reads
+// little more than the tail.
+func (q *search) narrowToTail(ctx context.Context, within *auditlog.Range) (skip uint64, full bool, err error) {
 	found, window := uint64(0), *within
 	for size := uint64(256); q.r.Tail > 0 && window.To >= within.From; size *= 2 {
 		window.From = window.To - min(size-1, window.To-within.From)
 		if err := q.scan(ctx, window, func(*api.AuditRecord, int) error { found++; return nil }); err != nil {
-			return 0, err
+			return 0, false, err
 		}
 		if found >= q.r.Tail {
 			within.From = window.From
-			return found - q.r.Tail, nil
+			return found - q.r.Tail, true, nil
 		}
 		window.To = window.From - 1
 	}
-	return 0, nil
+	return 0, false, nil
 }
 
 // scan calls found with each matching record and the size of its line.
