@@ -1,6 +1,7 @@
 package control_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store"
 	"warden/store/storetest"
 )
 
@@ -98,6 +100,69 @@ func TestSearchAuditTailAndPieces(t *testing.T) {
 		got, _, err := searched(t, w, &api.SearchAuditRequest{Action: "read", Tail: uint64(tail)})
 		if want := all[max(0, len(all)-tail):]; err != nil || !slices.EqualFunc(got, want, func(a, b *api.AuditRecord) bool { return a.Number == b.Number }) {
 			t.Errorf("SearchAudit(tail %d) = %d records, %v, want the last %d", tail, len(got), err, len(want))
+		}
+	}
+}
+
+// TestSearchAuditFindsRefusalsByZone: a refusal before the apply has the zone of its object, also
+// if the object does not exist yet or is hidden from the operator.
+func TestSearchAuditFindsRefusalsByZone(t *testing.T) {
+	w := newStaffed(t)
+	callAs(t.Context(), w.Server, "vic", "RemoveService", &api.ReferenceRequest{Reference: "pci-web"})
+	callAs(t.Context(), w.Server, "vic", "RemoveService", &api.ReferenceRequest{Reference: "default-web"})
+	callAs(t.Context(), w.Server, "dana", "CreateService", inZone("lab"))
+	w.must("dora", "CreateService", inZone("lab"))
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	w.SendNotes(stopped)
+	for zone, want := range map[string]string{"pci": "vic remove service pci-web", "default": "vic remove service default-web", "lab": "dana create service new"} {
+		found, _, err := searched(t, w.world, &api.SearchAuditRequest{Denied: true, Zone: zone})
+		if err != nil || len(found) != 1 || found[0].ActorName+" "+found[0].Action+" "+found[0].Objects[0].Name != want {
+			t.Errorf("SearchAudit(denied in %s) = %v, %v, want only %q", zone, found, err, want)
+		}
+	}
+}
+
+func TestOnlyALocalSearchNeedsNoLeader(t *testing.T) {
+	s := follower(t, func(context.Context, *api.ForwardRequest) (*api.ForwardReply, error) {
+		return nil, warden.Errorf(warden.CodeInternal, "forwarding", "the leader was asked")
+	}, storetest.Cluster(warden.NewID()))
+	if _, _, err := searched(t, &world{Server: s}, &api.SearchAuditRequest{Local: true}); err != nil {
+		t.Errorf("SearchAudit(local) = %v, want nil", err)
+	}
+	_, _, err := searched(t, &world{Server: s}, &api.SearchAuditRequest{})
+	wantError(t, "SearchAudit()", err, warden.CodeInternal, "the leader was asked")
+}
+
+// TestSearchAuditNamesTheRetention: the answer says when the log begins if, and only if, a pruned
+// record could have been part of the answer.
+func TestSearchAuditNamesTheRetention(t *testing.T) {
+	w := newWorld(t)
+	keptSince := func(r *api.SearchAuditRequest) (ns int64) {
+		t.Helper()
+		err := w.As(root).SearchAudit(r, &stream[api.SearchAuditReply]{ctx: t.Context(), send: func(piece *api.SearchAuditReply) error {
+			ns += piece.KeptSinceNs
+			return nil
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return ns
+	}
+	do[*api.ChangeReply](t, w.Server, "UpdateCluster", &api.UpdateClusterRequest{AuditRetentionNs: int64(api.AuditRetentionMin)})
+	if ns := keptSince(&api.SearchAuditRequest{}); ns != 0 {
+		t.Errorf("KeptSinceNs before any pruning = %d, want 0", ns)
+	}
+	for v := w.store.View(); v.AuditDue() == 1; v = w.store.View() {
+		storetest.Propose(t, w.store, &api.Operation{Of: &api.Operation_WitnessTime{WitnessTime: &api.WitnessTime{FromNs: int64(v.Witnessed()), ElapsedNs: int64(store.WitnessMax)}}})
+	}
+	storetest.Propose(t, w.store, &api.Operation{Of: &api.Operation_PruneAudit{PruneAudit: &api.PruneAudit{First: w.store.View().AuditDue()}}})
+	oldest := w.store.View().Time() // The record of the pruning is the only one.
+	for r, want := range map[*api.SearchAuditRequest]int64{
+		{}: oldest, {SinceNs: oldest - 1}: oldest, {SinceNs: oldest + 1}: 0, {UntilNs: 1}: oldest, {Tail: 1}: 0, {Tail: 2}: oldest,
+	} {
+		if got := keptSince(r); got != want {
+			t.Errorf("SearchAudit(%v).KeptSinceNs = %d, want %d", r, got, want)
 		}
 	}
 }
