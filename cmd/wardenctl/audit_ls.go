@@ -212,6 +212,9 @@ func auditRow(r *api.AuditRecord, o *api.AuditObject, hostnames map[string]strin
 		object += "/" + name
 	}
 	details := auditDetails(o, whole)
+	if r.GetCode() != "" && len(o.GetZones()) > 0 && o.Field("zone") == nil {
+		details = strings.TrimSpace("zone=" + strings.Join(o.GetZones(), ",") + " " + details)
+	}
 	// A refusal is usually recorded within a second or two.
 	if ns := r.GetOccurredNs(); ns != 0 && (whole || time.Duration(r.GetTimeNs()-ns).Abs() > 5*time.Second) {
 		details = strings.TrimSpace("occurred=" + moment(ns) + " " + details)

@@ -33,6 +33,15 @@ func TestAuditDetails(t *testing.T) {
 	}
 }
 
+func TestRefusalShowsItsZone(t *testing.T) {
+	for code, want := range map[string]string{"denied": "zone=lab,pci", "": ""} {
+		o := &api.AuditObject{Kind: api.Kind_KIND_SERVICE, Name: "web", Zones: []string{"lab", "pci"}}
+		if got := auditRow(&api.AuditRecord{Code: code}, o, nil, false)["Details"]; got != want {
+			t.Errorf("auditRow(code %q) has the details %q, want %q", code, got, want)
+		}
+	}
+}
+
 func TestAuditLsRefusesBadFilters(t *testing.T) {
 	for args, want := range map[string]string{
 		"audit ls --object servce/web":   "the kinds are cluster, config,",
