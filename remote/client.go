@@ -180,6 +180,10 @@ func (c *Client) dial(ctx context.Context) (*link, error) {
 		return nil, err
 	}
 	l, failures := r.run(ctx, addresses)
+	// A load balancer may have chosen a manager that is newer than the list.
+	for try := 1; l == nil && try < callTries && ctx.Err() == nil && onlyUnpinned(failures); try++ {
+		l, failures = r.run(ctx, addresses)
+	}
 	if r.undecided.Load() > 0 {
 		c.mu.Lock()
 		c.undecided = time.Now()
@@ -242,8 +246,8 @@ func (c *Client) Close() error {
 }
 
 // Maintain renews the key if a renewal is due, and refreshes a list of managers that has become
-// old. A command calls Maintain once, and a program that runs for days calls it every hour. Cost:
-// nothing just after Connect, except for two handshakes and two changes once a day.
+// old. A command calls Maintain once, and a program that runs for days calls it every hour. A
+// renewal costs two handshakes and two changes. Otherwise a new connection needs no call.
 //
 // A failure leaves the context as usable as before. Maintain therefore returns only a warning for
 // the user, and only if the key expires soon.
@@ -253,7 +257,7 @@ func (c *Client) Maintain(ctx context.Context) (warning error) {
 		return nil
 	}
 	defer done()
-	if time.Since(l.made) > listFresh {
+	if time.Since(l.made) > warden.PinStale {
 		// The call may need a new link, because a link with a replaced key takes no more calls.
 		if me, err := api.NewControlClient(c).WhoAmI(ctx, &api.WhoAmIRequest{}); err == nil {
 			c.learn(ctx, c.Address(), me)

@@ -3,7 +3,9 @@ package remote
 import (
 	"errors"
 	"io"
+	"net"
 	"strings"
+	"sync"
 	"testing"
 
 	"warden"
@@ -29,19 +31,51 @@ func TestASilentOrDeadManagerIsPassedAndTheAnswerRemembered(t *testing.T) {
 	}
 }
 
-// The address of the login leads to a manager that is not in the context's list, as behind a load
-// balancer.
-func TestTheAddressOfTheLoginLeadsToANewManager(t *testing.T) {
+// The address of the login leads to a manager that is not in the context's list. That may be a new
+// manager behind a load balancer, or a removed manager whose issuing CA is still trusted.
+func TestOnlyAStaleListAdmitsAnUnlistedManager(t *testing.T) {
 	c := newCluster(t)
 	c.start(ca.RoleManager).server.Stop()
 	f := c.login(nil)
-	typed := strings.Replace(c.start(ca.RoleManager).address, "127.0.0.1", "[::ffff:127.0.0.1]", 1)
+	unlisted := c.start(ca.RoleManager)
+	typed := strings.Replace(unlisted.address, "127.0.0.1", "[::ffff:127.0.0.1]", 1)
 	must(f.update(t.Context(), "a", "key", func(s *Context) bool { s.Addresses = []string{typed}; return true }))
+	_, _, err := command(t.Context(), f, "a")
+	c.with(func() {
+		if warden.CodeOf(err) != warden.CodeWrongKey || unlisted.proofs > 0 {
+			t.Errorf("command with a fresh list = %v after %d proofs, want [wrong-key] and none", err, unlisted.proofs)
+		}
+	})
+	must(f.update(t.Context(), "a", "key", func(s *Context) bool { s.Listed = s.Listed.Add(-warden.PinStale); return true }))
 	if got, _, err := command(t.Context(), f, "a"); got != typed || err != nil {
 		t.Fatalf("command = %s, %v, want %s", got, err, typed)
 	}
 	if got := must(f.Read("a")).Endpoints(); len(got) != 3 || got[0] != typed {
 		t.Errorf("Endpoints() = %v, want %s and both managers", got, typed)
+	}
+}
+
+func TestALoadBalancerThatChoosesANewManagerIsAskedAgain(t *testing.T) {
+	c := newCluster(t)
+	known, balancer := c.start(ca.RoleManager), must(net.Listen("tcp", "127.0.0.1:0"))
+	f := c.login(func(s *Context) { s.Addresses, s.Managers.Managers[0].Address = []string{balancer.Addr().String()}, "" })
+	added := c.start(ca.RoleManager)
+	var copying sync.WaitGroup
+	defer copying.Wait()
+	defer balancer.Close()
+	copying.Go(func() {
+		for _, m := range []*manager{added, known} {
+			front, err := balancer.Accept()
+			if err != nil {
+				return
+			}
+			back := must(net.Dial("tcp", m.address))
+			copying.Go(func() { io.Copy(front, back); front.Close() })
+			copying.Go(func() { io.Copy(back, front); back.Close() })
+		}
+	})
+	if _, _, err := command(t.Context(), f, "a"); err != nil {
+		t.Errorf("command = %v, want the answer of the known manager", err)
 	}
 }
 

@@ -43,11 +43,9 @@ const (
 
 	// format is the version of the file's layout.
 	format = 1
-	// listFresh is how long a stored list of managers outranks lists with a lower index. A manager
-	// that serves operators lags by at most warden.LeaseHold, so after listFresh every list that a
-	// manager sends is newer. The index alone cannot decide: a recovery can lower the index, and a
-	// false index would freeze the list.
-	listFresh = 10 * time.Minute
+	// listNoted is how often a list that has not changed is stored again, which keeps the list
+	// fresh. The commands in between write nothing.
+	listNoted = warden.PinStale / 10
 )
 
 // Context is one login of an operator at a cluster. Its JSON form is the context's file.
@@ -167,12 +165,15 @@ func (c *Context) Endpoints() []string {
 	})
 }
 
-// expect returns what a manager must prove. Any manager of the cluster may answer at any address,
-// because a load balancer chooses freely, and because the context may have missed new managers. The
-// pinned keys also vouch for a manager whose leaf has expired or has a distrusted issuer.
-func (c *Context) expect() (door.Expect, error) {
+// fresh reports whether a manager has sent the stored list within warden.PinStale.
+func (c *Context) fresh(now time.Time) bool { return now.Sub(c.Listed).Abs() < warden.PinStale }
+
+// expect returns what a manager must prove. Like a node, a context accepts only the pinned keys and
+// their successors while its list is fresh, and afterwards also any manager with a valid leaf.
+// Unlike a node, it expects no node ID at an address, because a load balancer chooses freely.
+func (c *Context) expect(now time.Time) (door.Expect, error) {
 	root, err := x509.ParseCertificate(c.Root)
-	want := door.Expect{Trust: ca.Trust{ClusterID: c.ClusterID, Root: root}, Loose: true}
+	want := door.Expect{Trust: ca.Trust{ClusterID: c.ClusterID, Root: root}, Loose: !c.fresh(now)}
 	want.Distrusted = append(sums(c.Managers.GetDistrustedIssuers()), sums(c.Managers.GetDistrustedKeys())...)
 	for _, o := range c.Managers.GetOldRoots() {
 		want.Old = append(want.Old, ca.OldRoot{Cert: o.GetCert(), Issuing: o.GetIssuingCert(), Handover: o.GetHandover(), Left: o.GetLeftNs() != 0})
@@ -194,13 +195,16 @@ func sums(b []byte) (out [][32]byte) {
 }
 
 // learn takes a list that a verified manager has sent, unless the list is older than the stored
-// list. It reports whether the context has changed. A list that differs only in its index is stored
-// once in listFresh, so that most commands write nothing.
+// list. It reports whether the context has changed.
+//
+// Only a fresh list outranks lists with a lower index. A manager that serves operators lags by at
+// most warden.LeaseHold, so every list is newer than a stale one. The index alone cannot decide: a
+// recovery can lower the index, and a false index would freeze the list.
 func (c *Context) learn(l *api.ManagerList, now time.Time) bool {
-	stored, fresh := c.Managers.ManagerList, now.Sub(c.Listed).Abs() < listFresh
+	stored, noted := c.Managers.ManagerList, now.Sub(c.Listed).Abs() < listNoted
 	rotated := len(l.GetRootCert())+len(l.GetOldRoots())+len(stored.GetOldRoots()) > 0
 	switch {
-	case len(l.GetManagers()) == 0, fresh && l.GetIndex() < stored.GetIndex(), fresh && sameManagers(l, stored):
+	case len(l.GetManagers()) == 0, c.fresh(now) && l.GetIndex() < stored.GetIndex(), noted && sameManagers(l, stored):
 		return false
 	case rotated:
 		if _, err := x509.ParseCertificate(l.GetRootCert()); err != nil || !l.HasRoot(c.Root) {

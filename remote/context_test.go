@@ -71,12 +71,13 @@ func TestAnOlderListIsIgnored(t *testing.T) {
 		want  bool
 	}{
 		{"only a higher index", list(11, "a", false), 0, false},
+		{"the same list later", list(11, "a", false), listNoted, true},
 		{"no managers", &api.ManagerList{Index: 12}, 0, false},
 		{"another manager", list(20, "b", false), 0, true},
 		{"a manager that lags", list(19, "a", false), warden.LeaseHold, false},
-		{"a lower index after a recovery", list(15, "c", false), listFresh, true},
+		{"a lower index after a recovery", list(15, "c", false), warden.PinStale, true},
 		{"a new root", list(30, "c", true), 0, true},
-		{"the old root again", list(99, "c", false), listFresh, false},
+		{"the old root again", list(99, "c", false), warden.PinStale, false},
 	} {
 		now = now.Add(step.after)
 		if got := c.learn(step.list, now); got != step.want || got != (c.Managers.ManagerList == step.list) {

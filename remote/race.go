@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -66,7 +67,7 @@ type race struct {
 func newRace(c *Context, options []grpc.DialOption) (*race, error) {
 	r := &race{options: options, turn: make(chan struct{}, 1)}
 	var err error
-	if r.want, err = c.expect(); err != nil {
+	if r.want, err = c.expect(time.Now()); err != nil {
 		return nil, err
 	}
 	if r.key, err = ca.ParseKey(c.Key); err != nil {
@@ -134,6 +135,13 @@ func (r *race) run(ctx context.Context, addresses []string) (best *link, failure
 
 // refusal is the verdict of a verified manager against the key.
 type refusal struct{ error }
+
+// onlyUnpinned reports whether a manager's key was not pinned, and no manager has refused the key
+// of the context.
+func onlyUnpinned(failures []error) bool {
+	return slices.ContainsFunc(failures, func(err error) bool { return warden.CodeOf(err) == warden.CodeWrongKey }) &&
+		!slices.ContainsFunc(failures, func(err error) bool { return errors.As(err, new(refusal)) })
+}
 
 // attempt dials one address. A manager completes the handshake with any key, and gives its verdict
 // in the answer to the first call.
@@ -231,6 +239,8 @@ func (c *Context) unreachable(name string, failures []error) error {
 		code = warden.CodeUnavailable
 	case warden.CodeLimited:
 		hint = "end some of the commands that run as this operator, or try again later"
+	case warden.CodeWrongKey:
+		hint = "if that manager is new, repeat the command after " + warden.FormatTime(c.Listed.Add(warden.PinStale)) + "; until then, the context accepts only the managers that it knows"
 	case warden.CodeClock, warden.CodeExpired:
 		hint = "check the clock of this machine, which says " + warden.FormatTime(time.Now())
 	default:

@@ -60,6 +60,23 @@ func TestContexts(t *testing.T) {
 	for range 2 {
 		awaitUnder(t, m, m.Ctl("swarm", "ca", "--rotate", "-d"), c.m[0], c.m[1], c.m[2], w)
 	}
+	// Alice's list counts as fresh, so she accepts only successors of the keys that she has pinned.
+	read := func() *remote.Context {
+		stored, err := remote.Folder(alice.Config).Read("alice")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return stored
+	}
+	saveWithCRLF := func(stored *remote.Context) {
+		data, _ := remote.Format(stored)
+		if err := os.WriteFile(filepath.Join(alice.Config, "contexts", "alice.json"), bytes.ReplaceAll(data, []byte("\n"), []byte("\r\n")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	pinned := read()
+	pinned.Listed = time.Now()
+	saveWithCRLF(pinned)
 	alice.Ctl("service", "ls")
 	ci.Ctl("node", "inspect", "self")
 	ci.Ctl("context", "import", "kept", exported)
@@ -72,22 +89,11 @@ func TestContexts(t *testing.T) {
 	testcluster.AwaitSuccess(t, ci, "node", "update", "--label-add", "a=b", "w1")
 
 	// A day has passed, and an editor has saved the file with CRLF. Commands at once renew the key.
-	folder := remote.Folder(alice.Config)
-	read := func() *remote.Context {
-		stored, err := folder.Read("alice")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return stored
-	}
 	logs := alice.Start("service", "logs", "-f", "web")
 	testcluster.Await(t, time.Minute, func() error { return hasPrinted(logs, "hello") })
 	old := read()
 	old.Renewed = old.Renewed.Add(-warden.OperatorKeyRenew)
-	data, _ := remote.Format(old)
-	if err := os.WriteFile(filepath.Join(alice.Config, "contexts", "alice.json"), bytes.ReplaceAll(data, []byte("\n"), []byte("\r\n")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	saveWithCRLF(old)
 	var all sync.WaitGroup
 	for range 4 {
 		all.Go(func() {
@@ -123,6 +129,19 @@ func TestContexts(t *testing.T) {
 		}
 	}
 	wantRefusal(t, alice, "[denied]", "whoami")
+
+	// The manager of the login is removed, which replaces the issuing CA.
+	testcluster.AwaitSuccess(t, ci, "node", "rm", "--force", "m1")
+	testcluster.Await(t, time.Minute, func() error {
+		ci.Try("--context", "kept", "whoami")
+		kept, err := remote.Folder(ci.Config).Read("kept")
+		if err == nil && (len(kept.Managers.Managers) != 2 || len(kept.Managers.DistrustedIssuers) == 0) {
+			err = fmt.Errorf("the context lists %d managers, want two and a distrusted issuer", len(kept.Managers.Managers))
+		}
+		return err
+	})
+	testcluster.AwaitSuccess(t, ci, "--context", "kept", "node", "ls")
+	testcluster.AwaitSuccess(t, ci, "node", "ls")
 }
 
 func hasPrinted(r *testcluster.Running, text string) error {
