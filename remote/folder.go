@@ -29,6 +29,7 @@ const Default = "default"
 //	contexts/NAME.json    a Context
 //	contexts/NAME.lock    shared by handshakes, exclusive for changes of NAME.json
 //	contexts/NAME.renew   exclusive for a whole renewal
+//	contexts/.lock        exclusive for writing "current"
 //	logins/ID             the key of a login that has not succeeded yet
 //	logins/lock           exclusive for a whole login
 type Folder string
@@ -155,7 +156,7 @@ func noContext(name string) error {
 
 // readFile returns up to limit+1 bytes of a file, and the file's permission bits.
 func readFile(path string, limit int64) ([]byte, fs.FileMode, error) {
-	file, err := os.Open(path)
+	file, err := openToRead(path)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -308,6 +309,12 @@ func (f Folder) Use(name string) error {
 	if _, err := f.Read(name); err != nil {
 		return err
 	}
+	// Without the lock, two commands could remove each other's temporary file.
+	unlock, err := lock(context.Background(), f.path("", ".lock"), exclusive)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	return durable.WriteFile(path, []byte(name+"\n"), 0o600)
 }
 

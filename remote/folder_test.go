@@ -1,0 +1,48 @@
+package remote
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"warden"
+	"warden/ca"
+	"warden/internal/durable"
+)
+
+func TestSudoWritesNothingIntoTheFolderOfAUser(t *testing.T) {
+	c := newCluster(t)
+	c.start(ca.RoleManager)
+	f := c.login(aged)
+	path := f.path("a", ".json")
+	if err := os.Chown(filepath.Dir(path), 1000, 1000); err != nil || os.Geteuid() != 0 {
+		t.Skip("the test needs root")
+	}
+	before := must(os.ReadFile(path))
+	if _, _, err := command(t.Context(), f, "a"); err != nil || !bytes.Equal(must(os.ReadFile(path)), before) {
+		t.Errorf("command = %v, want success and an unchanged file", err)
+	}
+	if err := f.Use("a"); warden.CodeOf(err) != warden.CodePermissions {
+		t.Errorf("Use = %v, want [permissions]", err)
+	}
+}
+
+func TestCommandsTakeTurnsAtWritingTheCurrentContext(t *testing.T) {
+	c := newCluster(t)
+	c.start(ca.RoleManager)
+	f := c.login(nil)
+	noWait, cancel := context.WithCancel(t.Context())
+	cancel()
+	defer durable.SetFault(func(step string) error {
+		if unlock, err := lock(noWait, f.path("", ".lock"), exclusive); err == nil {
+			unlock()
+			t.Errorf("the lock is free %s", step)
+		}
+		return nil
+	})()
+	if err := f.Use("a"); err != nil {
+		t.Fatal(err)
+	}
+}
