@@ -27,13 +27,26 @@ func (c *cli) chosenContext() (string, error) {
 	case c.context != "" && c.host != "":
 		return "", warden.Errorf(warden.CodeUsage, "reading flags", "use either --context or --host, not both")
 	case c.context != "":
-		return c.context, nil
+		return notContent("--context", c.context)
 	case c.host != "" || os.Getenv("WARDEN_HOST") != "":
 		return remote.Default, nil
 	case variable != "":
-		return variable, nil
+		return notContent("WARDEN_CONTEXT", variable)
 	}
 	return remote.UserFolder().Current()
+}
+
+// referenceMax is longer than a path in common use, and shorter than an exported context.
+const referenceMax = 1024
+
+// notContent returns the reference, unless it looks like the content of an exported file, which may
+// be in base64. Messages repeat a reference, and would then show the key.
+func notContent(source, reference string) (string, error) {
+	if len(reference) > referenceMax || strings.Contains(reference, `"Key"`) {
+		return "", warden.Hint(warden.Errorf(warden.CodeUsage, "reading "+source, "the value is neither the name of a context nor a path"),
+			"if the value is the content of an exported context, write it to a file, and give the path of that file")
+	}
+	return reference, nil
 }
 
 // useContext makes d call the managers of a context.
@@ -127,9 +140,9 @@ func (d *daemon) maintain(ctx context.Context) error {
 	return d.remote.Maintain(ctx)
 }
 
-// maintaining returns an action that runs f and also maintains the context. A short action is
-// followed by the maintenance, unless the action has reached no manager. An endless action has the
-// maintenance beside it, at the start and then every hour.
+// maintaining returns an action that runs f and also calls maintain. For a short f, maintain runs
+// afterwards, unless f has reached no manager. For an endless f, maintain runs concurrently, at the
+// start and then every hour.
 func (c *cli) maintaining(f action, endless bool) action {
 	return func(ctx context.Context, d *daemon, args []string) error {
 		var warning error
@@ -178,8 +191,8 @@ func (d *daemon) connectFirst(ctx context.Context) error {
 	return err
 }
 
-// unknownOutcome adds the hint about --request-id to the error of a change that was sent, but for
-// whose repetition no manager was left.
+// unknownOutcome adds the hint about --request-id if a change was sent, its answer was lost, and no
+// other manager could be reached.
 func (d *daemon) unknownOutcome(err error) error {
 	if _, noManager := errors.AsType[*warden.Error](err); noManager && lost(err) {
 		return warden.Hint(err, d.repeat(warden.HintOf(err)))

@@ -31,7 +31,7 @@ The command makes a key, which never leaves this machine, and stores it in a con
 go to this cluster. If the login fails, repeat it.
 
 Other users of this host can read command lines. --invitation-file reads the invitation from a file instead, or from standard input if FILE is
-"-"; a terminal does not show it.
+"-". A terminal does not echo the invitation.
 
 To log in to a registry of images, use "wardenctl registry login".`,
 		Example: "  wardenctl login --invitation WDNINV-1-... 192.0.2.1:2377\n  wardenctl login --name prod --invitation-file - m1.example m2.example < invitation",
@@ -47,7 +47,7 @@ To log in to a registry of images, use "wardenctl registry login".`,
 			}
 			ctx := cmd.Context()
 			if fromFile != "" {
-				// It may have line breaks.
+				// The limit leaves room for line breaks.
 				text, err := c.readText(ctx, "invitation", fromFile, 2*warden.TokenTextMax)
 				if err != nil {
 					return err

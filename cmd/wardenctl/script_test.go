@@ -22,7 +22,13 @@ import (
 // checked is a testing.M that also looks at what is left.
 type checked struct{ m *testing.M }
 
-func (c checked) Run() int { return leaktest.Run(c.m) }
+// Run also keeps the tests away from the contexts and the daemon of whoever runs them.
+func (c checked) Run() int {
+	os.Setenv("WARDEN_CONFIG", os.DevNull)
+	os.Setenv("WARDEN_HOST", "unix:///nowhere/warden.sock")
+	os.Unsetenv("WARDEN_CONTEXT")
+	return leaktest.Run(c.m)
+}
 
 func TestMain(m *testing.M) {
 	completionTimeout = time.Minute // A busy machine can take more than a second to answer.

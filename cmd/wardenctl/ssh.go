@@ -36,14 +36,14 @@ const (
 	sshSaidMax = 2 << 10
 )
 
-// sshWord matches the users and hosts that ssh cannot take for an option, and that are no shell
-// code where its configuration puts them into a command.
+// sshWord matches a safe user or host. ssh cannot mistake such a word for an option, and a shell
+// cannot run it if ssh's configuration puts it into a ProxyCommand.
 var sshWord = regexp.MustCompile(`^\w[\w.@-]*$`)
 
 // sshArguments returns the arguments of ssh for ssh://[USER@]HOST[:PORT][/SOCKET]. Errors:
 // CodeUsage. Pure.
 func sshArguments(address string) ([]string, error) {
-	// does not repeat the address, which may hold a password
+	// The errors do not repeat the address, which may hold a password.
 	bad := func(reason string) ([]string, error) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "reading --host", "%s", reason),
 			"write it as ssh://[USER@]HOST[:PORT][/path/to/warden.sock], and put other settings into ~/.ssh/config")
@@ -104,10 +104,10 @@ type sshDialer struct {
 	mu      sync.Mutex // is held during a dial, and guards the fields below
 	running sync.WaitGroup
 	worked  bool
-	refused error // of the first dial. gRPC dials again, but the user must not be asked again
+	refused error // the first dial's error; gRPC redials, but ssh must not prompt again
 }
 
-// close ends every ssh, and waits for that.
+// close ends every ssh process, and waits until they have exited.
 func (d *sshDialer) close() {
 	d.end()
 	d.mu.Lock()

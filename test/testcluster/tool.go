@@ -32,10 +32,11 @@ type Tool struct {
 }
 
 // NewTool returns a Tool whose processes have these extra environment variables. The processes end
-// with the test.
+// with the test. They never use the contexts or checkpoints of whoever runs the test.
 func NewTool(t testing.TB, env ...string) *Tool {
 	t.Helper()
-	tool := &Tool{env: append(os.Environ(), env...), testBuild: Bin(t)}
+	own := append(os.Environ(), "WARDEN_CONFIG="+os.DevNull, "WARDEN_CONTEXT=")
+	tool := &Tool{env: append(own, env...), testBuild: Bin(t)}
 	t.Cleanup(tool.End)
 	return tool
 }
