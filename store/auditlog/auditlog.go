@@ -43,6 +43,7 @@ const (
 	// gatherFor is how long records wait in the queue, so that a burst shares a block.
 	gatherFor  = 50 * time.Millisecond
 	retryAfter = time.Second // after a failed write
+	sparesMax  = 8
 )
 
 // Config holds the settings of a Log.
@@ -94,6 +95,7 @@ type Log struct {
 	// records were dropped.
 	queued  uint64
 	queue   []*block
+	spare   []block       // up to sparesMax empty blocks, whose memory the queue uses again
 	waiting int           // the bytes in queue
 	grown   chan struct{} // closed when size grows; nil if nobody waits
 	health  Health

@@ -31,9 +31,13 @@ type block struct {
 	first, count uint64
 	minNs, maxNs int64
 	lines        []byte // each line ends with a line feed
+	scratch      []byte // memory that write uses again
 }
 
 func (b *block) last() uint64 { return b.first + b.count - 1 }
+
+// emptied returns an empty block that uses the memory of b.
+func (b *block) emptied() block { return block{lines: b.lines[:0], scratch: b.scratch} }
 
 // add appends a record with the time ns.
 func (b *block) add(line []byte, ns int64) {
@@ -73,17 +77,17 @@ func blockAAD(first, count uint64) []byte {
 
 // write seals b, writes it at offset, and extends the segment. It returns the offset after b.
 func (s *segment) write(f File, offset int64, b *block) (int64, error) {
-	plain := make([]byte, 0, timesBytes+len(b.lines))
-	plain = binary.BigEndian.AppendUint64(plain, uint64(b.minNs))
+	plain := binary.BigEndian.AppendUint64(b.scratch[:0], uint64(b.minNs))
 	plain = binary.BigEndian.AppendUint64(plain, uint64(b.maxNs))
-	sealed, err := s.key.Seal(append(plain, b.lines...), blockAAD(b.first, b.count))
+	plain = append(plain, b.lines...)
+	sealed, err := s.key.Seal(plain, blockAAD(b.first, b.count))
 	if err != nil {
 		return offset, err
 	}
-	frame := make([]byte, 0, frameBytes+len(sealed))
-	frame = binary.BigEndian.AppendUint32(frame, uint32(len(sealed)))
+	frame := binary.BigEndian.AppendUint32(plain[:0], uint32(len(sealed)))
 	frame = binary.BigEndian.AppendUint32(frame, uint32(b.count))
-	if _, err := f.WriteAt(append(frame, sealed...), offset); err != nil {
+	b.scratch = append(frame, sealed...)
+	if _, err := f.WriteAt(b.scratch, offset); err != nil {
 		return offset, err
 	}
 	s.include(b)

@@ -176,6 +176,6 @@ func (in *intake) receive(piece *api.AuditPiece) (err error) {
 
 func (in *intake) flush() (err error) {
 	in.offset, err = in.segment.write(in.file, in.offset, &in.block)
-	in.block = block{lines: in.block.lines[:0]}
+	in.block = in.block.emptied()
 	return err
 }

@@ -57,7 +57,12 @@ func (l *Log) enqueue(line []byte) {
 	ns := head.TimeNs
 	n := len(l.queue)
 	if n == 0 || !l.queue[n-1].takes(ns, l.cfg.SegmentBytes) {
-		l.queue = append(l.queue, &block{first: l.queued + 1})
+		b := new(block)
+		if last := len(l.spare) - 1; last >= 0 {
+			*b, l.spare = l.spare[last], l.spare[:last]
+		}
+		b.first = l.queued + 1
+		l.queue = append(l.queue, b)
 		n++
 	}
 	l.queue[n-1].add(line, ns)
@@ -174,6 +179,9 @@ func (l *Log) writeQueue() error {
 		l.mu.Lock()
 		if err == nil {
 			l.waiting -= len(b.lines)
+			if len(l.spare) < sparesMax {
+				l.spare = append(l.spare, b.emptied())
+			}
 		} else if l.changes == changes { // Otherwise the failure has rewound the log.
 			l.queue = append(queue[i:], l.queue...)
 		}
