@@ -14,11 +14,10 @@ import (
 // a record says about an object. All replicas hash the records, so a change to either file needs a
 // new apply version.
 
-// auditLog is what the state knows of the audit log. The values behind its pointers never change,
-// so that views can share them. Both pointers start as nil.
+// auditLog is what the state knows of the audit log. Each view has a copy.
 type auditLog struct {
-	tree *audit.Tree
-	age  *api.AuditAge
+	tree audit.SharedTree
+	age  *api.AuditAge // never modified; nil until the first WitnessTime
 }
 
 // readAuditLog returns the audit log of a snapshot. Errors: CodeCorrupt.
@@ -27,48 +26,41 @@ func readAuditLog(h *api.SnapshotHeader) (auditLog, error) {
 	if err != nil {
 		return auditLog{}, err
 	}
-	return auditLog{&tree, h.GetAuditAge()}, checkAge(h.GetAuditAge(), tree.Size())
-}
-
-// copyTree returns a copy of the tree.
-func (l auditLog) copyTree() audit.Tree {
-	if l.tree == nil {
-		return audit.Tree{}
-	}
-	return *l.tree
+	return auditLog{audit.Share(tree), h.GetAuditAge()}, checkAge(h.GetAuditAge(), tree.Size())
 }
 
 // AuditTree returns the tree over all records of the audit log, including the pruned ones.
-func (v *View) AuditTree() audit.Tree { return v.log.copyTree() }
+func (v *View) AuditTree() audit.Tree { return v.log.tree.Tree() }
 
 // Audited returns the lines, without line feeds, that the last Apply added to the audit log. The
-// caller may keep them.
+// next Apply overwrites them.
 func (s *State) Audited() [][]byte { return s.audited }
 
-// record numbers the records and adds them to the tree.
+// record numbers the records, encodes them and adds them to the tree. The records are invalid
+// afterwards.
 func (s *State) record(records []*api.AuditRecord) {
-	if len(records) == 0 {
-		return
-	}
-	tree := s.log.copyTree()
+	text := s.lines[:0]
 	for _, whole := range records {
 		for _, r := range audit.Split(whole) {
-			r.Number = tree.Size() + 1
-			if last := tree.Last(); r.Number > 1 {
-				r.Previous = last[:]
-			}
-			line := audit.AppendRecord(make([]byte, 0, 768), r)
-			tree.Append(line)
-			s.audited = append(s.audited, line)
+			r.Number, r.Previous = s.log.tree.Size()+1, s.log.tree.Last()
+			start := len(text)
+			text = audit.AppendRecord(text, r)
+			s.log.tree.Append(text[start:])
+			s.audited = append(s.audited, slices.Clip(text[start:]))
 		}
 	}
-	s.log.tree = &tree
+	if cap(text) <= audit.LineMax {
+		s.lines = text
+	}
+	s.scratch.reset()
 }
 
 // newRecord returns a record of the command without objects.
 func (x *tx) newRecord(a *api.Actor, action string) *api.AuditRecord {
-	return &api.AuditRecord{Index: x.index, TimeNs: x.now, ActorKind: a.GetKind(), ActorName: a.GetName(), ActorId: a.GetId(), KeyId: a.GetKeyId(),
-		Via: x.cmd.GetActor().GetVia(), Address: a.GetAddress(), RequestId: x.cmd.GetRequestId(), Action: action}
+	r := x.s.scratch.records.one()
+	r.Index, r.TimeNs, r.Via, r.RequestId, r.Action = x.index, x.now, x.cmd.GetActor().GetVia(), x.cmd.GetRequestId(), action
+	r.ActorKind, r.ActorName, r.ActorId, r.KeyId, r.Address = a.GetKind(), a.GetName(), a.GetId(), a.GetKeyId(), a.GetAddress()
+	return r
 }
 
 // changeRecords returns the records of a command that succeeded. A command that names its action
@@ -78,7 +70,7 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 	if x.version() < warden.AuditVersion {
 		return nil
 	}
-	var keys []Key
+	keys := make([]Key, 0, 8) // on the stack
 	tasks := 0
 	for k := range x.written {
 		switch k.Kind {

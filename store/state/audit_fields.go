@@ -18,7 +18,8 @@ import (
 // identify returns the kind, ID, name and zones of an object. The zones are those of old and next
 // together. Either record may be nil.
 func (x *tx) identify(k Key, old, next Record) *api.AuditObject {
-	o := &api.AuditObject{Kind: k.Kind, Id: k.ID}
+	o := x.s.scratch.objects.one()
+	o.Kind, o.Id, o.Zones = k.Kind, k.ID, x.s.scratch.texts.take(4)[:0]
 	for _, r := range [...]Record{old, next} {
 		switch r := r.(type) {
 		case *api.Node:
@@ -88,7 +89,7 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 	o.Version = metaOf(last).GetVersion()
 	f := x.facts(last)
 	if old != nil && next != nil {
-		f = withOldValues(f, x.facts(old))
+		f.addOldValues(x.facts(old))
 	}
 	if next != nil {
 		f.add("variables", changedVariables(as[*api.Service](old), as[*api.Service](next))...)
@@ -97,33 +98,33 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 			f.add("changed", changedParts(old, next)...)
 		}
 	}
-	fields := make([]api.AuditField, len(f)) // one allocation for all fields
-	o.Fields = make([]*api.AuditField, len(f))
-	for i := range f {
-		fields[i].Name, fields[i].Values = f[i].name, f[i].values
-		o.Fields[i] = &fields[i]
-	}
+	o.Fields = f.list
 	return o
 }
 
-// facts is a list of fields under construction. Its methods leave out empty values.
-type facts []fact
+// facts is a list of fields under construction. All methods but put leave out empty values.
+type facts struct {
+	list    []*api.AuditField
+	scratch *auditScratch
+}
 
-type fact struct {
-	name   string
-	values []string
+func (f *facts) put(name string, values []string) {
+	field := f.scratch.fields.one()
+	field.Name, field.Values = name, values
+	f.list = append(f.list, field)
 }
 
 func (f *facts) add(name string, values ...string) {
 	if len(values) > 1 || len(values) == 1 && values[0] != "" {
-		*f = append(*f, fact{name, values})
+		// With a copy, the caller's list can stay on the stack.
+		f.put(name, append(f.scratch.texts.take(len(values))[:0], values...))
 	}
 }
 
 func (f facts) find(name string) []string {
-	for i := range f {
-		if f[i].name == name {
-			return f[i].values
+	for _, field := range f.list {
+		if field.Name == name {
+			return field.Values
 		}
 	}
 	return nil
@@ -155,26 +156,25 @@ func (f *facts) digest(name string, der []byte) {
 
 func timeText(ns int64) string { return time.Unix(0, ns).UTC().Format(time.RFC3339) }
 
-// withOldValues appends a field "old_NAME" for each field whose values differ from those in old.
-// Such a field has no values if old lacks the field.
-func withOldValues(next, old facts) facts {
-	all := next
-	for _, f := range next {
-		if was := old.find(f.name); !slices.Equal(was, f.values) {
-			all = append(all, fact{"old_" + f.name, was})
+// addOldValues adds a field "old_NAME" for each field whose values differ from those in old. Such a
+// field has no values if old lacks the field.
+func (f *facts) addOldValues(old facts) {
+	next := *f
+	for _, field := range next.list {
+		if was := old.find(field.Name); !slices.Equal(was, field.Values) {
+			f.put("old_"+field.Name, was)
 		}
 	}
-	for _, f := range old {
-		if next.find(f.name) == nil {
-			all = append(all, fact{"old_" + f.name, f.values})
+	for _, field := range old.list {
+		if next.find(field.Name) == nil {
+			f.put("old_"+field.Name, field.Values)
 		}
 	}
-	return all
 }
 
 // facts returns the fields that describe one version of an object.
 func (x *tx) facts(r Record) facts {
-	f := make(facts, 0, 8)
+	f := facts{x.s.scratch.lists.take(16)[:0], &x.s.scratch}
 	switch r := r.(type) {
 	case *api.Cluster:
 		f.cluster(r)

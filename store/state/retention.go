@@ -58,8 +58,8 @@ func witnessTime(x *tx, w *api.WitnessTime) error {
 	if len(next.Marks) > 0 {
 		last = next.Marks[len(next.Marks)-1]
 	}
-	if tree := x.s.log.copyTree(); tree.Size() > last.Size && next.WitnessedNs-last.WitnessedNs >= int64(markEvery) {
-		next.Marks = append(slices.Clip(next.Marks), &api.AuditMark{WitnessedNs: next.WitnessedNs, Size: tree.Size()})
+	if size := x.s.log.tree.Size(); size > last.Size && next.WitnessedNs-last.WitnessedNs >= int64(markEvery) {
+		next.Marks = append(slices.Clip(next.Marks), &api.AuditMark{WitnessedNs: next.WitnessedNs, Size: size})
 	}
 	x.age = next
 	return nil

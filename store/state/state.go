@@ -22,6 +22,8 @@ type State struct {
 	cursors
 	log     auditLog
 	audited [][]byte // see Audited
+	lines   []byte   // the memory of audited
+	scratch auditScratch
 }
 
 // cursors say where the search for the next free address block, node number and port starts, so
