@@ -40,9 +40,11 @@ func (s *call) note(ctx context.Context, action string, objects ...*api.AuditObj
 		return warden.Hint(warden.Wrap("recording the read in the audit log", err),
 			"nothing was read. Try again when `wardenctl status` shows a leader, or run the command on a manager")
 	}
+	// The command may have been committed, so a retry keeps its request ID. Note shortens a note
+	// that is too large for a command.
 	n = api.Clone(n)
 	n.OccurredNs = time.Now().UnixNano()
-	if !s.notes.retry(&api.Command{Actor: s.actor, RequestId: cmd.RequestId, Operations: []*api.Operation{noteOperation(n)}}) {
+	if warden.CodeOf(err) == warden.CodeTooLarge || !s.notes.retry(&api.Command{Actor: s.actor, RequestId: cmd.RequestId, Operations: []*api.Operation{noteOperation(n)}}) {
 		s.Note(s.actor, n)
 	}
 	return nil
@@ -98,7 +100,7 @@ func (s *Server) SendNotes(ctx context.Context) error {
 	return nil
 }
 
-// sendNotes tries to commit the command, and reports whether the command is dealt with.
+// sendNotes tries to commit the command, and reports false if the caller should try again.
 func (s *Server) sendNotes(ctx context.Context, cmd *api.Command) bool {
 	// A replica that has just started does not know the version yet.
 	if s.cfg.Store.View().ApplyVersion() < warden.AuditVersion {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -149,6 +150,52 @@ func TestNoteWithoutAnAnswer(t *testing.T) {
 	})
 	if want := "read logs,read logs,exec,last"; err != nil || strings.Join(got, ",") != want {
 		t.Errorf("the log has %q, %v, want %s", got, err, want)
+	}
+}
+
+// TestRefusalHoldsNoPastedSecret: a viewer pastes a secret where a name or an ID belongs.
+func TestRefusalHoldsNoPastedSecret(t *testing.T) {
+	alice := &api.Operator{Id: "alice", Name: "alice", Grants: []*api.Grant{{Role: "viewer", Zones: []string{"prod"}}},
+		Keys: []*api.OperatorKey{{Id: "key", Hash: storetest.Hash(), ExpiresNs: time.Now().Add(time.Hour).UnixNano()}}}
+	st := storetest.New(t, store.Wrap(storetest.Cluster(warden.NewID())), store.Wrap(storetest.Zone("prod")), store.Wrap(alice))
+	for typed, want := range map[string]string{
+		"7kq0d2m4x1zz":                        "7kq0d2m4x1zz",
+		"registry.example:5000":               "registry.example:5000",
+		"WDNTKN-1-hash-id-secret-sum":         withheld,
+		"WDNINV-1-hash-id-secret-sum":         withheld,
+		"WDNKEY-1-secret":                     withheld,
+		"SWMTKN-1-hash-secret":                withheld,
+		"user:password@registry.example":      withheld,
+		"PASSWORD=secret":                     withheld,
+		strings.Repeat("0123456789abcdef", 4): withheld,
+	} {
+		s := New(Config{Store: st, Logger: slog.New(slog.DiscardHandler)})
+		s.As(operatorNamed("alice")).RevokeToken(t.Context(), &api.ReferenceRequest{Reference: typed})
+		s.As(operatorNamed("alice")).RemoveOperator(t.Context(), &api.ReferenceRequest{Reference: typed})
+		cmd, _ := s.notes.next(time.Now(), store.System("audit", ""))
+		if len(cmd.GetOperations()) != 2 {
+			t.Fatalf("the notes are %v, want two refusals", cmd)
+		}
+		for _, op := range cmd.Operations {
+			if got := op.GetNote().Objects[0].Name; got != want {
+				t.Errorf("the refusal to %s %q has the name %q, want %q", op.GetNote().Action, typed, got, want)
+			}
+		}
+	}
+}
+
+// TestLocalReadOfManyObjects: a read whose note does not fit into a command still gets a record.
+func TestLocalReadOfManyObjects(t *testing.T) {
+	st := storetest.New(t, store.Wrap(storetest.Cluster(warden.NewID())))
+	s := New(Config{Store: st, Logger: slog.New(slog.DiscardHandler)})
+	config := &api.AuditObject{Kind: api.Kind_KIND_CONFIG, Id: warden.NewID(), Name: strings.Repeat("c", warden.NameMax)}
+	root := &call{Server: s, actor: &api.Actor{Kind: "uid", Name: "0"}}
+	if err := root.note(t.Context(), "read config", slices.Repeat([]*api.AuditObject{config}, warden.CommandBytes/warden.NameMax)...); err != nil {
+		t.Fatal(err)
+	}
+	cmd, _ := s.notes.next(time.Now(), store.System("audit", ""))
+	if _, err := st.Propose(t.Context(), cmd); err != nil {
+		t.Errorf("committing the queued note = %v", err)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"path"
+	"regexp"
 	"slices"
 
 	"warden"
@@ -125,6 +126,16 @@ func (s *call) hiddenNamed(kind api.Kind, req any) (objects []*api.AuditObject) 
 	return objects
 }
 
+// withheld replaces a text that a caller typed and that may be a secret.
+const withheld = "[withheld]"
+
+var (
+	// namePattern matches names, IDs and registries, but no URL with a password.
+	namePattern = regexp.MustCompile(`^[0-9A-Za-z._:/-]{0,63}$`)
+	// keyPattern finds tokens, invitations and unlock keys, including those of Docker.
+	keyPattern = regexp.MustCompile(`(?i)(WDN|SWM)(TKN|INV|KEY)-`)
+)
+
 // named describes the object that the request names. The description never reaches the caller.
 func (s *call) named(kind api.Kind, req any) *api.AuditObject {
 	o := &api.AuditObject{Kind: kind, Name: resourceOf(req)}
@@ -133,6 +144,10 @@ func (s *call) named(kind api.Kind, req any) *api.AuditObject {
 		if id, err := v.Resolve(kind, o.Name); err == nil {
 			o = describeStored(v.Object(kind, id), o)
 		}
+	}
+	// No rule has checked the name yet, and people paste a token where its ID belongs.
+	if o.Id == "" && (!namePattern.MatchString(o.Name) || keyPattern.MatchString(o.Name)) {
+		o.Name = withheld
 	}
 	if zone := zoneOf(req); v.Zone(zone) != nil && !slices.Contains(o.Zones, zone) {
 		o.Zones = append(slices.Clone(o.Zones), zone)

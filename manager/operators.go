@@ -129,7 +129,7 @@ func (k *operatorKeeper) refusedInvitation(actor *api.Actor, login bool, err err
 	case login:
 		k.control.NoteRefusal(actor, "log in", err)
 	default:
-		k.control.NoteRefusal(actor, "join", err)
+		k.control.NoteRefusal(actor, "join node", err)
 	}
 }
 

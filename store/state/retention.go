@@ -65,7 +65,7 @@ func witnessTime(x *tx, w *api.WitnessTime) error {
 	return nil
 }
 
-// pruneAudit gives up the records below first, and records that.
+// pruneAudit drops the records whose numbers are below first, and adds a record of the pruning.
 func pruneAudit(x *tx, first uint64) error {
 	const op = "pruning the audit log"
 	switch {
