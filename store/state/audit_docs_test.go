@@ -17,7 +17,7 @@ func TestManualNamesEveryField(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fields := regexp.MustCompile(`\bf\.\w+\("(\w+)"`).FindAllSubmatch(source, -1)
+	fields := regexp.MustCompile(`\bf\.\w+\("(\w+)",`).FindAllSubmatch(source, -1)
 	if len(fields) == 0 {
 		t.Fatal("audit_fields.go adds no field")
 	}
