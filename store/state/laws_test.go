@@ -395,7 +395,7 @@ func (g *generator) service(v *state.View, n int, zone string) *api.Service {
 // about. Otherwise TestLaws would pass without testing them.
 func TestLawsAreReached(t *testing.T) {
 	reached := map[string]int{}
-	rapid.Check(t, func(t *rapid.T) {
+	round := func(t *rapid.T) {
 		g := &generator{T: t, now: 1_700_000_000_000_000_000}
 		s := state.New()
 		for index := uint64(1); index <= 90; index++ {
@@ -439,9 +439,14 @@ func TestLawsAreReached(t *testing.T) {
 				reached["connected"]++
 			}
 		}
-	})
-	for _, want := range []string{"nodes", "tombstones", "exposures", "placed", "rotated", "versions removed", "updated", "connected", "second networks", "volumes", "volumes that go", "code " + string(warden.CodeTooLarge), "code ", "code " + string(warden.CodeConflict),
-		"code " + string(warden.CodeWrongZone), "code " + string(warden.CodeInUse), "code " + string(warden.CodeNoFit)} {
+	}
+	wanted := []string{"nodes", "tombstones", "exposures", "placed", "rotated", "versions removed", "updated", "connected", "second networks", "volumes", "volumes that go", "code " + string(warden.CodeTooLarge), "code ", "code " + string(warden.CodeConflict),
+		"code " + string(warden.CodeWrongZone), "code " + string(warden.CodeInUse), "code " + string(warden.CodeNoFit)}
+	// Some situations are so rare that one check misses them now and then.
+	for i := 0; i < 5 && slices.ContainsFunc(wanted, func(want string) bool { return reached[want] == 0 }); i++ {
+		rapid.Check(t, round)
+	}
+	for _, want := range wanted {
 		if reached[want] == 0 {
 			t.Errorf("never reached: %s (%v)", want, reached)
 		}
