@@ -99,11 +99,11 @@ func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateT
 
 // joinCommand returns the command that uses a new token. Pure.
 func joinCommand(reply *api.CreateTokenReply) string {
-	addresses := strings.Join(shellWords(reply.GetAddresses()), " ")
+	addresses := strings.Join(reply.GetAddresses(), " ")
 	if addresses == "" {
 		addresses = fmt.Sprintf("MANAGER:%d", warden.DefaultPort)
 	}
-	return fmt.Sprintf("wardenctl swarm join --token %s %s", reply.GetToken(), addresses)
+	return fmt.Sprintf("wardenctl swarm join --token %s %s", reply.GetToken(), clean(addresses))
 }
 
 func boundTo(hostname, cidr string) string {

@@ -52,7 +52,15 @@ func TestContexts(t *testing.T) {
 
 	// CI gets a file that nothing ever updates.
 	exported := filepath.Join(c.Dir, "ci.json")
-	m.Invite("ci", "--role", "admin", "--static").Ctl("context", "export", "ci", exported)
+	m.Invite("ci", "--role", "admin", "--static", "30d").Ctl("context", "export", "ci", exported)
+	m.Ctl("operator", "invite", "ci")
+	if got, want := m.Ctl("operator", "ls", "--filter", "name=ci", "--format", "{{.Name}}/{{.Grants}}/{{.Keys}}"), "ci/admin/1 static, 1 invited"; strings.TrimSpace(got) != want {
+		t.Errorf("operator ls = %q, want %q", got, want)
+	}
+	expires, err := time.Parse(time.RFC3339Nano, strings.TrimSpace(m.Ctl("operator", "inspect", "--format", "{{range .Keys}}{{.ExpiresAt}}{{end}}", "ci")))
+	if days := time.Until(expires).Round(24*time.Hour) / (24 * time.Hour); err != nil || days != 30 {
+		t.Errorf("the static key lives for %d days (%v), want 30", days, err)
+	}
 	ci := c.Machine("runner", "WARDEN_CONTEXT="+exported)
 	wantRefusal(t, alice, "a copy would stop working", "context", "export", "alice", "-")
 
