@@ -345,15 +345,15 @@ func TestOnlyDecidedCalls(t *testing.T) {
 			exported = append(exported, m.Name)
 		}
 	}
-	if !slices.Equal(exported, []string{"As", "Run"}) {
-		t.Errorf("a Server has the methods %v, want As and Run, which decide on each call", exported)
+	if !slices.Equal(exported, []string{"As", "Note", "NoteRefusal", "Run", "SendNotes"}) {
+		t.Errorf("a Server has the methods %v, want As and Run, which decide on each call, and those that only write audit notes", exported)
 	}
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var makers []string
-	for _, name := range files {
+	for _, name := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
 		f, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
 		if err != nil {
 			t.Fatal(err)

@@ -321,9 +321,15 @@ func testCallLimits(t *testing.T, c *cluster, b *host) {
 			must[grpc.ServerStreamingClient[api.Event]](t)(busy.Events(ctx, &api.EventsRequest{}))
 		}
 	}
+	// A probe can hold the last place just when a stream arrives, and that stream is then refused.
+	// So each probe that gets through is followed by another stream.
+	spare := api.NewControlClient(c.connect(b, key))
 	await(t, "the operator's calls are limited", func() bool {
-		_, err := client.WhoAmI(t.Context(), &api.WhoAmIRequest{})
-		return warden.CodeOf(api.FromError(err)) == warden.CodeLimited
+		if _, err := client.WhoAmI(t.Context(), &api.WhoAmIRequest{}); warden.CodeOf(api.FromError(err)) == warden.CodeLimited {
+			return true
+		}
+		must[grpc.ServerStreamingClient[api.Event]](t)(spare.Events(ctx, &api.EventsRequest{}))
+		return false
 	})
 	must[*api.WhoAmIReply](t)(c.whoAmI(b, other))
 	cancel()
