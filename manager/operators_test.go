@@ -177,7 +177,7 @@ func testLogin(t *testing.T, c *cluster, b *host) {
 	await(t, "the invitation expires", func() bool { return time.Now().UnixNano() > expires })
 	_, err = c.tryLogin(b, brief, c.newKey())
 	wantRefusal(t, "a late login", err, warden.CodeExpired, "the invitation expired")
-	c.awaitNotes("ann", "log in used-up", "log in expired", "join wrong-role")
+	c.awaitNotes("ann", "log in used-up", "log in expired", "join node wrong-role")
 }
 
 func testCuts(t *testing.T, c *cluster, b *host) {
