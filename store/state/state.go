@@ -48,7 +48,7 @@ func New() *State {
 
 // View returns an immutable copy of the current state.
 func (s *State) View() *View {
-	return &View{db: s.db.Snapshot(), index: s.index, time: s.time, cursors: s.cursors, log: s.log}
+	return &View{db: s.db.Snapshot(), index: s.index, time: s.time, cursors: s.cursors, log: new(s.log)}
 }
 
 // Apply applies one committed command, either completely or not at all. It always returns a result,

@@ -22,7 +22,7 @@ type View struct {
 	time  int64
 	sight *sight // nil unless Narrow made the view
 	cursors
-	log auditLog
+	log *auditLog // a pointer, so that View stays comparable
 }
 
 // Index returns the raft index of the last command applied.
