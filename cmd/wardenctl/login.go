@@ -60,7 +60,8 @@ To log in to a registry of images, use "wardenctl registry login".`,
 			}
 			var addresses []string
 			for _, arg := range args {
-				// The quotes around an IPv6 address remain if a shell runs the line from a variable.
+				// The quotes around an IPv6 address remain if a shell runs the line from a
+				// variable.
 				address, err := withPort(strings.Trim(strings.TrimSpace(arg), `"`))
 				if err != nil {
 					return err
