@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 7
+const ApplyVersion = 8
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -97,4 +97,12 @@ const (
 	OperatorsVersion = 7
 	// AuditVersion adds the audit log.
 	AuditVersion = 7
+
+	// DockerFieldsVersion stores the fields of Docker's API that have no effect in Warden, so that
+	// Docker's clients get them back.
+	DockerFieldsVersion = 8
+	// DockerTLSVersion adds the API CA, and binds the subjects of other CAs to operators.
+	DockerTLSVersion = 8
+	// ReadAPIVersion lets a zone give its tasks a read-only API in place of the engine's socket.
+	ReadAPIVersion = 8
 )

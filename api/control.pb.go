@@ -523,7 +523,13 @@ type BrowseRequest struct {
 	Nodes []string `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// If true, a list of tasks contains only the tasks that have a reason for having failed or for
 	// not running yet.
-	Troubled      bool `protobuf:"varint,6,opt,name=troubled,proto3" json:"troubled,omitempty"`
+	Troubled bool `protobuf:"varint,6,opt,name=troubled,proto3" json:"troubled,omitempty"`
+	// If true, each line has the whole record, as far as the caller may see it.
+	Whole bool `protobuf:"varint,7,opt,name=whole,proto3" json:"whole,omitempty"`
+	// If set, the list contains only the record with this ID. If there is none, it contains the
+	// records with this name, and if there are none either, the records whose IDs begin with this
+	// text. Requires whole.
+	Reference     string `protobuf:"bytes,8,opt,name=reference,proto3" json:"reference,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -600,6 +606,20 @@ func (x *BrowseRequest) GetTroubled() bool {
 	return false
 }
 
+func (x *BrowseRequest) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
+}
+
+func (x *BrowseRequest) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
 // Filter is a condition on the records of a list. The key is the one that users type, such as
 // "name". A record matches if it matches any of the values.
 type Filter struct {
@@ -661,7 +681,9 @@ type BrowseReply struct {
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// In the first reply, true if any task in the whole list still has to be replaced, or if any
 	// listed service has such a task.
-	Outdated      bool `protobuf:"varint,3,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	Outdated bool `protobuf:"varint,3,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	// True if the manager has honoured BrowseRequest.whole. Older managers ignore that field.
+	Whole         bool `protobuf:"varint,4,opt,name=whole,proto3" json:"whole,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -713,6 +735,13 @@ func (x *BrowseReply) GetIndex() uint64 {
 func (x *BrowseReply) GetOutdated() bool {
 	if x != nil {
 		return x.Outdated
+	}
+	return false
+}
+
+func (x *BrowseReply) GetWhole() bool {
+	if x != nil {
+		return x.Whole
 	}
 	return false
 }
@@ -2504,7 +2533,9 @@ type CreateNetworkRequest struct {
 	// If empty, the virtual IPs come from the cluster's address pools.
 	Subnet string `protobuf:"bytes,5,opt,name=subnet,proto3" json:"subnet,omitempty"`
 	// See Network.attachable. Requires apply version 6.
-	Attachable    bool `protobuf:"varint,6,opt,name=attachable,proto3" json:"attachable,omitempty"`
+	Attachable bool `protobuf:"varint,6,opt,name=attachable,proto3" json:"attachable,omitempty"`
+	// See Network.options.
+	Options       map[string]string `protobuf:"bytes,7,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2579,6 +2610,13 @@ func (x *CreateNetworkRequest) GetAttachable() bool {
 		return x.Attachable
 	}
 	return false
+}
+
+func (x *CreateNetworkRequest) GetOptions() map[string]string {
+	if x != nil {
+		return x.Options
+	}
+	return nil
 }
 
 type DiagnoseNetworkRequest struct {
@@ -3564,6 +3602,158 @@ func (x *RotateSecretReply) GetRefreshed() []string {
 	return nil
 }
 
+// UpdateSecretRequest states what a secret or config should be. The reply tells whether the value
+// was right, so the caller needs the right to rotate it, and the audit log records each comparison
+// of a secret's value.
+type UpdateSecretRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	// If not 0, the call fails with "conflict" unless the record has this Meta.version.
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// These labels replace all labels of the record.
+	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// If empty, the value stays.
+	Data []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	// If true, the manager makes all checks and says what would change, but changes nothing.
+	DryRun        bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateSecretRequest) Reset() {
+	*x = UpdateSecretRequest{}
+	mi := &file_control_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateSecretRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateSecretRequest) ProtoMessage() {}
+
+func (x *UpdateSecretRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateSecretRequest.ProtoReflect.Descriptor instead.
+func (*UpdateSecretRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *UpdateSecretRequest) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+func (x *UpdateSecretRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *UpdateSecretRequest) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *UpdateSecretRequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *UpdateSecretRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type UpdateSecretReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	LabelsChanged bool                   `protobuf:"varint,3,opt,name=labels_changed,json=labelsChanged,proto3" json:"labels_changed,omitempty"`
+	// Set if the value differs. It names the new version and the services that follow it.
+	Rotation      *RotateSecretReply `protobuf:"bytes,4,opt,name=rotation,proto3" json:"rotation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateSecretReply) Reset() {
+	*x = UpdateSecretReply{}
+	mi := &file_control_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateSecretReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateSecretReply) ProtoMessage() {}
+
+func (x *UpdateSecretReply) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateSecretReply.ProtoReflect.Descriptor instead.
+func (*UpdateSecretReply) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *UpdateSecretReply) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *UpdateSecretReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *UpdateSecretReply) GetLabelsChanged() bool {
+	if x != nil {
+		return x.LabelsChanged
+	}
+	return false
+}
+
+func (x *UpdateSecretReply) GetRotation() *RotateSecretReply {
+	if x != nil {
+		return x.Rotation
+	}
+	return nil
+}
+
 type CreateVolumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3576,7 +3766,7 @@ type CreateVolumeRequest struct {
 
 func (x *CreateVolumeRequest) Reset() {
 	*x = CreateVolumeRequest{}
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3588,7 +3778,7 @@ func (x *CreateVolumeRequest) String() string {
 func (*CreateVolumeRequest) ProtoMessage() {}
 
 func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +3791,7 @@ func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVolumeRequest.ProtoReflect.Descriptor instead.
 func (*CreateVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{47}
+	return file_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CreateVolumeRequest) GetName() string {
@@ -3640,7 +3830,7 @@ type RemoveVolumeRequest struct {
 
 func (x *RemoveVolumeRequest) Reset() {
 	*x = RemoveVolumeRequest{}
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3652,7 +3842,7 @@ func (x *RemoveVolumeRequest) String() string {
 func (*RemoveVolumeRequest) ProtoMessage() {}
 
 func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3665,7 +3855,7 @@ func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{48}
+	return file_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RemoveVolumeRequest) GetReference() string {
@@ -3697,7 +3887,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +3899,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +3912,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{49}
+	return file_control_proto_rawDescGZIP(), []int{51}
 }
 
 type TaskProblem struct {
@@ -3738,7 +3928,7 @@ type TaskProblem struct {
 
 func (x *TaskProblem) Reset() {
 	*x = TaskProblem{}
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +3940,7 @@ func (x *TaskProblem) String() string {
 func (*TaskProblem) ProtoMessage() {}
 
 func (x *TaskProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3763,7 +3953,7 @@ func (x *TaskProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskProblem.ProtoReflect.Descriptor instead.
 func (*TaskProblem) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{50}
+	return file_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TaskProblem) GetTaskId() string {
@@ -3849,7 +4039,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3861,7 +4051,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3874,7 +4064,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{51}
+	return file_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StatusReply) GetClusterId() string {
@@ -4087,7 +4277,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4099,7 +4289,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4112,7 +4302,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{52}
+	return file_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Facts) GetTimeNs() int64 {
@@ -4172,7 +4362,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4184,7 +4374,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4197,7 +4387,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{53}
+	return file_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Histogram) GetBounds() []float64 {
@@ -4238,7 +4428,7 @@ type TaskCount struct {
 
 func (x *TaskCount) Reset() {
 	*x = TaskCount{}
-	mi := &file_control_proto_msgTypes[54]
+	mi := &file_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4440,7 @@ func (x *TaskCount) String() string {
 func (*TaskCount) ProtoMessage() {}
 
 func (x *TaskCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[54]
+	mi := &file_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4453,7 @@ func (x *TaskCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCount.ProtoReflect.Descriptor instead.
 func (*TaskCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{54}
+	return file_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TaskCount) GetState() string {
@@ -4294,7 +4484,7 @@ type RefusalCount struct {
 
 func (x *RefusalCount) Reset() {
 	*x = RefusalCount{}
-	mi := &file_control_proto_msgTypes[55]
+	mi := &file_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4496,7 @@ func (x *RefusalCount) String() string {
 func (*RefusalCount) ProtoMessage() {}
 
 func (x *RefusalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[55]
+	mi := &file_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4509,7 @@ func (x *RefusalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalCount.ProtoReflect.Descriptor instead.
 func (*RefusalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{55}
+	return file_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RefusalCount) GetDoor() string {
@@ -4356,7 +4546,7 @@ type RenewalCount struct {
 
 func (x *RenewalCount) Reset() {
 	*x = RenewalCount{}
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4368,7 +4558,7 @@ func (x *RenewalCount) String() string {
 func (*RenewalCount) ProtoMessage() {}
 
 func (x *RenewalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4381,7 +4571,7 @@ func (x *RenewalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewalCount.ProtoReflect.Descriptor instead.
 func (*RenewalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{56}
+	return file_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RenewalCount) GetReason() string {
@@ -4417,7 +4607,7 @@ type ReasonCount struct {
 
 func (x *ReasonCount) Reset() {
 	*x = ReasonCount{}
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4429,7 +4619,7 @@ func (x *ReasonCount) String() string {
 func (*ReasonCount) ProtoMessage() {}
 
 func (x *ReasonCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4442,7 +4632,7 @@ func (x *ReasonCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReasonCount.ProtoReflect.Descriptor instead.
 func (*ReasonCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{57}
+	return file_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReasonCount) GetReason() string {
@@ -4493,7 +4683,7 @@ type NodeFacts struct {
 
 func (x *NodeFacts) Reset() {
 	*x = NodeFacts{}
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4505,7 +4695,7 @@ func (x *NodeFacts) String() string {
 func (*NodeFacts) ProtoMessage() {}
 
 func (x *NodeFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4518,7 +4708,7 @@ func (x *NodeFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFacts.ProtoReflect.Descriptor instead.
 func (*NodeFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{58}
+	return file_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NodeFacts) GetState() string {
@@ -4654,7 +4844,7 @@ type ManagerFacts struct {
 
 func (x *ManagerFacts) Reset() {
 	*x = ManagerFacts{}
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4666,7 +4856,7 @@ func (x *ManagerFacts) String() string {
 func (*ManagerFacts) ProtoMessage() {}
 
 func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4679,7 +4869,7 @@ func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerFacts.ProtoReflect.Descriptor instead.
 func (*ManagerFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{59}
+	return file_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ManagerFacts) GetReady() bool {
@@ -4846,7 +5036,7 @@ type RaftFacts struct {
 
 func (x *RaftFacts) Reset() {
 	*x = RaftFacts{}
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4858,7 +5048,7 @@ func (x *RaftFacts) String() string {
 func (*RaftFacts) ProtoMessage() {}
 
 func (x *RaftFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4871,7 +5061,7 @@ func (x *RaftFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftFacts.ProtoReflect.Descriptor instead.
 func (*RaftFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{60}
+	return file_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RaftFacts) GetTerm() uint64 {
@@ -5053,7 +5243,7 @@ type ClusterFacts struct {
 
 func (x *ClusterFacts) Reset() {
 	*x = ClusterFacts{}
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5065,7 +5255,7 @@ func (x *ClusterFacts) String() string {
 func (*ClusterFacts) ProtoMessage() {}
 
 func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5078,7 +5268,7 @@ func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFacts.ProtoReflect.Descriptor instead.
 func (*ClusterFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{61}
+	return file_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ClusterFacts) GetRootNotAfterNs() int64 {
@@ -5253,7 +5443,7 @@ type LeaderFacts struct {
 
 func (x *LeaderFacts) Reset() {
 	*x = LeaderFacts{}
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5455,7 @@ func (x *LeaderFacts) String() string {
 func (*LeaderFacts) ProtoMessage() {}
 
 func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5468,7 @@ func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderFacts.ProtoReflect.Descriptor instead.
 func (*LeaderFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{62}
+	return file_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LeaderFacts) GetManagers() []*ManagerLock {
@@ -5343,7 +5533,7 @@ type ManagerLock struct {
 
 func (x *ManagerLock) Reset() {
 	*x = ManagerLock{}
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5355,7 +5545,7 @@ func (x *ManagerLock) String() string {
 func (*ManagerLock) ProtoMessage() {}
 
 func (x *ManagerLock) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5368,7 +5558,7 @@ func (x *ManagerLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerLock.ProtoReflect.Descriptor instead.
 func (*ManagerLock) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{63}
+	return file_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ManagerLock) GetNodeId() string {
@@ -5414,7 +5604,7 @@ type ControlLogsRequest struct {
 
 func (x *ControlLogsRequest) Reset() {
 	*x = ControlLogsRequest{}
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5616,7 @@ func (x *ControlLogsRequest) String() string {
 func (*ControlLogsRequest) ProtoMessage() {}
 
 func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5629,7 @@ func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlLogsRequest.ProtoReflect.Descriptor instead.
 func (*ControlLogsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{64}
+	return file_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ControlLogsRequest) GetReferences() []string {
@@ -5487,7 +5677,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5689,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5702,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{65}
+	return file_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *EventsRequest) GetKinds() []Kind {
@@ -5561,7 +5751,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5573,7 +5763,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5586,7 +5776,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{66}
+	return file_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -5649,7 +5839,7 @@ type RevocationListRequest struct {
 
 func (x *RevocationListRequest) Reset() {
 	*x = RevocationListRequest{}
-	mi := &file_control_proto_msgTypes[67]
+	mi := &file_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5661,7 +5851,7 @@ func (x *RevocationListRequest) String() string {
 func (*RevocationListRequest) ProtoMessage() {}
 
 func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[67]
+	mi := &file_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5674,7 +5864,7 @@ func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListRequest.ProtoReflect.Descriptor instead.
 func (*RevocationListRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{67}
+	return file_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RevocationListRequest) GetRoot() bool {
@@ -5694,7 +5884,7 @@ type RevocationListPart struct {
 
 func (x *RevocationListPart) Reset() {
 	*x = RevocationListPart{}
-	mi := &file_control_proto_msgTypes[68]
+	mi := &file_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5706,7 +5896,7 @@ func (x *RevocationListPart) String() string {
 func (*RevocationListPart) ProtoMessage() {}
 
 func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[68]
+	mi := &file_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5719,7 +5909,7 @@ func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListPart.ProtoReflect.Descriptor instead.
 func (*RevocationListPart) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{68}
+	return file_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RevocationListPart) GetData() []byte {
@@ -5771,21 +5961,24 @@ const file_control_proto_rawDesc = "" +
 	"size_bytes\x18\x04 \x01(\x04R\tsizeBytes\x12\x18\n" +
 	"\acurrent\x18\x05 \x01(\bR\acurrent\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\tR\bservices\x12\x14\n" +
-	"\x05tasks\x18\a \x01(\rR\x05tasks\"\xc5\x01\n" +
+	"\x05tasks\x18\a \x01(\rR\x05tasks\"\xf9\x01\n" +
 	"\rBrowseRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12+\n" +
 	"\afilters\x18\x03 \x03(\v2\x11.warden.v1.FilterR\afilters\x12\x1a\n" +
 	"\bservices\x18\x04 \x03(\tR\bservices\x12\x14\n" +
 	"\x05nodes\x18\x05 \x03(\tR\x05nodes\x12\x1a\n" +
-	"\btroubled\x18\x06 \x01(\bR\btroubled\"2\n" +
+	"\btroubled\x18\x06 \x01(\bR\btroubled\x12\x14\n" +
+	"\x05whole\x18\a \x01(\bR\x05whole\x12\x1c\n" +
+	"\treference\x18\b \x01(\tR\treference\"2\n" +
 	"\x06Filter\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
-	"\x06values\x18\x02 \x03(\tR\x06values\"f\n" +
+	"\x06values\x18\x02 \x03(\tR\x06values\"|\n" +
 	"\vBrowseReply\x12%\n" +
 	"\x05lines\x18\x01 \x03(\v2\x0f.warden.v1.LineR\x05lines\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
-	"\boutdated\x18\x03 \x01(\bR\boutdated\"\x9a\x02\n" +
+	"\boutdated\x18\x03 \x01(\bR\boutdated\x12\x14\n" +
+	"\x05whole\x18\x04 \x01(\bR\x05whole\"\x9a\x02\n" +
 	"\x04Line\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12(\n" +
 	"\x04node\x18\x02 \x01(\v2\x14.warden.v1.NodeStateR\x04node\x12,\n" +
@@ -5946,7 +6139,7 @@ const file_control_proto_rawDesc = "" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
-	"\x0f_exec_forbidden\"\x94\x02\n" +
+	"\x0f_exec_forbidden\"\x98\x03\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -5955,8 +6148,12 @@ const file_control_proto_rawDesc = "" +
 	"\x06subnet\x18\x05 \x01(\tR\x06subnet\x12\x1e\n" +
 	"\n" +
 	"attachable\x18\x06 \x01(\bR\n" +
-	"attachable\x1a9\n" +
+	"attachable\x12F\n" +
+	"\aoptions\x18\a \x03(\v2,.warden.v1.CreateNetworkRequest.OptionsEntryR\aoptions\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"4\n" +
 	"\x16DiagnoseNetworkRequest\x12\x1a\n" +
@@ -6024,7 +6221,21 @@ const file_control_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
 	"\bservices\x18\x04 \x03(\tR\bservices\x12\x1c\n" +
-	"\trefreshed\x18\x05 \x03(\tR\trefreshed\"\xbc\x01\n" +
+	"\trefreshed\x18\x05 \x03(\tR\trefreshed\"\xf9\x01\n" +
+	"\x13UpdateSecretRequest\x12\x1c\n" +
+	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12B\n" +
+	"\x06labels\x18\x03 \x03(\v2*.warden.v1.UpdateSecretRequest.LabelsEntryR\x06labels\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\x12\x17\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x01\n" +
+	"\x11UpdateSecretReply\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12%\n" +
+	"\x0elabels_changed\x18\x03 \x01(\bR\rlabelsChanged\x128\n" +
+	"\brotation\x18\x04 \x01(\v2\x1c.warden.v1.RotateSecretReplyR\brotation\"\xbc\x01\n" +
 	"\x13CreateVolumeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12B\n" +
@@ -6239,7 +6450,7 @@ const file_control_proto_rawDesc = "" +
 	"\x15ZONE_STEP_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fZONE_STEP_DRAIN\x10\x01\x12\x12\n" +
 	"\x0eZONE_STEP_WIPE\x10\x02\x12\x15\n" +
-	"\x11ZONE_STEP_REISSUE\x10\x032\xef\x1c\n" +
+	"\x11ZONE_STEP_REISSUE\x10\x032\x8b\x1e\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -6282,7 +6493,9 @@ const file_control_proto_rawDesc = "" +
 	"\x05LogIn\x12\x17.warden.v1.LogInRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
 	"\fCreateConfig\x12\x1e.warden.v1.CreateSecretRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
 	"\fRotateConfig\x12\x1e.warden.v1.RotateSecretRequest\x1a\x1c.warden.v1.RotateSecretReply\x12C\n" +
-	"\fRemoveConfig\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
+	"\fRemoveConfig\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
+	"\fUpdateSecret\x12\x1e.warden.v1.UpdateSecretRequest\x1a\x1c.warden.v1.UpdateSecretReply\x12L\n" +
+	"\fUpdateConfig\x12\x1e.warden.v1.UpdateSecretRequest\x1a\x1c.warden.v1.UpdateSecretReply\x12F\n" +
 	"\fCreateVolume\x12\x1e.warden.v1.CreateVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
 	"\fRemoveVolume\x12\x1e.warden.v1.RemoveVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12:\n" +
 	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\x12S\n" +
@@ -6314,7 +6527,7 @@ func file_control_proto_rawDescGZIP() []byte {
 }
 
 var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                   // 0: warden.v1.Liveness
 	(ZoneStep)(0),                   // 1: warden.v1.ZoneStep
@@ -6365,236 +6578,247 @@ var file_control_proto_goTypes = []any{
 	(*LogInRequest)(nil),            // 46: warden.v1.LogInRequest
 	(*RotateSecretRequest)(nil),     // 47: warden.v1.RotateSecretRequest
 	(*RotateSecretReply)(nil),       // 48: warden.v1.RotateSecretReply
-	(*CreateVolumeRequest)(nil),     // 49: warden.v1.CreateVolumeRequest
-	(*RemoveVolumeRequest)(nil),     // 50: warden.v1.RemoveVolumeRequest
-	(*StatusRequest)(nil),           // 51: warden.v1.StatusRequest
-	(*TaskProblem)(nil),             // 52: warden.v1.TaskProblem
-	(*StatusReply)(nil),             // 53: warden.v1.StatusReply
-	(*Facts)(nil),                   // 54: warden.v1.Facts
-	(*Histogram)(nil),               // 55: warden.v1.Histogram
-	(*TaskCount)(nil),               // 56: warden.v1.TaskCount
-	(*RefusalCount)(nil),            // 57: warden.v1.RefusalCount
-	(*RenewalCount)(nil),            // 58: warden.v1.RenewalCount
-	(*ReasonCount)(nil),             // 59: warden.v1.ReasonCount
-	(*NodeFacts)(nil),               // 60: warden.v1.NodeFacts
-	(*ManagerFacts)(nil),            // 61: warden.v1.ManagerFacts
-	(*RaftFacts)(nil),               // 62: warden.v1.RaftFacts
-	(*ClusterFacts)(nil),            // 63: warden.v1.ClusterFacts
-	(*LeaderFacts)(nil),             // 64: warden.v1.LeaderFacts
-	(*ManagerLock)(nil),             // 65: warden.v1.ManagerLock
-	(*ControlLogsRequest)(nil),      // 66: warden.v1.ControlLogsRequest
-	(*EventsRequest)(nil),           // 67: warden.v1.EventsRequest
-	(*Event)(nil),                   // 68: warden.v1.Event
-	(*RevocationListRequest)(nil),   // 69: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),      // 70: warden.v1.RevocationListPart
-	nil,                             // 71: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                             // 72: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                             // 73: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                             // 74: warden.v1.CreateVolumeRequest.LabelsEntry
-	(Kind)(0),                       // 75: warden.v1.Kind
-	(*Object)(nil),                  // 76: warden.v1.Object
-	(PlacementStrategy)(0),          // 77: warden.v1.PlacementStrategy
-	(RootPlace)(0),                  // 78: warden.v1.RootPlace
-	(OnDeadline)(0),                 // 79: warden.v1.OnDeadline
-	(*RootChain)(nil),               // 80: warden.v1.RootChain
-	(Role)(0),                       // 81: warden.v1.Role
-	(Availability)(0),               // 82: warden.v1.Availability
-	(*Exposure)(nil),                // 83: warden.v1.Exposure
-	(*HostPort)(nil),                // 84: warden.v1.HostPort
-	(*TaskPolicy)(nil),              // 85: warden.v1.TaskPolicy
-	(Confinement)(0),                // 86: warden.v1.Confinement
-	(*NetworkFinding)(nil),          // 87: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),             // 88: warden.v1.ServiceSpec
-	(*ExecInput)(nil),               // 89: warden.v1.ExecInput
-	(*InviteOperatorRequest)(nil),   // 90: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),   // 91: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),           // 92: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),         // 93: warden.v1.RenewKeyRequest
-	(*SearchAuditRequest)(nil),      // 94: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),      // 95: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),       // 96: warden.v1.CheckAuditRequest
-	(*ImagesReply)(nil),             // 97: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 98: warden.v1.LogChunk
-	(*ExecOutput)(nil),              // 99: warden.v1.ExecOutput
-	(*InviteOperatorReply)(nil),     // 100: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),             // 101: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),           // 102: warden.v1.RenewKeyReply
-	(*SearchAuditReply)(nil),        // 103: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),              // 104: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),         // 105: warden.v1.CheckAuditReply
+	(*UpdateSecretRequest)(nil),     // 49: warden.v1.UpdateSecretRequest
+	(*UpdateSecretReply)(nil),       // 50: warden.v1.UpdateSecretReply
+	(*CreateVolumeRequest)(nil),     // 51: warden.v1.CreateVolumeRequest
+	(*RemoveVolumeRequest)(nil),     // 52: warden.v1.RemoveVolumeRequest
+	(*StatusRequest)(nil),           // 53: warden.v1.StatusRequest
+	(*TaskProblem)(nil),             // 54: warden.v1.TaskProblem
+	(*StatusReply)(nil),             // 55: warden.v1.StatusReply
+	(*Facts)(nil),                   // 56: warden.v1.Facts
+	(*Histogram)(nil),               // 57: warden.v1.Histogram
+	(*TaskCount)(nil),               // 58: warden.v1.TaskCount
+	(*RefusalCount)(nil),            // 59: warden.v1.RefusalCount
+	(*RenewalCount)(nil),            // 60: warden.v1.RenewalCount
+	(*ReasonCount)(nil),             // 61: warden.v1.ReasonCount
+	(*NodeFacts)(nil),               // 62: warden.v1.NodeFacts
+	(*ManagerFacts)(nil),            // 63: warden.v1.ManagerFacts
+	(*RaftFacts)(nil),               // 64: warden.v1.RaftFacts
+	(*ClusterFacts)(nil),            // 65: warden.v1.ClusterFacts
+	(*LeaderFacts)(nil),             // 66: warden.v1.LeaderFacts
+	(*ManagerLock)(nil),             // 67: warden.v1.ManagerLock
+	(*ControlLogsRequest)(nil),      // 68: warden.v1.ControlLogsRequest
+	(*EventsRequest)(nil),           // 69: warden.v1.EventsRequest
+	(*Event)(nil),                   // 70: warden.v1.Event
+	(*RevocationListRequest)(nil),   // 71: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),      // 72: warden.v1.RevocationListPart
+	nil,                             // 73: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                             // 74: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                             // 75: warden.v1.CreateNetworkRequest.OptionsEntry
+	nil,                             // 76: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                             // 77: warden.v1.UpdateSecretRequest.LabelsEntry
+	nil,                             // 78: warden.v1.CreateVolumeRequest.LabelsEntry
+	(Kind)(0),                       // 79: warden.v1.Kind
+	(*Object)(nil),                  // 80: warden.v1.Object
+	(PlacementStrategy)(0),          // 81: warden.v1.PlacementStrategy
+	(RootPlace)(0),                  // 82: warden.v1.RootPlace
+	(OnDeadline)(0),                 // 83: warden.v1.OnDeadline
+	(*RootChain)(nil),               // 84: warden.v1.RootChain
+	(Role)(0),                       // 85: warden.v1.Role
+	(Availability)(0),               // 86: warden.v1.Availability
+	(*Exposure)(nil),                // 87: warden.v1.Exposure
+	(*HostPort)(nil),                // 88: warden.v1.HostPort
+	(*TaskPolicy)(nil),              // 89: warden.v1.TaskPolicy
+	(Confinement)(0),                // 90: warden.v1.Confinement
+	(*NetworkFinding)(nil),          // 91: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),             // 92: warden.v1.ServiceSpec
+	(*ExecInput)(nil),               // 93: warden.v1.ExecInput
+	(*InviteOperatorRequest)(nil),   // 94: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),   // 95: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),           // 96: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),         // 97: warden.v1.RenewKeyRequest
+	(*SearchAuditRequest)(nil),      // 98: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),      // 99: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),       // 100: warden.v1.CheckAuditRequest
+	(*ImagesReply)(nil),             // 101: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 102: warden.v1.LogChunk
+	(*ExecOutput)(nil),              // 103: warden.v1.ExecOutput
+	(*InviteOperatorReply)(nil),     // 104: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),             // 105: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),           // 106: warden.v1.RenewKeyReply
+	(*SearchAuditReply)(nil),        // 107: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),              // 108: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),         // 109: warden.v1.CheckAuditReply
 }
 var file_control_proto_depIdxs = []int32{
-	75,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
-	76,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	79,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	80,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
 	13,  // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
 	6,   // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
 	4,   // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
 	5,   // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	75,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	79,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
 	8,   // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
 	10,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	76,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
+	80,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
 	13,  // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
 	11,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
 	12,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
 	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
 	1,   // 14: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	77,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	78,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	79,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	80,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	81,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	82,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	71,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	81,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	81,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	83,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	84,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	85,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	84,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	84,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	86,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	72,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	35,  // 31: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	35,  // 32: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	87,  // 33: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	88,  // 34: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	88,  // 35: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	88,  // 36: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	44,  // 37: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	73,  // 38: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	74,  // 39: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	52,  // 40: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	13,  // 41: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	54,  // 42: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	60,  // 43: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	61,  // 44: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	63,  // 45: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	64,  // 46: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	56,  // 47: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	58,  // 48: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	57,  // 49: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	58,  // 50: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	55,  // 51: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	55,  // 52: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	62,  // 53: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	55,  // 54: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	55,  // 55: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	55,  // 56: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	56,  // 57: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	59,  // 58: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	65,  // 59: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	75,  // 60: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	75,  // 61: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	2,   // 62: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	7,   // 63: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	16,  // 64: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	17,  // 65: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	18,  // 66: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	19,  // 67: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	20,  // 68: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	21,  // 69: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	22,  // 70: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	23,  // 71: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	25,  // 72: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	15,  // 73: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	27,  // 74: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	15,  // 75: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	28,  // 76: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	30,  // 77: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	31,  // 78: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	15,  // 79: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	32,  // 80: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	15,  // 81: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	33,  // 82: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	36,  // 83: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	37,  // 84: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	38,  // 85: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	15,  // 86: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	15,  // 87: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	15,  // 88: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	40,  // 89: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	42,  // 90: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	39,  // 91: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	45,  // 92: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	47,  // 93: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	15,  // 94: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	46,  // 95: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	45,  // 96: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	47,  // 97: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	15,  // 98: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	49,  // 99: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	50,  // 100: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	51,  // 101: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	69,  // 102: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	66,  // 103: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	89,  // 104: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	67,  // 105: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	90,  // 106: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	91,  // 107: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	15,  // 108: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	92,  // 109: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	93,  // 110: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	94,  // 111: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	95,  // 112: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	96,  // 113: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	3,   // 114: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	9,   // 115: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	14,  // 116: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	14,  // 117: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	14,  // 118: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	14,  // 119: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 120: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 121: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	14,  // 122: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	24,  // 123: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	26,  // 124: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	14,  // 125: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	14,  // 126: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	14,  // 127: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	29,  // 128: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	14,  // 129: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	14,  // 130: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	14,  // 131: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	14,  // 132: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	14,  // 133: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	34,  // 134: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	14,  // 135: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	14,  // 136: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	14,  // 137: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	14,  // 138: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	14,  // 139: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	14,  // 140: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	41,  // 141: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	43,  // 142: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	97,  // 143: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	14,  // 144: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	48,  // 145: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	14,  // 146: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	14,  // 147: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	14,  // 148: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	48,  // 149: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	14,  // 150: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	14,  // 151: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	14,  // 152: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	53,  // 153: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	70,  // 154: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	98,  // 155: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	99,  // 156: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	68,  // 157: warden.v1.Control.Events:output_type -> warden.v1.Event
-	100, // 158: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	14,  // 159: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	14,  // 160: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	101, // 161: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	102, // 162: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	103, // 163: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	104, // 164: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	105, // 165: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	114, // [114:166] is the sub-list for method output_type
-	62,  // [62:114] is the sub-list for method input_type
-	62,  // [62:62] is the sub-list for extension type_name
-	62,  // [62:62] is the sub-list for extension extendee
-	0,   // [0:62] is the sub-list for field type_name
+	81,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	82,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	83,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	84,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	85,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	86,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	73,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	85,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	85,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	87,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	88,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	89,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	88,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	88,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	90,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	74,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	75,  // 31: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	35,  // 32: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	35,  // 33: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	91,  // 34: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	92,  // 35: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	92,  // 36: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	92,  // 37: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	44,  // 38: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	76,  // 39: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	77,  // 40: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	48,  // 41: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	78,  // 42: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	54,  // 43: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	13,  // 44: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	56,  // 45: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	62,  // 46: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	63,  // 47: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	65,  // 48: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	66,  // 49: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	58,  // 50: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	60,  // 51: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	59,  // 52: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	60,  // 53: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	57,  // 54: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	57,  // 55: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	64,  // 56: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	57,  // 57: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	57,  // 58: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	57,  // 59: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	58,  // 60: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	61,  // 61: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	67,  // 62: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	79,  // 63: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	79,  // 64: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	2,   // 65: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	7,   // 66: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	16,  // 67: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	17,  // 68: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	18,  // 69: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	19,  // 70: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	20,  // 71: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	21,  // 72: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	22,  // 73: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	23,  // 74: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	25,  // 75: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	15,  // 76: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	27,  // 77: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	15,  // 78: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	28,  // 79: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	30,  // 80: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	31,  // 81: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	15,  // 82: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	32,  // 83: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	15,  // 84: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	33,  // 85: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	36,  // 86: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	37,  // 87: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	38,  // 88: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	15,  // 89: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	15,  // 90: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	15,  // 91: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	40,  // 92: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	42,  // 93: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	39,  // 94: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	45,  // 95: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	47,  // 96: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	15,  // 97: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	46,  // 98: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	45,  // 99: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	47,  // 100: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	15,  // 101: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	49,  // 102: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	49,  // 103: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	51,  // 104: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	52,  // 105: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	53,  // 106: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	71,  // 107: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	68,  // 108: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	93,  // 109: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	69,  // 110: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	94,  // 111: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	95,  // 112: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	15,  // 113: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	96,  // 114: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	97,  // 115: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	98,  // 116: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	99,  // 117: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	100, // 118: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	3,   // 119: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	9,   // 120: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	14,  // 121: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	14,  // 122: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	14,  // 123: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	14,  // 124: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 125: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 126: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	14,  // 127: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	24,  // 128: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	26,  // 129: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	14,  // 130: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	14,  // 131: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	14,  // 132: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	29,  // 133: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	14,  // 134: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	14,  // 135: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	14,  // 136: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	14,  // 137: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	14,  // 138: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	34,  // 139: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	14,  // 140: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	14,  // 141: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	14,  // 142: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	14,  // 143: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	14,  // 144: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	14,  // 145: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	41,  // 146: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	43,  // 147: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	101, // 148: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	14,  // 149: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	48,  // 150: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	14,  // 151: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	14,  // 152: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	14,  // 153: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	48,  // 154: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	14,  // 155: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	50,  // 156: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	50,  // 157: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	14,  // 158: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	14,  // 159: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	55,  // 160: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	72,  // 161: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	102, // 162: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	103, // 163: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	70,  // 164: warden.v1.Control.Events:output_type -> warden.v1.Event
+	104, // 165: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	14,  // 166: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	14,  // 167: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	105, // 168: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	106, // 169: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	107, // 170: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	108, // 171: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	109, // 172: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	119, // [119:173] is the sub-list for method output_type
+	65,  // [65:119] is the sub-list for method input_type
+	65,  // [65:65] is the sub-list for extension type_name
+	65,  // [65:65] is the sub-list for extension extendee
+	0,   // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -6617,7 +6841,7 @@ func file_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   73,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

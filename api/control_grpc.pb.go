@@ -56,6 +56,8 @@ const (
 	Control_CreateConfig_FullMethodName     = "/warden.v1.Control/CreateConfig"
 	Control_RotateConfig_FullMethodName     = "/warden.v1.Control/RotateConfig"
 	Control_RemoveConfig_FullMethodName     = "/warden.v1.Control/RemoveConfig"
+	Control_UpdateSecret_FullMethodName     = "/warden.v1.Control/UpdateSecret"
+	Control_UpdateConfig_FullMethodName     = "/warden.v1.Control/UpdateConfig"
 	Control_CreateVolume_FullMethodName     = "/warden.v1.Control/CreateVolume"
 	Control_RemoveVolume_FullMethodName     = "/warden.v1.Control/RemoveVolume"
 	Control_Status_FullMethodName           = "/warden.v1.Control/Status"
@@ -166,6 +168,10 @@ type ControlClient interface {
 	CreateConfig(ctx context.Context, in *CreateSecretRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RotateConfig(ctx context.Context, in *RotateSecretRequest, opts ...grpc.CallOption) (*RotateSecretReply, error)
 	RemoveConfig(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// UpdateSecret and UpdateConfig set the labels of a secret or config, and store a value as the
+	// next version if it differs from the current one.
+	UpdateSecret(ctx context.Context, in *UpdateSecretRequest, opts ...grpc.CallOption) (*UpdateSecretReply, error)
+	UpdateConfig(ctx context.Context, in *UpdateSecretRequest, opts ...grpc.CallOption) (*UpdateSecretReply, error)
 	// CreateVolume records a volume on a node. The node creates the directory when the first task
 	// needs it. If the node already has the volume, the volume is left unchanged.
 	CreateVolume(ctx context.Context, in *CreateVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
@@ -589,6 +595,26 @@ func (c *controlClient) RemoveConfig(ctx context.Context, in *ReferenceRequest, 
 	return out, nil
 }
 
+func (c *controlClient) UpdateSecret(ctx context.Context, in *UpdateSecretRequest, opts ...grpc.CallOption) (*UpdateSecretReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UpdateSecretReply)
+	err := c.cc.Invoke(ctx, Control_UpdateSecret_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) UpdateConfig(ctx context.Context, in *UpdateSecretRequest, opts ...grpc.CallOption) (*UpdateSecretReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UpdateSecretReply)
+	err := c.cc.Invoke(ctx, Control_UpdateConfig_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) CreateVolume(ctx context.Context, in *CreateVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeReply)
@@ -880,6 +906,10 @@ type ControlServer interface {
 	CreateConfig(context.Context, *CreateSecretRequest) (*ChangeReply, error)
 	RotateConfig(context.Context, *RotateSecretRequest) (*RotateSecretReply, error)
 	RemoveConfig(context.Context, *ReferenceRequest) (*ChangeReply, error)
+	// UpdateSecret and UpdateConfig set the labels of a secret or config, and store a value as the
+	// next version if it differs from the current one.
+	UpdateSecret(context.Context, *UpdateSecretRequest) (*UpdateSecretReply, error)
+	UpdateConfig(context.Context, *UpdateSecretRequest) (*UpdateSecretReply, error)
 	// CreateVolume records a volume on a node. The node creates the directory when the first task
 	// needs it. If the node already has the volume, the volume is left unchanged.
 	CreateVolume(context.Context, *CreateVolumeRequest) (*ChangeReply, error)
@@ -1034,6 +1064,12 @@ func (UnimplementedControlServer) RotateConfig(context.Context, *RotateSecretReq
 }
 func (UnimplementedControlServer) RemoveConfig(context.Context, *ReferenceRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveConfig not implemented")
+}
+func (UnimplementedControlServer) UpdateSecret(context.Context, *UpdateSecretRequest) (*UpdateSecretReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateSecret not implemented")
+}
+func (UnimplementedControlServer) UpdateConfig(context.Context, *UpdateSecretRequest) (*UpdateSecretReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateConfig not implemented")
 }
 func (UnimplementedControlServer) CreateVolume(context.Context, *CreateVolumeRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateVolume not implemented")
@@ -1760,6 +1796,42 @@ func _Control_RemoveConfig_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_UpdateSecret_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateSecretRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).UpdateSecret(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_UpdateSecret_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).UpdateSecret(ctx, req.(*UpdateSecretRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_UpdateConfig_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateSecretRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).UpdateConfig(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_UpdateConfig_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).UpdateConfig(ctx, req.(*UpdateSecretRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_CreateVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CreateVolumeRequest)
 	if err := dec(in); err != nil {
@@ -2134,6 +2206,14 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveConfig",
 			Handler:    _Control_RemoveConfig_Handler,
+		},
+		{
+			MethodName: "UpdateSecret",
+			Handler:    _Control_UpdateSecret_Handler,
+		},
+		{
+			MethodName: "UpdateConfig",
+			Handler:    _Control_UpdateConfig_Handler,
 		},
 		{
 			MethodName: "CreateVolume",

@@ -3560,7 +3560,10 @@ type Network struct {
 	Subnet string `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`
 	// Recorded for Docker's clients, and without effect: only tasks join networks. Requires apply
 	// version 6.
-	Attachable    bool `protobuf:"varint,8,opt,name=attachable,proto3" json:"attachable,omitempty"`
+	Attachable bool `protobuf:"varint,8,opt,name=attachable,proto3" json:"attachable,omitempty"`
+	// Options of Docker's overlay driver. They have no effect, and Docker's clients get them back.
+	// Requires apply version 8.
+	Options       map[string]string `protobuf:"bytes,9,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3649,6 +3652,13 @@ func (x *Network) GetAttachable() bool {
 		return x.Attachable
 	}
 	return false
+}
+
+func (x *Network) GetOptions() map[string]string {
+	if x != nil {
+		return x.Options
+	}
+	return nil
 }
 
 // AddressBlock is an IP prefix that belongs either to a node, for the addresses of its tasks, or to
@@ -5346,7 +5356,10 @@ type ServiceSpec struct {
 	// For a replicated job, the maximum number of tasks that run at the same time, or 0 for no limit.
 	MaxConcurrent uint64 `protobuf:"varint,10,opt,name=max_concurrent,json=maxConcurrent,proto3" json:"max_concurrent,omitempty"`
 	// If absent, only the cluster's strategy applies. Always absent before apply version 4.
-	Placement     *Placement `protobuf:"bytes,11,opt,name=placement,proto3" json:"placement,omitempty"`
+	Placement *Placement `protobuf:"bytes,11,opt,name=placement,proto3" json:"placement,omitempty"`
+	// The fields of a Docker spec that have no effect in Warden, by their path in that spec. Only
+	// package dockerspec interprets them. Requires apply version 8.
+	DockerFields  map[string]string `protobuf:"bytes,12,rep,name=docker_fields,json=dockerFields,proto3" json:"docker_fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5454,6 +5467,13 @@ func (x *ServiceSpec) GetMaxConcurrent() uint64 {
 func (x *ServiceSpec) GetPlacement() *Placement {
 	if x != nil {
 		return x.Placement
+	}
+	return nil
+}
+
+func (x *ServiceSpec) GetDockerFields() map[string]string {
+	if x != nil {
+		return x.DockerFields
 	}
 	return nil
 }
@@ -7450,7 +7470,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x0eexec_forbidden\x18\a \x01(\bR\rexecForbidden\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
-	"\x04port\x18\x02 \x01(\rR\x04port\"\xaf\x02\n" +
+	"\x04port\x18\x02 \x01(\rR\x04port\"\xa6\x03\n" +
 	"\aNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -7461,8 +7481,12 @@ const file_objects_proto_rawDesc = "" +
 	"\x06subnet\x18\a \x01(\tR\x06subnet\x12\x1e\n" +
 	"\n" +
 	"attachable\x18\b \x01(\bR\n" +
-	"attachable\x1a9\n" +
+	"attachable\x129\n" +
+	"\aoptions\x18\t \x03(\v2\x1f.warden.v1.Network.OptionsEntryR\aoptions\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa7\x01\n" +
 	"\fAddressBlock\x12\x0e\n" +
@@ -7641,7 +7665,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"monitor_ns\x18\x04 \x01(\x03R\tmonitorNs\x12*\n" +
 	"\x11max_failure_ratio\x18\x05 \x01(\x01R\x0fmaxFailureRatio\x12,\n" +
-	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\xb5\x04\n" +
+	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\xc5\x05\n" +
 	"\vServiceSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x06labels\x18\x02 \x03(\v2\".warden.v1.ServiceSpec.LabelsEntryR\x06labels\x12\x1a\n" +
@@ -7654,8 +7678,12 @@ const file_objects_proto_rawDesc = "" +
 	"\x04mode\x18\t \x01(\x0e2\x16.warden.v1.ServiceModeR\x04mode\x12%\n" +
 	"\x0emax_concurrent\x18\n" +
 	" \x01(\x04R\rmaxConcurrent\x122\n" +
-	"\tplacement\x18\v \x01(\v2\x14.warden.v1.PlacementR\tplacement\x1a9\n" +
+	"\tplacement\x18\v \x01(\v2\x14.warden.v1.PlacementR\tplacement\x12M\n" +
+	"\rdocker_fields\x18\f \x03(\v2(.warden.v1.ServiceSpec.DockerFieldsEntryR\fdockerFields\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
+	"\x11DockerFieldsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdb\x01\n" +
 	"\tPlacement\x12\x18\n" +
@@ -7963,7 +7991,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -8043,14 +8071,16 @@ var file_objects_proto_goTypes = []any{
 	nil,                       // 75: warden.v1.NodeDescription.GenericResourcesEntry
 	nil,                       // 76: warden.v1.Node.LabelsEntry
 	nil,                       // 77: warden.v1.Network.LabelsEntry
-	nil,                       // 78: warden.v1.Resources.GenericEntry
-	nil,                       // 79: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 80: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 81: warden.v1.Mount.LabelsEntry
-	nil,                       // 82: warden.v1.Container.SysctlsEntry
-	nil,                       // 83: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 84: warden.v1.Secret.LabelsEntry
-	nil,                       // 85: warden.v1.Volume.LabelsEntry
+	nil,                       // 78: warden.v1.Network.OptionsEntry
+	nil,                       // 79: warden.v1.Resources.GenericEntry
+	nil,                       // 80: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 81: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 82: warden.v1.Mount.LabelsEntry
+	nil,                       // 83: warden.v1.Container.SysctlsEntry
+	nil,                       // 84: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 85: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 86: warden.v1.Secret.LabelsEntry
+	nil,                       // 87: warden.v1.Volume.LabelsEntry
 }
 var file_objects_proto_depIdxs = []int32{
 	21,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -8090,92 +8120,94 @@ var file_objects_proto_depIdxs = []int32{
 	5,   // 34: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
 	21,  // 35: warden.v1.Network.meta:type_name -> warden.v1.Meta
 	77,  // 36: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	21,  // 37: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	21,  // 38: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 39: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 40: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	78,  // 41: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	79,  // 42: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	44,  // 43: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	45,  // 44: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 45: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	54,  // 46: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	51,  // 47: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	44,  // 48: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	50,  // 49: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	49,  // 50: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	48,  // 51: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	47,  // 52: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	80,  // 53: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	8,   // 54: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	81,  // 55: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 56: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	82,  // 57: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	52,  // 58: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	53,  // 59: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	10,  // 60: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 61: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	55,  // 62: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 63: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	12,  // 64: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	14,  // 65: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	15,  // 66: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	83,  // 67: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	46,  // 68: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	57,  // 69: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	56,  // 70: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	13,  // 71: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	57,  // 72: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	17,  // 73: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	59,  // 74: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	16,  // 75: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	21,  // 76: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	58,  // 77: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	62,  // 78: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	63,  // 79: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	61,  // 80: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	56,  // 81: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	18,  // 82: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	58,  // 83: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	19,  // 84: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	20,  // 85: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	40,  // 86: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	21,  // 87: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	19,  // 88: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	64,  // 89: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	46,  // 90: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	44,  // 91: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	67,  // 92: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	66,  // 93: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	19,  // 94: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	21,  // 95: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	84,  // 96: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	69,  // 97: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	21,  // 98: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	21,  // 99: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	21,  // 100: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	85,  // 101: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	22,  // 102: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	35,  // 103: warden.v1.Object.node:type_name -> warden.v1.Node
-	37,  // 104: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	38,  // 105: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	43,  // 106: warden.v1.Object.token:type_name -> warden.v1.Token
-	60,  // 107: warden.v1.Object.service:type_name -> warden.v1.Service
-	65,  // 108: warden.v1.Object.task:type_name -> warden.v1.Task
-	68,  // 109: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	70,  // 110: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	71,  // 111: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	41,  // 112: warden.v1.Object.network:type_name -> warden.v1.Network
-	42,  // 113: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	68,  // 114: warden.v1.Object.config:type_name -> warden.v1.Secret
-	70,  // 115: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	72,  // 116: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	24,  // 117: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	118, // [118:118] is the sub-list for method output_type
-	118, // [118:118] is the sub-list for method input_type
-	118, // [118:118] is the sub-list for extension type_name
-	118, // [118:118] is the sub-list for extension extendee
-	0,   // [0:118] is the sub-list for field type_name
+	78,  // 37: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	21,  // 38: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	21,  // 39: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 40: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 41: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	79,  // 42: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	80,  // 43: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	44,  // 44: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	45,  // 45: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 46: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	54,  // 47: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	51,  // 48: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	44,  // 49: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	50,  // 50: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	49,  // 51: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	48,  // 52: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	47,  // 53: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	81,  // 54: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	8,   // 55: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	82,  // 56: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 57: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	83,  // 58: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	52,  // 59: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	53,  // 60: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	10,  // 61: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 62: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	55,  // 63: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 64: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	12,  // 65: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	14,  // 66: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	15,  // 67: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	84,  // 68: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	46,  // 69: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	57,  // 70: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	56,  // 71: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	13,  // 72: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	57,  // 73: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	17,  // 74: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	59,  // 75: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	85,  // 76: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	16,  // 77: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	21,  // 78: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	58,  // 79: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	62,  // 80: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	63,  // 81: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	61,  // 82: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	56,  // 83: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	18,  // 84: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	58,  // 85: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	19,  // 86: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	20,  // 87: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	40,  // 88: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	21,  // 89: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	19,  // 90: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	64,  // 91: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	46,  // 92: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	44,  // 93: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	67,  // 94: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	66,  // 95: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	19,  // 96: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	21,  // 97: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	86,  // 98: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	69,  // 99: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	21,  // 100: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	21,  // 101: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	21,  // 102: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	87,  // 103: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	22,  // 104: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	35,  // 105: warden.v1.Object.node:type_name -> warden.v1.Node
+	37,  // 106: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	38,  // 107: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	43,  // 108: warden.v1.Object.token:type_name -> warden.v1.Token
+	60,  // 109: warden.v1.Object.service:type_name -> warden.v1.Service
+	65,  // 110: warden.v1.Object.task:type_name -> warden.v1.Task
+	68,  // 111: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	70,  // 112: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	71,  // 113: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	41,  // 114: warden.v1.Object.network:type_name -> warden.v1.Network
+	42,  // 115: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	68,  // 116: warden.v1.Object.config:type_name -> warden.v1.Secret
+	70,  // 117: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	72,  // 118: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	24,  // 119: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	120, // [120:120] is the sub-list for method output_type
+	120, // [120:120] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -8207,7 +8239,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   65,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
