@@ -68,6 +68,8 @@ func checkBrowse(r *api.BrowseRequest) error {
 		return warden.Errorf(warden.CodeInvalid, op, "there is no list of kind %d", r.Kind)
 	case len(r.Nodes) > 0 && r.Kind != api.Kind_KIND_TASK, len(r.Services) > 0 && r.Kind != api.Kind_KIND_TASK && r.Kind != api.Kind_KIND_SERVICE:
 		return warden.Errorf(warden.CodeInvalid, op, "a list of each %s has no such part", store.Noun(r.Kind))
+	case r.Reference != "" && (!r.Whole || len(r.Services) > 0 || len(r.Nodes) > 0):
+		return warden.Errorf(warden.CodeInvalid, op, "a request with a reference must ask for whole records, and name no services or nodes")
 	}
 	for _, f := range r.Filters {
 		if !slices.Contains(keys, f.GetKey()) {
@@ -188,7 +190,7 @@ func (l *lister) next(v *store.View, first bool) (reply *api.BrowseReply, more b
 	if first {
 		l.services, l.nodes = byName(v, l.r.Services), slices.Compact(slices.Sorted(slices.Values(l.r.Nodes)))
 	}
-	reply = &api.BrowseReply{Index: v.Index()}
+	reply = &api.BrowseReply{Index: v.Index(), Whole: l.r.Whole}
 	p := page{v: v, r: l.r}
 	bytes := 0
 	for r := range l.records(v) {
@@ -202,7 +204,11 @@ func (l *lister) next(v *store.View, first bool) (reply *api.BrowseReply, more b
 			continue
 		}
 		reply.Outdated = p.judge(line) || reply.Outdated
-		p.finish(line)
+		if l.r.Whole {
+			p.finishWhole(line)
+		} else {
+			p.finish(line)
+		}
 		reply.Lines, bytes = append(reply.Lines, line), bytes+proto.Size(line)
 	}
 	reply.Outdated = reply.Outdated || first && more && l.outdated(v)
@@ -263,6 +269,8 @@ func byName(v *store.View, ids []string) []string {
 // records yields the records after l.last, in list order.
 func (l *lister) records(v *store.View) iter.Seq[store.Record] {
 	switch {
+	case l.r.Reference != "":
+		return l.referenced(v)
 	case l.r.Kind == api.Kind_KIND_TASK && len(l.services) > 0 && len(l.nodes) == 0:
 		return l.bySlot(v)
 	case l.r.Kind == api.Kind_KIND_TASK:

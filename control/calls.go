@@ -167,6 +167,14 @@ func (c caller) RotateConfig(ctx context.Context, r *api.RotateSecretRequest) (*
 	return answer(ctx, c, api.Control_RotateConfig_FullMethodName, r, (*call).rotateConfig)
 }
 
+func (c caller) UpdateSecret(ctx context.Context, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
+	return answer(ctx, c, api.Control_UpdateSecret_FullMethodName, r, (*call).updateSecret)
+}
+
+func (c caller) UpdateConfig(ctx context.Context, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
+	return answer(ctx, c, api.Control_UpdateConfig_FullMethodName, r, (*call).updateConfig)
+}
+
 func (c caller) RemoveConfig(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	return answer(ctx, c, api.Control_RemoveConfig_FullMethodName, r, (*call).removeConfig)
 }

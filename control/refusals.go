@@ -40,6 +40,8 @@ var attempts = map[string]attempted{
 	"RebalanceService": {"rebalance service", api.Kind_KIND_SERVICE},
 	"CreateSecret":     {"create secret", api.Kind_KIND_SECRET},
 	"RotateSecret":     {"rotate secret", api.Kind_KIND_SECRET},
+	"UpdateSecret":     {"update secret", api.Kind_KIND_SECRET},
+	"UpdateConfig":     {"update config", api.Kind_KIND_CONFIG},
 	"RemoveSecret":     {"remove secret", api.Kind_KIND_SECRET},
 	"LogIn":            {"store registry login", api.Kind_KIND_SECRET},
 	"CreateConfig":     {"create config", api.Kind_KIND_CONFIG},

@@ -64,6 +64,8 @@ var table = map[string]need{
 	control + "Exec":             {inZone, Deploy, "run commands in tasks"},
 	control + "CreateSecret":     {inZone, Deploy, "create secrets"},
 	control + "RotateSecret":     {inZone, Deploy, "rotate secrets"},
+	control + "UpdateSecret":     {inZone, Deploy, "update secrets"},
+	control + "UpdateConfig":     {inZone, Deploy, "update configs"},
 	control + "RemoveSecret":     {inZone, Deploy, "remove secrets"},
 	control + "LogIn":            {inZone, Deploy, "store logins for registries"},
 	control + "CreateConfig":     {inZone, Deploy, "create configs"},

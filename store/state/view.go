@@ -340,21 +340,10 @@ func (v *View) Resolve(kind api.Kind, ref string) (string, error) {
 	if o := v.Object(kind, ref); o != nil {
 		return ref, nil
 	}
-	txn := v.txn()
-	switch kind {
-	case api.Kind_KIND_NODE, api.Kind_KIND_ZONE, api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_NETWORK, api.Kind_KIND_OPERATOR:
-		ids := idsOf(txn, kind, byName, ref)
-		if kind == api.Kind_KIND_NODE && len(ids) == 0 {
-			for _, n := range v.Nodes() {
-				if strings.EqualFold(n.GetHostname(), ref) {
-					ids = append(ids, n.GetId())
-				}
-			}
-		}
-		if len(ids) > 0 {
-			return only(op, noun, ref, ids)
-		}
+	if ids := v.named(kind, ref); len(ids) > 0 {
+		return only(op, noun, ref, ids)
 	}
+	txn := v.txn()
 	none := warden.Errorf(warden.CodeNotFound, op, "there is no %s %q", noun, ref)
 	if other := otherSpelling(txn, kind, ref); other != "" {
 		none = warden.Errorf(warden.CodeNotFound, op, "there is no %s %q, but there is %q", noun, ref, other)
@@ -367,6 +356,39 @@ func (v *View) Resolve(kind api.Kind, ref string) (string, error) {
 		return "", warden.Hint(none, fmt.Sprintf("give at least %d characters of the ID", warden.IDPrefixMin))
 	}
 	return only(op, noun, ref, ids)
+}
+
+// Candidates is like Resolve, but returns the sorted IDs of all matching records, and accepts a
+// prefix of any length, as Docker does.
+func (v *View) Candidates(kind api.Kind, ref string) []string {
+	if !slices.Contains(kinds, kind) || ref == "" || len(ref) > warden.HostnameMax {
+		return nil
+	}
+	if v.Object(kind, ref) != nil {
+		return []string{ref}
+	}
+	ids := v.named(kind, ref)
+	if len(ids) == 0 {
+		ids = idsOf(v.txn(), kind, byID+"_prefix", ref)
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// named returns the IDs of the records with this name.
+func (v *View) named(kind api.Kind, name string) (ids []string) {
+	switch kind {
+	case api.Kind_KIND_NODE, api.Kind_KIND_ZONE, api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_NETWORK, api.Kind_KIND_OPERATOR:
+		ids = idsOf(v.txn(), kind, byName, name)
+	}
+	if kind == api.Kind_KIND_NODE && len(ids) == 0 {
+		for _, n := range v.Nodes() {
+			if strings.EqualFold(n.GetHostname(), name) {
+				ids = append(ids, n.GetId())
+			}
+		}
+	}
+	return ids
 }
 
 func only(op, noun, ref string, ids []string) (string, error) {
