@@ -51,6 +51,7 @@ type Config struct {
 	Listen       string // host:port that a manager listens on
 	Advertise    string // address for other nodes to dial; detected if empty
 	Socket       string
+	DockerSocket string // path of a socket that serves Docker's API; off if empty
 	Hostname     string // if empty, the host's current name is used
 	EngineLabels map[string]string
 	// GenericResources holds, for each kind of resource, the amount that tasks on this node can
@@ -159,6 +160,12 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer stopShowing()
+	stopDocker, err := d.serveDocker(ctx)
+	if err != nil {
+		d.halt()
+		d.endNetwork(false)
+		return err
+	}
 	d.logger.Info("started", "state", d.state, "state_dir", cfg.StateDir, "socket", cfg.Socket, "version", cfg.Version)
 	server := d.socketServer()
 	served := make(chan error, 1)
@@ -170,6 +177,7 @@ func Run(ctx context.Context, cfg Config) error {
 	case err = <-served:
 	}
 	server.Stop()
+	stopDocker()
 	d.op.Lock()
 	defer d.op.Unlock()
 	d.halt()

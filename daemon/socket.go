@@ -131,6 +131,12 @@ func (d *Daemon) socketServer() *grpc.Server {
 		// Workers reuse their grown stacks. Further concurrent calls get their own goroutines.
 		grpc.NumStreamWorkers(2),
 		grpc.UnaryInterceptor(d.decide))
+	d.register(s)
+	return s
+}
+
+// register adds the services Local and Control to s, which must intercept calls with d.decide.
+func (d *Daemon) register(s grpc.ServiceRegistrar) {
 	api.RegisterLocalServer(s, &local{d: d})
 	desc := api.Control_ServiceDesc
 	desc.HandlerType = (*any)(nil)
@@ -156,7 +162,6 @@ func (d *Daemon) socketServer() *grpc.Server {
 		}
 	}
 	s.RegisterService(&desc, nil)
-	return s
 }
 
 // decide is the interceptor that authorises calls of the Local service with package policy. Package

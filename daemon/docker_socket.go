@@ -1,0 +1,45 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"net"
+
+	"google.golang.org/grpc/peer"
+
+	"warden/dockerapi"
+	"warden/internal/inproc"
+)
+
+// serveDocker serves Docker's API on the configured socket until stop is called. Each request makes
+// the calls that wardenctl would make on the local socket, in the name of the same user.
+func (d *Daemon) serveDocker(ctx context.Context) (stop func(), err error) {
+	if d.cfg.DockerSocket == "" {
+		return func() {}, nil
+	}
+	logger := d.logger.With("part", "docker")
+	l, err := listenSocket(d.cfg.DockerSocket, logger)
+	if err != nil {
+		return nil, err
+	}
+	conn := &inproc.Conn{Interceptor: d.decide}
+	d.register(conn)
+	server := dockerapi.NewServer(dockerapi.Config{Logger: logger, Version: d.cfg.Version,
+		Accept: func(ctx context.Context, c net.Conn) (context.Context, *dockerapi.Caller, error) {
+			_, who, err := peerCredentials{}.ServerHandshake(c)
+			if err != nil {
+				return nil, nil, err
+			}
+			caller := dockerapi.LocalCaller(fmt.Sprint("uid:", who.(socketCaller).uid), conn)
+			return peer.NewContext(ctx, &peer.Peer{AuthInfo: who}), caller, nil
+		}})
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() { // ends with ctx
+		defer close(done)
+		if err := server.Serve(ctx, l); err != nil {
+			d.fail(err)
+		}
+	}()
+	return func() { cancel(); <-done }, nil
+}

@@ -1,0 +1,61 @@
+package dockerapi
+
+import (
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"warden"
+)
+
+// filters holds the values of each key of a list's filter. A record must match every key.
+type filters map[string][]string
+
+// filters reads the query's filter, and refuses keys that are not among the allowed ones.
+func (r *request) filters(allowed ...string) (filters, error) {
+	return parseFilters(r.query("filters"), allowed)
+}
+
+// parseFilters reads both of Docker's forms: {"key":["value"]} and {"key":{"value":true}}.
+func parseFilters(text string, allowed []string) (filters, error) {
+	f := filters{}
+	if text != "" && json.Unmarshal([]byte(text), &f) != nil {
+		var sets map[string]map[string]bool
+		if json.Unmarshal([]byte(text), &sets) != nil {
+			return nil, dockerError(http.StatusBadRequest, "invalid filter")
+		}
+		f = filters{}
+		for key, set := range sets {
+			f[key] = slices.Sorted(maps.Keys(set))
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(f)) {
+		if !slices.Contains(allowed, key) {
+			return nil, dockerError(http.StatusBadRequest, "invalid filter '%s'", warden.Clip(key))
+		}
+	}
+	return f, nil
+}
+
+// equal reports whether the key is absent or has this value.
+func (f filters) equal(key, value string) bool {
+	return len(f[key]) == 0 || slices.Contains(f[key], value)
+}
+
+// prefix reports whether the key is absent or has a prefix of this value.
+func (f filters) prefix(key, value string) bool {
+	return len(f[key]) == 0 || slices.ContainsFunc(f[key], func(p string) bool { return strings.HasPrefix(value, p) })
+}
+
+// labels reports whether the labels match all values of the key, each NAME or NAME=VALUE.
+func (f filters) labels(key string, labels map[string]string) bool {
+	for _, want := range f[key] {
+		name, value, _ := strings.Cut(want, "=")
+		if got, ok := labels[name]; !ok || value != "" && got != value {
+			return false
+		}
+	}
+	return true
+}

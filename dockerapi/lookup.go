@@ -1,0 +1,45 @@
+package dockerapi
+
+import (
+	"net/http"
+	"strings"
+
+	"warden"
+	"warden/api"
+)
+
+// nounOf returns Docker's word for a kind of record.
+func nounOf(kind api.Kind) string { return strings.ToLower(strings.TrimPrefix(kind.String(), "KIND_")) }
+
+// find returns the record that ref names: by ID, by name, or by a unique prefix of its ID. Its
+// errors have Docker's words.
+func (r *request) find(kind api.Kind, ref string) (*api.Line, error) {
+	var found *api.Line
+	matches := 0
+	if ref != "" {
+		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: kind, Reference: strings.ToValidUTF8(ref, "?")}) {
+			if err != nil {
+				return nil, err
+			}
+			found, matches = line, matches+1
+		}
+	}
+	switch matches {
+	case 0:
+		return nil, dockerError(http.StatusNotFound, "%s %s not found", nounOf(kind), warden.Clip(ref))
+	case 1:
+		return found, nil
+	}
+	return nil, dockerError(http.StatusBadRequest, "%s %s is ambiguous (%d matches found)", nounOf(kind), warden.Clip(ref), matches)
+}
+
+// all returns the records of a kind.
+func (r *request) all(kind api.Kind) (lines []*api.Line, err error) {
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: kind}) {
+		if err != nil {
+			return nil, err
+		}
+		lines = append(lines, line)
+	}
+	return lines, nil
+}

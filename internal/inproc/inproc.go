@@ -1,0 +1,99 @@
+// Package inproc connects gRPC clients to gRPC services in the same process, without encoding
+// messages.
+//
+// A handler gets a copy of each request. The client gets a shallow copy of each reply, whose nested
+// messages may be records of the store, so the client must not change them.
+package inproc
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// Conn is both a grpc.ServiceRegistrar and a grpc.ClientConnInterface. Register all services before
+// the first call. A handler sees the values of the caller's context, and the caller's outgoing
+// metadata as incoming metadata. Streams from the client to the server are not supported.
+type Conn struct {
+	// Interceptor, if not nil, is passed to the handlers of calls with one reply.
+	Interceptor grpc.UnaryServerInterceptor
+
+	methods map[string]method
+}
+
+type method struct {
+	service any
+	unary   grpc.MethodHandler
+	stream  grpc.StreamHandler
+}
+
+// RegisterService implements grpc.ServiceRegistrar.
+func (c *Conn) RegisterService(desc *grpc.ServiceDesc, service any) {
+	if c.methods == nil {
+		c.methods = map[string]method{}
+	}
+	for _, m := range desc.Methods {
+		c.methods["/"+desc.ServiceName+"/"+m.MethodName] = method{service: service, unary: m.Handler}
+	}
+	for _, m := range desc.Streams {
+		if !m.ClientStreams {
+			c.methods["/"+desc.ServiceName+"/"+m.StreamName] = method{service: service, stream: m.Handler}
+		}
+	}
+}
+
+// Invoke implements grpc.ClientConnInterface.
+func (c *Conn) Invoke(ctx context.Context, name string, request, reply any, _ ...grpc.CallOption) error {
+	m := c.methods[name]
+	if m.unary == nil {
+		return status.Errorf(codes.Unimplemented, "unknown method %s", name)
+	}
+	answer, err := m.unary(m.service, incoming(ctx), func(into any) error { return transfer(into, request) }, c.Interceptor)
+	if err == nil {
+		share(reply, answer)
+	}
+	return err
+}
+
+// NewStream implements grpc.ClientConnInterface. The handler runs in a goroutine, which ends when
+// the client has read the whole stream or ctx ends.
+func (c *Conn) NewStream(ctx context.Context, _ *grpc.StreamDesc, name string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	m := c.methods[name]
+	if m.stream == nil {
+		return nil, status.Errorf(codes.Unimplemented, "unknown method %s", name)
+	}
+	return &clientStream{method: m, server: serverStream{ctx: incoming(ctx), replies: make(chan any), started: make(chan struct{})}}, nil
+}
+
+func incoming(ctx context.Context) context.Context {
+	md, _ := metadata.FromOutgoingContext(ctx)
+	return metadata.NewIncomingContext(metadata.NewOutgoingContext(ctx, nil), md)
+}
+
+// transfer copies a request through its wire format. A request that a network would not carry, such
+// as one with invalid UTF-8 or nil elements, therefore never reaches a handler as it is.
+func transfer(to, from any) error {
+	wire, err := proto.Marshal(from.(proto.Message))
+	if err == nil {
+		err = proto.Unmarshal(wire, to.(proto.Message))
+	}
+	if err != nil {
+		return status.Errorf(codes.Internal, "encoding the request: %v", err)
+	}
+	return nil
+}
+
+// share makes the message to a shallow copy of the message from.
+func share(to, from any) {
+	proto.Reset(to.(proto.Message))
+	dst := to.(proto.Message).ProtoReflect()
+	from.(proto.Message).ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		dst.Set(f, v)
+		return true
+	})
+}
