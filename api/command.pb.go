@@ -35,7 +35,8 @@ type Actor struct {
 	// For an operator, the ID of the operator's record. This field and the following ones require
 	// apply version 7.
 	Id string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
-	// For an operator, the ID and the hash of the key that authenticated the connection.
+	// For an operator, the ID and the hash of the key that authenticated the connection. For a
+	// client of the user's own CA, key_id is the certificate's subject (apply version 8).
 	KeyId   string `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	KeyHash []byte `protobuf:"bytes,6,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"`
 	// The IP address of a caller that came over the network.
@@ -224,6 +225,7 @@ type Operation struct {
 	//	*Operation_Note
 	//	*Operation_WitnessTime
 	//	*Operation_PruneAudit
+	//	*Operation_ExportKey
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -410,6 +412,15 @@ func (x *Operation) GetPruneAudit() *PruneAudit {
 	return nil
 }
 
+func (x *Operation) GetExportKey() *ExportKey {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_ExportKey); ok {
+			return x.ExportKey
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -482,6 +493,11 @@ type Operation_PruneAudit struct {
 	PruneAudit *PruneAudit `protobuf:"bytes,34,opt,name=prune_audit,json=pruneAudit,proto3,oneof"`
 }
 
+type Operation_ExportKey struct {
+	// Requires apply version 8.
+	ExportKey *ExportKey `protobuf:"bytes,40,opt,name=export_key,json=exportKey,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -513,6 +529,8 @@ func (*Operation_Note) isOperation_Of() {}
 func (*Operation_WitnessTime) isOperation_Of() {}
 
 func (*Operation_PruneAudit) isOperation_Of() {}
+
+func (*Operation_ExportKey) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -764,6 +782,7 @@ func (x *AcceptInvitation) GetKeyHash() []byte {
 type RenewKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NextHash      []byte                 `protobuf:"bytes,1,opt,name=next_hash,json=nextHash,proto3" json:"next_hash,omitempty"`
+	Exported      [][]byte               `protobuf:"bytes,2,rep,name=exported,proto3" json:"exported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -805,6 +824,83 @@ func (x *RenewKey) GetNextHash() []byte {
 	return nil
 }
 
+func (x *RenewKey) GetExported() [][]byte {
+	if x != nil {
+		return x.Exported
+	}
+	return nil
+}
+
+// ExportKey adds a key for Docker's clients to the actor's own record. See ExportKeyRequest.
+type ExportKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the new key.
+	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Hash          []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	TtlNs         int64  `protobuf:"varint,3,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"`
+	Replaces      []byte `protobuf:"bytes,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportKey) Reset() {
+	*x = ExportKey{}
+	mi := &file_command_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportKey) ProtoMessage() {}
+
+func (x *ExportKey) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportKey.ProtoReflect.Descriptor instead.
+func (*ExportKey) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ExportKey) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ExportKey) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *ExportKey) GetTtlNs() int64 {
+	if x != nil {
+		return x.TtlNs
+	}
+	return 0
+}
+
+func (x *ExportKey) GetReplaces() []byte {
+	if x != nil {
+		return x.Replaces
+	}
+	return nil
+}
+
 // Put writes one object. expect must equal the object's current version, or be 0 if the object must
 // not exist yet.
 type Put struct {
@@ -817,7 +913,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_command_proto_msgTypes[8]
+	mi := &file_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +925,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[8]
+	mi := &file_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +938,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{8}
+	return file_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Put) GetObject() *Object {
@@ -871,7 +967,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +979,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -896,7 +992,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{9}
+	return file_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Delete) GetKind() Kind {
@@ -932,7 +1028,7 @@ type UseToken struct {
 
 func (x *UseToken) Reset() {
 	*x = UseToken{}
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1040,7 @@ func (x *UseToken) String() string {
 func (*UseToken) ProtoMessage() {}
 
 func (x *UseToken) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1053,7 @@ func (x *UseToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseToken.ProtoReflect.Descriptor instead.
 func (*UseToken) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{10}
+	return file_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UseToken) GetTokenId() string {
@@ -981,7 +1077,7 @@ type ReportTask struct {
 
 func (x *ReportTask) Reset() {
 	*x = ReportTask{}
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1089,7 @@ func (x *ReportTask) String() string {
 func (*ReportTask) ProtoMessage() {}
 
 func (x *ReportTask) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1102,7 @@ func (x *ReportTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTask.ProtoReflect.Descriptor instead.
 func (*ReportTask) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{11}
+	return file_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReportTask) GetTaskId() string {
@@ -1044,7 +1140,7 @@ type DescribeNode struct {
 
 func (x *DescribeNode) Reset() {
 	*x = DescribeNode{}
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1152,7 @@ func (x *DescribeNode) String() string {
 func (*DescribeNode) ProtoMessage() {}
 
 func (x *DescribeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1165,7 @@ func (x *DescribeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeNode.ProtoReflect.Descriptor instead.
 func (*DescribeNode) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{12}
+	return file_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DescribeNode) GetNodeId() string {
@@ -1109,7 +1205,7 @@ type AdvanceUpdate struct {
 
 func (x *AdvanceUpdate) Reset() {
 	*x = AdvanceUpdate{}
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1121,7 +1217,7 @@ func (x *AdvanceUpdate) String() string {
 func (*AdvanceUpdate) ProtoMessage() {}
 
 func (x *AdvanceUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1134,7 +1230,7 @@ func (x *AdvanceUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceUpdate.ProtoReflect.Descriptor instead.
 func (*AdvanceUpdate) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{13}
+	return file_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AdvanceUpdate) GetServiceId() string {
@@ -1187,7 +1283,7 @@ type RollBack struct {
 
 func (x *RollBack) Reset() {
 	*x = RollBack{}
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1199,7 +1295,7 @@ func (x *RollBack) String() string {
 func (*RollBack) ProtoMessage() {}
 
 func (x *RollBack) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1212,7 +1308,7 @@ func (x *RollBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollBack.ProtoReflect.Descriptor instead.
 func (*RollBack) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{14}
+	return file_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RollBack) GetServiceId() string {
@@ -1248,7 +1344,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1260,7 +1356,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1273,7 +1369,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{15}
+	return file_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Rebalance) GetServiceId() string {
@@ -1302,7 +1398,7 @@ type CountNodes struct {
 
 func (x *CountNodes) Reset() {
 	*x = CountNodes{}
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1410,7 @@ func (x *CountNodes) String() string {
 func (*CountNodes) ProtoMessage() {}
 
 func (x *CountNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1423,7 @@ func (x *CountNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
 func (*CountNodes) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{16}
+	return file_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CountNodes) GetServiceId() string {
@@ -1356,7 +1452,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1464,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1477,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{17}
+	return file_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -1402,7 +1498,7 @@ type ResetTime struct {
 
 func (x *ResetTime) Reset() {
 	*x = ResetTime{}
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1510,7 @@ func (x *ResetTime) String() string {
 func (*ResetTime) ProtoMessage() {}
 
 func (x *ResetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1523,7 @@ func (x *ResetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
 func (*ResetTime) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{18}
+	return file_command_proto_rawDescGZIP(), []int{19}
 }
 
 // Result is the outcome of applying a command. The store keeps the results of recent commands, so
@@ -1448,7 +1544,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1556,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1569,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{19}
+	return file_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -1536,7 +1632,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +1644,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +1657,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{20}
+	return file_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -1644,7 +1740,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +1752,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +1765,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{21}
+	return file_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -1707,7 +1803,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\x91\a\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xc8\a\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -1728,7 +1824,9 @@ const file_command_proto_rawDesc = "" +
 	"\x04note\x18  \x01(\v2\x14.warden.v1.AuditNoteH\x00R\x04note\x12;\n" +
 	"\fwitness_time\x18! \x01(\v2\x16.warden.v1.WitnessTimeH\x00R\vwitnessTime\x128\n" +
 	"\vprune_audit\x18\" \x01(\v2\x15.warden.v1.PruneAuditH\x00R\n" +
-	"pruneAuditB\x04\n" +
+	"pruneAudit\x125\n" +
+	"\n" +
+	"export_key\x18( \x01(\v2\x14.warden.v1.ExportKeyH\x00R\texportKeyB\x04\n" +
 	"\x02of\"\xc8\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -1747,9 +1845,15 @@ const file_command_proto_rawDesc = "" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\"H\n" +
 	"\x10AcceptInvitation\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x19\n" +
-	"\bkey_hash\x18\x02 \x01(\fR\akeyHash\"'\n" +
+	"\bkey_hash\x18\x02 \x01(\fR\akeyHash\"C\n" +
 	"\bRenewKey\x12\x1b\n" +
-	"\tnext_hash\x18\x01 \x01(\fR\bnextHash\"H\n" +
+	"\tnext_hash\x18\x01 \x01(\fR\bnextHash\x12\x1a\n" +
+	"\bexported\x18\x02 \x03(\fR\bexported\"b\n" +
+	"\tExportKey\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x15\n" +
+	"\x06ttl_ns\x18\x03 \x01(\x03R\x05ttlNs\x12\x1a\n" +
+	"\breplaces\x18\x04 \x01(\fR\breplaces\"H\n" +
 	"\x03Put\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\x04R\x06expect\"U\n" +
@@ -1829,7 +1933,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),            // 0: warden.v1.Actor
 	(*Command)(nil),          // 1: warden.v1.Command
@@ -1839,63 +1943,65 @@ var file_command_proto_goTypes = []any{
 	(*PruneAudit)(nil),       // 5: warden.v1.PruneAudit
 	(*AcceptInvitation)(nil), // 6: warden.v1.AcceptInvitation
 	(*RenewKey)(nil),         // 7: warden.v1.RenewKey
-	(*Put)(nil),              // 8: warden.v1.Put
-	(*Delete)(nil),           // 9: warden.v1.Delete
-	(*UseToken)(nil),         // 10: warden.v1.UseToken
-	(*ReportTask)(nil),       // 11: warden.v1.ReportTask
-	(*DescribeNode)(nil),     // 12: warden.v1.DescribeNode
-	(*AdvanceUpdate)(nil),    // 13: warden.v1.AdvanceUpdate
-	(*RollBack)(nil),         // 14: warden.v1.RollBack
-	(*Rebalance)(nil),        // 15: warden.v1.Rebalance
-	(*CountNodes)(nil),       // 16: warden.v1.CountNodes
-	(*WithdrawJoin)(nil),     // 17: warden.v1.WithdrawJoin
-	(*ResetTime)(nil),        // 18: warden.v1.ResetTime
-	(*Result)(nil),           // 19: warden.v1.Result
-	(*SnapshotHeader)(nil),   // 20: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),     // 21: warden.v1.StoredResult
-	(*AuditObject)(nil),      // 22: warden.v1.AuditObject
-	(*Object)(nil),           // 23: warden.v1.Object
-	(Kind)(0),                // 24: warden.v1.Kind
-	(*TaskStatus)(nil),       // 25: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 26: warden.v1.NodeDescription
-	(UpdateState)(0),         // 27: warden.v1.UpdateState
-	(*AuditTree)(nil),        // 28: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 29: warden.v1.AuditAge
+	(*ExportKey)(nil),        // 8: warden.v1.ExportKey
+	(*Put)(nil),              // 9: warden.v1.Put
+	(*Delete)(nil),           // 10: warden.v1.Delete
+	(*UseToken)(nil),         // 11: warden.v1.UseToken
+	(*ReportTask)(nil),       // 12: warden.v1.ReportTask
+	(*DescribeNode)(nil),     // 13: warden.v1.DescribeNode
+	(*AdvanceUpdate)(nil),    // 14: warden.v1.AdvanceUpdate
+	(*RollBack)(nil),         // 15: warden.v1.RollBack
+	(*Rebalance)(nil),        // 16: warden.v1.Rebalance
+	(*CountNodes)(nil),       // 17: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),     // 18: warden.v1.WithdrawJoin
+	(*ResetTime)(nil),        // 19: warden.v1.ResetTime
+	(*Result)(nil),           // 20: warden.v1.Result
+	(*SnapshotHeader)(nil),   // 21: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),     // 22: warden.v1.StoredResult
+	(*AuditObject)(nil),      // 23: warden.v1.AuditObject
+	(*Object)(nil),           // 24: warden.v1.Object
+	(Kind)(0),                // 25: warden.v1.Kind
+	(*TaskStatus)(nil),       // 26: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 27: warden.v1.NodeDescription
+	(UpdateState)(0),         // 28: warden.v1.UpdateState
+	(*AuditTree)(nil),        // 29: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 30: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
 	2,  // 1: warden.v1.Command.operations:type_name -> warden.v1.Operation
-	8,  // 2: warden.v1.Operation.put:type_name -> warden.v1.Put
-	9,  // 3: warden.v1.Operation.delete:type_name -> warden.v1.Delete
-	10, // 4: warden.v1.Operation.use_token:type_name -> warden.v1.UseToken
-	11, // 5: warden.v1.Operation.report_task:type_name -> warden.v1.ReportTask
-	12, // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
-	13, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
-	14, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
-	16, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
-	15, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
-	17, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	18, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	9,  // 2: warden.v1.Operation.put:type_name -> warden.v1.Put
+	10, // 3: warden.v1.Operation.delete:type_name -> warden.v1.Delete
+	11, // 4: warden.v1.Operation.use_token:type_name -> warden.v1.UseToken
+	12, // 5: warden.v1.Operation.report_task:type_name -> warden.v1.ReportTask
+	13, // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
+	14, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
+	15, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
+	17, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	16, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
+	18, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	19, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
 	6,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
 	7,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
 	3,  // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
 	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
-	22, // 18: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 19: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	23, // 20: warden.v1.Put.object:type_name -> warden.v1.Object
-	24, // 21: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	25, // 22: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	26, // 23: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	27, // 24: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	28, // 25: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	29, // 26: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	19, // 27: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
+	23, // 19: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 20: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	24, // 21: warden.v1.Put.object:type_name -> warden.v1.Object
+	25, // 22: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	26, // 23: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	27, // 24: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	28, // 25: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	29, // 26: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	30, // 27: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	20, // 28: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -1922,6 +2028,7 @@ func file_command_proto_init() {
 		(*Operation_Note)(nil),
 		(*Operation_WitnessTime)(nil),
 		(*Operation_PruneAudit)(nil),
+		(*Operation_ExportKey)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1929,7 +2036,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

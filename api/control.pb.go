@@ -6450,7 +6450,7 @@ const file_control_proto_rawDesc = "" +
 	"\x15ZONE_STEP_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fZONE_STEP_DRAIN\x10\x01\x12\x12\n" +
 	"\x0eZONE_STEP_WIPE\x10\x02\x12\x15\n" +
-	"\x11ZONE_STEP_REISSUE\x10\x032\x8b\x1e\n" +
+	"\x11ZONE_STEP_REISSUE\x10\x032\x9c\x1f\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -6507,7 +6507,9 @@ const file_control_proto_rawDesc = "" +
 	"\x0eUpdateOperator\x12 .warden.v1.UpdateOperatorRequest\x1a\x16.warden.v1.ChangeReply\x12E\n" +
 	"\x0eRemoveOperator\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12:\n" +
 	"\x06WhoAmI\x12\x18.warden.v1.WhoAmIRequest\x1a\x16.warden.v1.WhoAmIReply\x12@\n" +
-	"\bRenewKey\x12\x1a.warden.v1.RenewKeyRequest\x1a\x18.warden.v1.RenewKeyReply\x12K\n" +
+	"\bRenewKey\x12\x1a.warden.v1.RenewKeyRequest\x1a\x18.warden.v1.RenewKeyReply\x12J\n" +
+	"\x0eCreateOperator\x12 .warden.v1.CreateOperatorRequest\x1a\x16.warden.v1.ChangeReply\x12C\n" +
+	"\tExportKey\x12\x1b.warden.v1.ExportKeyRequest\x1a\x19.warden.v1.ExportKeyReply\x12K\n" +
 	"\vSearchAudit\x12\x1d.warden.v1.SearchAuditRequest\x1a\x1b.warden.v1.SearchAuditReply0\x01\x12E\n" +
 	"\vExportAudit\x12\x1d.warden.v1.ExportAuditRequest\x1a\x15.warden.v1.AuditLines0\x01\x12F\n" +
 	"\n" +
@@ -6627,18 +6629,21 @@ var file_control_proto_goTypes = []any{
 	(*UpdateOperatorRequest)(nil),   // 95: warden.v1.UpdateOperatorRequest
 	(*WhoAmIRequest)(nil),           // 96: warden.v1.WhoAmIRequest
 	(*RenewKeyRequest)(nil),         // 97: warden.v1.RenewKeyRequest
-	(*SearchAuditRequest)(nil),      // 98: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),      // 99: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),       // 100: warden.v1.CheckAuditRequest
-	(*ImagesReply)(nil),             // 101: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 102: warden.v1.LogChunk
-	(*ExecOutput)(nil),              // 103: warden.v1.ExecOutput
-	(*InviteOperatorReply)(nil),     // 104: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),             // 105: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),           // 106: warden.v1.RenewKeyReply
-	(*SearchAuditReply)(nil),        // 107: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),              // 108: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),         // 109: warden.v1.CheckAuditReply
+	(*CreateOperatorRequest)(nil),   // 98: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),        // 99: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),      // 100: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),      // 101: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),       // 102: warden.v1.CheckAuditRequest
+	(*ImagesReply)(nil),             // 103: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 104: warden.v1.LogChunk
+	(*ExecOutput)(nil),              // 105: warden.v1.ExecOutput
+	(*InviteOperatorReply)(nil),     // 106: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),             // 107: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),           // 108: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),          // 109: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),        // 110: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),              // 111: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),         // 112: warden.v1.CheckAuditReply
 }
 var file_control_proto_depIdxs = []int32{
 	79,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -6757,65 +6762,69 @@ var file_control_proto_depIdxs = []int32{
 	15,  // 113: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
 	96,  // 114: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
 	97,  // 115: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	98,  // 116: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	99,  // 117: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	100, // 118: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	3,   // 119: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	9,   // 120: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	14,  // 121: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	14,  // 122: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	14,  // 123: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	14,  // 124: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 125: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 126: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	14,  // 127: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	24,  // 128: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	26,  // 129: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	14,  // 130: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	14,  // 131: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	14,  // 132: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	29,  // 133: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	14,  // 134: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	14,  // 135: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	14,  // 136: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	14,  // 137: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	14,  // 138: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	34,  // 139: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	14,  // 140: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	14,  // 141: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	14,  // 142: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	14,  // 143: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	14,  // 144: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	14,  // 145: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	41,  // 146: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	43,  // 147: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	101, // 148: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	14,  // 149: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	48,  // 150: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	14,  // 151: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	14,  // 152: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	14,  // 153: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	48,  // 154: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	14,  // 155: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	50,  // 156: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	50,  // 157: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	14,  // 158: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	14,  // 159: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	55,  // 160: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	72,  // 161: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	102, // 162: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	103, // 163: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	70,  // 164: warden.v1.Control.Events:output_type -> warden.v1.Event
-	104, // 165: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	14,  // 166: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	14,  // 167: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	105, // 168: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	106, // 169: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	107, // 170: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	108, // 171: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	109, // 172: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	119, // [119:173] is the sub-list for method output_type
-	65,  // [65:119] is the sub-list for method input_type
+	98,  // 116: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	99,  // 117: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	100, // 118: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	101, // 119: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	102, // 120: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	3,   // 121: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	9,   // 122: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	14,  // 123: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	14,  // 124: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	14,  // 125: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	14,  // 126: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 127: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 128: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	14,  // 129: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	24,  // 130: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	26,  // 131: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	14,  // 132: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	14,  // 133: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	14,  // 134: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	29,  // 135: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	14,  // 136: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	14,  // 137: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	14,  // 138: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	14,  // 139: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	14,  // 140: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	34,  // 141: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	14,  // 142: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	14,  // 143: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	14,  // 144: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	14,  // 145: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	14,  // 146: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	14,  // 147: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	41,  // 148: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	43,  // 149: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	103, // 150: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	14,  // 151: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	48,  // 152: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	14,  // 153: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	14,  // 154: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	14,  // 155: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	48,  // 156: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	14,  // 157: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	50,  // 158: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	50,  // 159: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	14,  // 160: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	14,  // 161: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	55,  // 162: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	72,  // 163: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	104, // 164: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	105, // 165: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	70,  // 166: warden.v1.Control.Events:output_type -> warden.v1.Event
+	106, // 167: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	14,  // 168: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	14,  // 169: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	107, // 170: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	108, // 171: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	14,  // 172: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	109, // 173: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	110, // 174: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	111, // 175: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	112, // 176: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	121, // [121:177] is the sub-list for method output_type
+	65,  // [65:121] is the sub-list for method input_type
 	65,  // [65:65] is the sub-list for extension type_name
 	65,  // [65:65] is the sub-list for extension extendee
 	0,   // [0:65] is the sub-list for field type_name

@@ -70,6 +70,8 @@ const (
 	Control_RemoveOperator_FullMethodName   = "/warden.v1.Control/RemoveOperator"
 	Control_WhoAmI_FullMethodName           = "/warden.v1.Control/WhoAmI"
 	Control_RenewKey_FullMethodName         = "/warden.v1.Control/RenewKey"
+	Control_CreateOperator_FullMethodName   = "/warden.v1.Control/CreateOperator"
+	Control_ExportKey_FullMethodName        = "/warden.v1.Control/ExportKey"
 	Control_SearchAudit_FullMethodName      = "/warden.v1.Control/SearchAudit"
 	Control_ExportAudit_FullMethodName      = "/warden.v1.Control/ExportAudit"
 	Control_CheckAudit_FullMethodName       = "/warden.v1.Control/CheckAudit"
@@ -200,6 +202,9 @@ type ControlClient interface {
 	// WhoAmI describes the caller. The manager that receives the call answers from its own replica.
 	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIReply, error)
 	RenewKey(ctx context.Context, in *RenewKeyRequest, opts ...grpc.CallOption) (*RenewKeyReply, error)
+	// CreateOperator and ExportKey require apply version 8.
+	CreateOperator(ctx context.Context, in *CreateOperatorRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	ExportKey(ctx context.Context, in *ExportKeyRequest, opts ...grpc.CallOption) (*ExportKeyReply, error)
 	// SearchAudit streams the audit records that meet conditions, oldest first.
 	SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error)
 	// ExportAudit streams the audit log as JSON lines, with signed checkpoints.
@@ -765,6 +770,26 @@ func (c *controlClient) RenewKey(ctx context.Context, in *RenewKeyRequest, opts 
 	return out, nil
 }
 
+func (c *controlClient) CreateOperator(ctx context.Context, in *CreateOperatorRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_CreateOperator_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ExportKey(ctx context.Context, in *ExportKeyRequest, opts ...grpc.CallOption) (*ExportKeyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExportKeyReply)
+	err := c.cc.Invoke(ctx, Control_ExportKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_SearchAudit_FullMethodName, cOpts...)
@@ -938,6 +963,9 @@ type ControlServer interface {
 	// WhoAmI describes the caller. The manager that receives the call answers from its own replica.
 	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIReply, error)
 	RenewKey(context.Context, *RenewKeyRequest) (*RenewKeyReply, error)
+	// CreateOperator and ExportKey require apply version 8.
+	CreateOperator(context.Context, *CreateOperatorRequest) (*ChangeReply, error)
+	ExportKey(context.Context, *ExportKeyRequest) (*ExportKeyReply, error)
 	// SearchAudit streams the audit records that meet conditions, oldest first.
 	SearchAudit(*SearchAuditRequest, grpc.ServerStreamingServer[SearchAuditReply]) error
 	// ExportAudit streams the audit log as JSON lines, with signed checkpoints.
@@ -1106,6 +1134,12 @@ func (UnimplementedControlServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoA
 }
 func (UnimplementedControlServer) RenewKey(context.Context, *RenewKeyRequest) (*RenewKeyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewKey not implemented")
+}
+func (UnimplementedControlServer) CreateOperator(context.Context, *CreateOperatorRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateOperator not implemented")
+}
+func (UnimplementedControlServer) ExportKey(context.Context, *ExportKeyRequest) (*ExportKeyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExportKey not implemented")
 }
 func (UnimplementedControlServer) SearchAudit(*SearchAuditRequest, grpc.ServerStreamingServer[SearchAuditReply]) error {
 	return status.Error(codes.Unimplemented, "method SearchAudit not implemented")
@@ -2016,6 +2050,42 @@ func _Control_RenewKey_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_CreateOperator_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateOperatorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).CreateOperator(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_CreateOperator_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).CreateOperator(ctx, req.(*CreateOperatorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ExportKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExportKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ExportKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ExportKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ExportKey(ctx, req.(*ExportKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_SearchAudit_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(SearchAuditRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -2246,6 +2316,14 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RenewKey",
 			Handler:    _Control_RenewKey_Handler,
+		},
+		{
+			MethodName: "CreateOperator",
+			Handler:    _Control_CreateOperator_Handler,
+		},
+		{
+			MethodName: "ExportKey",
+			Handler:    _Control_ExportKey_Handler,
 		},
 		{
 			MethodName: "CheckAudit",

@@ -1413,9 +1413,15 @@ type Cluster struct {
 	// The public keys that verify checkpoints, oldest first. The last key is the current one.
 	AuditKeys []*AuditKey `protobuf:"bytes,82,rep,name=audit_keys,json=auditKeys,proto3" json:"audit_keys,omitempty"`
 	// Increases with each recovery of the cluster, because a recovery can lose signed records.
-	AuditEpoch    uint64 `protobuf:"varint,83,opt,name=audit_epoch,json=auditEpoch,proto3" json:"audit_epoch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AuditEpoch uint64 `protobuf:"varint,83,opt,name=audit_epoch,json=auditEpoch,proto3" json:"audit_epoch,omitempty"`
+	// The certificate of the API CA, in DER. That CA signs the certificates with which managers serve
+	// Docker's API. This field and the next require apply version 8.
+	ApiCaCert []byte `protobuf:"bytes,90,opt,name=api_ca_cert,json=apiCaCert,proto3" json:"api_ca_cert,omitempty"`
+	// The API CA's private key in PKCS #8, sealed with the keyset and bound to (cluster,
+	// "api-ca-key").
+	SealedApiCaKey []byte `protobuf:"bytes,91,opt,name=sealed_api_ca_key,json=sealedApiCaKey,proto3" json:"sealed_api_ca_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -1763,6 +1769,20 @@ func (x *Cluster) GetAuditEpoch() uint64 {
 	return 0
 }
 
+func (x *Cluster) GetApiCaCert() []byte {
+	if x != nil {
+		return x.ApiCaCert
+	}
+	return nil
+}
+
+func (x *Cluster) GetSealedApiCaKey() []byte {
+	if x != nil {
+		return x.SealedApiCaKey
+	}
+	return nil
+}
+
 // AuditKey is a public key that verifies checkpoints of the audit log.
 type AuditKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1819,7 +1839,10 @@ type Operator struct {
 	// Sorted by role, with at most one grant for each role.
 	Grants []*Grant `protobuf:"bytes,4,rep,name=grants,proto3" json:"grants,omitempty"`
 	// One key for each login, oldest first.
-	Keys          []*OperatorKey `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys []*OperatorKey `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The subjects of certificates from the user's own CA whose holders act as this operator on
+	// Docker's port, in canonical form and sorted. Requires apply version 8.
+	Subjects      []string `protobuf:"bytes,6,rep,name=subjects,proto3" json:"subjects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1885,6 +1908,13 @@ func (x *Operator) GetGrants() []*Grant {
 func (x *Operator) GetKeys() []*OperatorKey {
 	if x != nil {
 		return x.Keys
+	}
+	return nil
+}
+
+func (x *Operator) GetSubjects() []string {
+	if x != nil {
+		return x.Subjects
 	}
 	return nil
 }
@@ -1961,7 +1991,10 @@ type OperatorKey struct {
 	IssuedNs  int64 `protobuf:"varint,5,opt,name=issued_ns,json=issuedNs,proto3" json:"issued_ns,omitempty"`
 	ExpiresNs int64 `protobuf:"varint,6,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
 	// True if the key cannot be renewed.
-	Static        bool `protobuf:"varint,7,opt,name=static,proto3" json:"static,omitempty"`
+	Static bool `protobuf:"varint,7,opt,name=static,proto3" json:"static,omitempty"`
+	// For a key that was exported for Docker's clients, the ID of the key that made it. An exported
+	// key is static, and ends with that key at the latest. Requires apply version 8.
+	ParentId      string `protobuf:"bytes,8,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2043,6 +2076,13 @@ func (x *OperatorKey) GetStatic() bool {
 		return x.Static
 	}
 	return false
+}
+
+func (x *OperatorKey) GetParentId() string {
+	if x != nil {
+		return x.ParentId
+	}
+	return ""
 }
 
 // RootChain lists the CAs above the cluster's root if that root is itself an intermediate CA. The
@@ -7235,7 +7275,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xad\x0e\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xf8\x0e\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -7289,18 +7329,21 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"audit_keys\x18R \x03(\v2\x13.warden.v1.AuditKeyR\tauditKeys\x12\x1f\n" +
 	"\vaudit_epoch\x18S \x01(\x04R\n" +
-	"auditEpoch\"&\n" +
+	"auditEpoch\x12\x1e\n" +
+	"\vapi_ca_cert\x18Z \x01(\fR\tapiCaCert\x12)\n" +
+	"\x11sealed_api_ca_key\x18[ \x01(\fR\x0esealedApiCaKey\"&\n" +
 	"\bAuditKey\x12\x1a\n" +
-	"\bverifier\x18\x01 \x01(\tR\bverifier\"\xa9\x01\n" +
+	"\bverifier\x18\x01 \x01(\tR\bverifier\"\xc5\x01\n" +
 	"\bOperator\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12(\n" +
 	"\x06grants\x18\x04 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12*\n" +
-	"\x04keys\x18\x05 \x03(\v2\x16.warden.v1.OperatorKeyR\x04keys\"1\n" +
+	"\x04keys\x18\x05 \x03(\v2\x16.warden.v1.OperatorKeyR\x04keys\x12\x1a\n" +
+	"\bsubjects\x18\x06 \x03(\tR\bsubjects\"1\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x14\n" +
-	"\x05zones\x18\x02 \x03(\tR\x05zones\"\xbe\x01\n" +
+	"\x05zones\x18\x02 \x03(\tR\x05zones\"\xdb\x01\n" +
 	"\vOperatorKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1b\n" +
@@ -7309,7 +7352,8 @@ const file_objects_proto_rawDesc = "" +
 	"\tissued_ns\x18\x05 \x01(\x03R\bissuedNs\x12\x1d\n" +
 	"\n" +
 	"expires_ns\x18\x06 \x01(\x03R\texpiresNs\x12\x16\n" +
-	"\x06static\x18\a \x01(\bR\x06static\"!\n" +
+	"\x06static\x18\a \x01(\bR\x06static\x12\x1b\n" +
+	"\tparent_id\x18\b \x01(\tR\bparentId\"!\n" +
 	"\tRootChain\x12\x14\n" +
 	"\x05certs\x18\x01 \x03(\fR\x05certs\"u\n" +
 	"\aOldRoot\x12\x12\n" +

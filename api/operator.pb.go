@@ -175,7 +175,69 @@ func (x *InviteOperatorReply) GetWarnings() []string {
 	return nil
 }
 
-// UpdateOperatorRequest changes an operator's grants, or removes keys.
+// CreateOperatorRequest creates an operator without an invitation.
+type CreateOperatorRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Grants []*Grant               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
+	// See Operator.subjects. The manager brings the subjects into canonical form.
+	Subjects      []string `protobuf:"bytes,3,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateOperatorRequest) Reset() {
+	*x = CreateOperatorRequest{}
+	mi := &file_operator_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateOperatorRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateOperatorRequest) ProtoMessage() {}
+
+func (x *CreateOperatorRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_operator_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateOperatorRequest.ProtoReflect.Descriptor instead.
+func (*CreateOperatorRequest) Descriptor() ([]byte, []int) {
+	return file_operator_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CreateOperatorRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CreateOperatorRequest) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *CreateOperatorRequest) GetSubjects() []string {
+	if x != nil {
+		return x.Subjects
+	}
+	return nil
+}
+
+// UpdateOperatorRequest changes an operator's grants or subjects, or removes keys.
 type UpdateOperatorRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
@@ -185,14 +247,17 @@ type UpdateOperatorRequest struct {
 	// A grant without zones removes its role in all zones.
 	Remove []*Grant `protobuf:"bytes,4,rep,name=remove,proto3" json:"remove,omitempty"`
 	// The IDs of the keys, or of the unused invitations, to remove.
-	RemoveKeys    []string `protobuf:"bytes,5,rep,name=remove_keys,json=removeKeys,proto3" json:"remove_keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RemoveKeys []string `protobuf:"bytes,5,rep,name=remove_keys,json=removeKeys,proto3" json:"remove_keys,omitempty"`
+	// The subjects to bind and to unbind. Both require apply version 8.
+	AddSubjects    []string `protobuf:"bytes,6,rep,name=add_subjects,json=addSubjects,proto3" json:"add_subjects,omitempty"`
+	RemoveSubjects []string `protobuf:"bytes,7,rep,name=remove_subjects,json=removeSubjects,proto3" json:"remove_subjects,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UpdateOperatorRequest) Reset() {
 	*x = UpdateOperatorRequest{}
-	mi := &file_operator_proto_msgTypes[2]
+	mi := &file_operator_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -204,7 +269,7 @@ func (x *UpdateOperatorRequest) String() string {
 func (*UpdateOperatorRequest) ProtoMessage() {}
 
 func (x *UpdateOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_operator_proto_msgTypes[2]
+	mi := &file_operator_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -217,7 +282,7 @@ func (x *UpdateOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateOperatorRequest.ProtoReflect.Descriptor instead.
 func (*UpdateOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_operator_proto_rawDescGZIP(), []int{2}
+	return file_operator_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *UpdateOperatorRequest) GetReference() string {
@@ -255,6 +320,20 @@ func (x *UpdateOperatorRequest) GetRemoveKeys() []string {
 	return nil
 }
 
+func (x *UpdateOperatorRequest) GetAddSubjects() []string {
+	if x != nil {
+		return x.AddSubjects
+	}
+	return nil
+}
+
+func (x *UpdateOperatorRequest) GetRemoveSubjects() []string {
+	if x != nil {
+		return x.RemoveSubjects
+	}
+	return nil
+}
+
 type WhoAmIRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -263,7 +342,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_operator_proto_msgTypes[3]
+	mi := &file_operator_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -275,7 +354,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_operator_proto_msgTypes[3]
+	mi := &file_operator_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -288,7 +367,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_operator_proto_rawDescGZIP(), []int{3}
+	return file_operator_proto_rawDescGZIP(), []int{4}
 }
 
 type WhoAmIReply struct {
@@ -313,14 +392,20 @@ type WhoAmIReply struct {
 	Version  string `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"`
 	Executor string `protobuf:"bytes,12,opt,name=executor,proto3" json:"executor,omitempty"`
 	// True if that manager knows no leader, so that a client can prefer another manager.
-	NoLeader      bool `protobuf:"varint,13,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`
+	NoLeader bool `protobuf:"varint,13,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`
+	// The address at which that manager serves Docker's API over TLS, or empty. The host is missing
+	// if the manager listens on all of its addresses.
+	DockerAddress string `protobuf:"bytes,14,opt,name=docker_address,json=dockerAddress,proto3" json:"docker_address,omitempty"`
+	// The trust anchors for Docker's clients, in DER: the API CA, and those of the user's own CA if
+	// that manager has any.
+	DockerCas     [][]byte `protobuf:"bytes,15,rep,name=docker_cas,json=dockerCas,proto3" json:"docker_cas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WhoAmIReply) Reset() {
 	*x = WhoAmIReply{}
-	mi := &file_operator_proto_msgTypes[4]
+	mi := &file_operator_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -332,7 +417,7 @@ func (x *WhoAmIReply) String() string {
 func (*WhoAmIReply) ProtoMessage() {}
 
 func (x *WhoAmIReply) ProtoReflect() protoreflect.Message {
-	mi := &file_operator_proto_msgTypes[4]
+	mi := &file_operator_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -345,7 +430,7 @@ func (x *WhoAmIReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIReply.ProtoReflect.Descriptor instead.
 func (*WhoAmIReply) Descriptor() ([]byte, []int) {
-	return file_operator_proto_rawDescGZIP(), []int{4}
+	return file_operator_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WhoAmIReply) GetKind() string {
@@ -439,6 +524,20 @@ func (x *WhoAmIReply) GetNoLeader() bool {
 	return false
 }
 
+func (x *WhoAmIReply) GetDockerAddress() string {
+	if x != nil {
+		return x.DockerAddress
+	}
+	return ""
+}
+
+func (x *WhoAmIReply) GetDockerCas() [][]byte {
+	if x != nil {
+		return x.DockerCas
+	}
+	return nil
+}
+
 // RenewKeyRequest is one of the two steps in which operators replace their own key. The client
 // stores the next key, and announces its hash over a connection with the current key. The client
 // then connects with the next key and sends an empty request, which makes that key the current
@@ -446,14 +545,17 @@ func (x *WhoAmIReply) GetNoLeader() bool {
 type RenewKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The SHA-256 sum of the next public key (SPKI).
-	NextHash      []byte `protobuf:"bytes,1,opt,name=next_hash,json=nextHash,proto3" json:"next_hash,omitempty"`
+	NextHash []byte `protobuf:"bytes,1,opt,name=next_hash,json=nextHash,proto3" json:"next_hash,omitempty"`
+	// In the second step, the hashes of the keys that this client has exported. The step removes the
+	// key's other exported keys, because a copy of the context has made them.
+	Exported      [][]byte `protobuf:"bytes,2,rep,name=exported,proto3" json:"exported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RenewKeyRequest) Reset() {
 	*x = RenewKeyRequest{}
-	mi := &file_operator_proto_msgTypes[5]
+	mi := &file_operator_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -465,7 +567,7 @@ func (x *RenewKeyRequest) String() string {
 func (*RenewKeyRequest) ProtoMessage() {}
 
 func (x *RenewKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_operator_proto_msgTypes[5]
+	mi := &file_operator_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -478,7 +580,7 @@ func (x *RenewKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewKeyRequest.ProtoReflect.Descriptor instead.
 func (*RenewKeyRequest) Descriptor() ([]byte, []int) {
-	return file_operator_proto_rawDescGZIP(), []int{5}
+	return file_operator_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RenewKeyRequest) GetNextHash() []byte {
@@ -488,16 +590,25 @@ func (x *RenewKeyRequest) GetNextHash() []byte {
 	return nil
 }
 
+func (x *RenewKeyRequest) GetExported() [][]byte {
+	if x != nil {
+		return x.Exported
+	}
+	return nil
+}
+
 type RenewKeyReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           *OperatorKey           `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   *OperatorKey           `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The exported keys that the step has removed before their expiry.
+	Removed       []*OperatorKey `protobuf:"bytes,2,rep,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RenewKeyReply) Reset() {
 	*x = RenewKeyReply{}
-	mi := &file_operator_proto_msgTypes[6]
+	mi := &file_operator_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +620,7 @@ func (x *RenewKeyReply) String() string {
 func (*RenewKeyReply) ProtoMessage() {}
 
 func (x *RenewKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_operator_proto_msgTypes[6]
+	mi := &file_operator_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,10 +633,126 @@ func (x *RenewKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewKeyReply.ProtoReflect.Descriptor instead.
 func (*RenewKeyReply) Descriptor() ([]byte, []int) {
-	return file_operator_proto_rawDescGZIP(), []int{6}
+	return file_operator_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RenewKeyReply) GetKey() *OperatorKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *RenewKeyReply) GetRemoved() []*OperatorKey {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+// ExportKeyRequest adds a key for Docker's clients, which cannot renew a key, to the caller's own
+// record. The caller's key must be one that renews.
+type ExportKeyRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The SHA-256 sum of the new public key (SPKI).
+	Hash []byte `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
+	// The lifetime of the key. With 0 or a longer time, the key expires when the caller's key would.
+	TtlNs int64 `protobuf:"varint,2,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"`
+	// The hash of an exported key of the caller that the new key replaces, or empty.
+	Replaces      []byte `protobuf:"bytes,3,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportKeyRequest) Reset() {
+	*x = ExportKeyRequest{}
+	mi := &file_operator_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportKeyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportKeyRequest) ProtoMessage() {}
+
+func (x *ExportKeyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_operator_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportKeyRequest.ProtoReflect.Descriptor instead.
+func (*ExportKeyRequest) Descriptor() ([]byte, []int) {
+	return file_operator_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ExportKeyRequest) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *ExportKeyRequest) GetTtlNs() int64 {
+	if x != nil {
+		return x.TtlNs
+	}
+	return 0
+}
+
+func (x *ExportKeyRequest) GetReplaces() []byte {
+	if x != nil {
+		return x.Replaces
+	}
+	return nil
+}
+
+type ExportKeyReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           *OperatorKey           `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportKeyReply) Reset() {
+	*x = ExportKeyReply{}
+	mi := &file_operator_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportKeyReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportKeyReply) ProtoMessage() {}
+
+func (x *ExportKeyReply) ProtoReflect() protoreflect.Message {
+	mi := &file_operator_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportKeyReply.ProtoReflect.Descriptor instead.
+func (*ExportKeyReply) Descriptor() ([]byte, []int) {
+	return file_operator_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ExportKeyReply) GetKey() *OperatorKey {
 	if x != nil {
 		return x.Key
 	}
@@ -552,15 +779,21 @@ const file_operator_proto_rawDesc = "" +
 	"\n" +
 	"expires_ns\x18\x03 \x01(\x03R\texpiresNs\x12\x1c\n" +
 	"\taddresses\x18\x04 \x03(\tR\taddresses\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xce\x01\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"q\n" +
+	"\x15CreateOperatorRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
+	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\x1a\n" +
+	"\bsubjects\x18\x03 \x03(\tR\bsubjects\"\x9a\x02\n" +
 	"\x15UpdateOperatorRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\"\n" +
 	"\x03add\x18\x03 \x03(\v2\x10.warden.v1.GrantR\x03add\x12(\n" +
 	"\x06remove\x18\x04 \x03(\v2\x10.warden.v1.GrantR\x06remove\x12\x1f\n" +
 	"\vremove_keys\x18\x05 \x03(\tR\n" +
-	"removeKeys\"\x0f\n" +
-	"\rWhoAmIRequest\"\x9f\x03\n" +
+	"removeKeys\x12!\n" +
+	"\fadd_subjects\x18\x06 \x03(\tR\vaddSubjects\x12'\n" +
+	"\x0fremove_subjects\x18\a \x03(\tR\x0eremoveSubjects\"\x0f\n" +
+	"\rWhoAmIRequest\"\xe5\x03\n" +
 	"\vWhoAmIReply\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -577,10 +810,21 @@ const file_operator_proto_rawDesc = "" +
 	" \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x1a\n" +
 	"\bexecutor\x18\f \x01(\tR\bexecutor\x12\x1b\n" +
-	"\tno_leader\x18\r \x01(\bR\bnoLeader\".\n" +
+	"\tno_leader\x18\r \x01(\bR\bnoLeader\x12%\n" +
+	"\x0edocker_address\x18\x0e \x01(\tR\rdockerAddress\x12\x1d\n" +
+	"\n" +
+	"docker_cas\x18\x0f \x03(\fR\tdockerCas\"J\n" +
 	"\x0fRenewKeyRequest\x12\x1b\n" +
-	"\tnext_hash\x18\x01 \x01(\fR\bnextHash\"9\n" +
+	"\tnext_hash\x18\x01 \x01(\fR\bnextHash\x12\x1a\n" +
+	"\bexported\x18\x02 \x03(\fR\bexported\"k\n" +
 	"\rRenewKeyReply\x12(\n" +
+	"\x03key\x18\x01 \x01(\v2\x16.warden.v1.OperatorKeyR\x03key\x120\n" +
+	"\aremoved\x18\x02 \x03(\v2\x16.warden.v1.OperatorKeyR\aremoved\"Y\n" +
+	"\x10ExportKeyRequest\x12\x12\n" +
+	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x15\n" +
+	"\x06ttl_ns\x18\x02 \x01(\x03R\x05ttlNs\x12\x1a\n" +
+	"\breplaces\x18\x03 \x01(\fR\breplaces\":\n" +
+	"\x0eExportKeyReply\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.warden.v1.OperatorKeyR\x03keyB\fZ\n" +
 	"warden/apib\x06proto3"
 
@@ -596,33 +840,39 @@ func file_operator_proto_rawDescGZIP() []byte {
 	return file_operator_proto_rawDescData
 }
 
-var file_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_operator_proto_goTypes = []any{
 	(*InviteOperatorRequest)(nil), // 0: warden.v1.InviteOperatorRequest
 	(*InviteOperatorReply)(nil),   // 1: warden.v1.InviteOperatorReply
-	(*UpdateOperatorRequest)(nil), // 2: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),         // 3: warden.v1.WhoAmIRequest
-	(*WhoAmIReply)(nil),           // 4: warden.v1.WhoAmIReply
-	(*RenewKeyRequest)(nil),       // 5: warden.v1.RenewKeyRequest
-	(*RenewKeyReply)(nil),         // 6: warden.v1.RenewKeyReply
-	(*Grant)(nil),                 // 7: warden.v1.Grant
-	(*OperatorKey)(nil),           // 8: warden.v1.OperatorKey
-	(*ManagerList)(nil),           // 9: warden.v1.ManagerList
+	(*CreateOperatorRequest)(nil), // 2: warden.v1.CreateOperatorRequest
+	(*UpdateOperatorRequest)(nil), // 3: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),         // 4: warden.v1.WhoAmIRequest
+	(*WhoAmIReply)(nil),           // 5: warden.v1.WhoAmIReply
+	(*RenewKeyRequest)(nil),       // 6: warden.v1.RenewKeyRequest
+	(*RenewKeyReply)(nil),         // 7: warden.v1.RenewKeyReply
+	(*ExportKeyRequest)(nil),      // 8: warden.v1.ExportKeyRequest
+	(*ExportKeyReply)(nil),        // 9: warden.v1.ExportKeyReply
+	(*Grant)(nil),                 // 10: warden.v1.Grant
+	(*OperatorKey)(nil),           // 11: warden.v1.OperatorKey
+	(*ManagerList)(nil),           // 12: warden.v1.ManagerList
 }
 var file_operator_proto_depIdxs = []int32{
-	7, // 0: warden.v1.InviteOperatorRequest.grants:type_name -> warden.v1.Grant
-	7, // 1: warden.v1.UpdateOperatorRequest.grants:type_name -> warden.v1.Grant
-	7, // 2: warden.v1.UpdateOperatorRequest.add:type_name -> warden.v1.Grant
-	7, // 3: warden.v1.UpdateOperatorRequest.remove:type_name -> warden.v1.Grant
-	7, // 4: warden.v1.WhoAmIReply.grants:type_name -> warden.v1.Grant
-	8, // 5: warden.v1.WhoAmIReply.key:type_name -> warden.v1.OperatorKey
-	9, // 6: warden.v1.WhoAmIReply.managers:type_name -> warden.v1.ManagerList
-	8, // 7: warden.v1.RenewKeyReply.key:type_name -> warden.v1.OperatorKey
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	10, // 0: warden.v1.InviteOperatorRequest.grants:type_name -> warden.v1.Grant
+	10, // 1: warden.v1.CreateOperatorRequest.grants:type_name -> warden.v1.Grant
+	10, // 2: warden.v1.UpdateOperatorRequest.grants:type_name -> warden.v1.Grant
+	10, // 3: warden.v1.UpdateOperatorRequest.add:type_name -> warden.v1.Grant
+	10, // 4: warden.v1.UpdateOperatorRequest.remove:type_name -> warden.v1.Grant
+	10, // 5: warden.v1.WhoAmIReply.grants:type_name -> warden.v1.Grant
+	11, // 6: warden.v1.WhoAmIReply.key:type_name -> warden.v1.OperatorKey
+	12, // 7: warden.v1.WhoAmIReply.managers:type_name -> warden.v1.ManagerList
+	11, // 8: warden.v1.RenewKeyReply.key:type_name -> warden.v1.OperatorKey
+	11, // 9: warden.v1.RenewKeyReply.removed:type_name -> warden.v1.OperatorKey
+	11, // 10: warden.v1.ExportKeyReply.key:type_name -> warden.v1.OperatorKey
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_operator_proto_init() }
@@ -638,7 +888,7 @@ func file_operator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_operator_proto_rawDesc), len(file_operator_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -239,6 +239,14 @@ func (c caller) RenewKey(ctx context.Context, r *api.RenewKeyRequest) (*api.Rene
 	return answer(ctx, c, api.Control_RenewKey_FullMethodName, r, (*call).renewKey)
 }
 
+func (c caller) CreateOperator(ctx context.Context, r *api.CreateOperatorRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_CreateOperator_FullMethodName, r, (*call).createOperator)
+}
+
+func (c caller) ExportKey(ctx context.Context, r *api.ExportKeyRequest) (*api.ExportKeyReply, error) {
+	return answer(ctx, c, api.Control_ExportKey_FullMethodName, r, (*call).exportKey)
+}
+
 func (c caller) CheckAudit(ctx context.Context, r *api.CheckAuditRequest) (*api.CheckAuditReply, error) {
 	return answer(ctx, c, api.Control_CheckAudit_FullMethodName, r, (*call).checkAudit)
 }

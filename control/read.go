@@ -259,6 +259,7 @@ func redact(o *api.Object) *api.Object {
 		o = proto.Clone(o).(*api.Object)
 		c := o.GetCluster()
 		c.Keyset, c.SealedRootKey, c.SealedIssuingKey, c.SealedNextKey, c.SealedRootKms, c.SealedAuditKey = nil, nil, nil, nil, nil, nil
+		c.SealedApiCaKey = nil
 	case *api.Object_Token:
 		o = proto.Clone(o).(*api.Object)
 		o.GetToken().Key = nil

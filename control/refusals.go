@@ -68,6 +68,8 @@ var attempts = map[string]attempted{
 	"RotateTunnelKeys": {action: "rotate tunnel keys"},
 	"ResetTime":        {action: "reset time"},
 	"InviteOperator":   {"invite operator", api.Kind_KIND_OPERATOR},
+	"CreateOperator":   {"create operator", api.Kind_KIND_OPERATOR},
+	"ExportKey":        {action: "export key"},
 	"UpdateOperator":   {"update operator", api.Kind_KIND_OPERATOR},
 	"RemoveOperator":   {"remove operator", api.Kind_KIND_OPERATOR},
 	"WhoAmI":           {action: "show caller"},

@@ -42,8 +42,9 @@ type need struct {
 // having access to the socket, which the socket's file mode and group control. Nodes may not call
 // anything (I5).
 var table = map[string]need{
-	control + "WhoAmI":   {anyOperator, "", "show the caller"},
-	control + "RenewKey": {anyOperator, "", "renew a key"},
+	control + "WhoAmI":    {anyOperator, "", "show the caller"},
+	control + "RenewKey":  {anyOperator, "", "renew a key"},
+	control + "ExportKey": {anyOperator, "", "export a key"},
 
 	control + "List":             {inZone, View, "list or inspect anything"},
 	control + "Browse":           {inZone, View, "list or inspect anything"},
@@ -98,6 +99,7 @@ var table = map[string]need{
 	control + "RotateIssuing":    {inCluster, Administer, "rotate the issuing CA"},
 	control + "RotateTunnelKeys": {inCluster, Administer, "rotate the tunnel keys"},
 	control + "InviteOperator":   {inCluster, Administer, "invite operators"},
+	control + "CreateOperator":   {inCluster, Administer, "create operators"},
 	control + "UpdateOperator":   {inCluster, Administer, "change operators"},
 	control + "RemoveOperator":   {inCluster, Administer, "remove operators"},
 
