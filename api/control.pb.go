@@ -2391,6 +2391,8 @@ type UpdateZoneRequest struct {
 	SetuidAllowed *bool `protobuf:"varint,13,opt,name=setuid_allowed,json=setuidAllowed,proto3,oneof" json:"setuid_allowed,omitempty"`
 	// If absent, the setting is unchanged.
 	ExecForbidden *bool `protobuf:"varint,20,opt,name=exec_forbidden,json=execForbidden,proto3,oneof" json:"exec_forbidden,omitempty"`
+	// If absent, the setting is unchanged. See TaskPolicy.read_api.
+	ReadApi       *bool `protobuf:"varint,21,opt,name=read_api,json=readApi,proto3,oneof" json:"read_api,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2519,6 +2521,13 @@ func (x *UpdateZoneRequest) GetSetuidAllowed() bool {
 func (x *UpdateZoneRequest) GetExecForbidden() bool {
 	if x != nil && x.ExecForbidden != nil {
 		return *x.ExecForbidden
+	}
+	return false
+}
+
+func (x *UpdateZoneRequest) GetReadApi() bool {
+	if x != nil && x.ReadApi != nil {
+		return *x.ReadApi
 	}
 	return false
 }
@@ -6118,7 +6127,7 @@ const file_control_proto_rawDesc = "" +
 	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\xe9\x05\n" +
+	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\x96\x06\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bH\x00R\x14hostNetworkForbidden\x88\x01\x01\x12?\n" +
@@ -6135,11 +6144,13 @@ const file_control_proto_rawDesc = "" +
 	"\x0fbind_mounts_add\x18\v \x03(\tR\rbindMountsAdd\x12-\n" +
 	"\x10offline_limit_ns\x18\f \x01(\x03H\x01R\x0eofflineLimitNs\x88\x01\x01\x12*\n" +
 	"\x0esetuid_allowed\x18\r \x01(\bH\x02R\rsetuidAllowed\x88\x01\x01\x12*\n" +
-	"\x0eexec_forbidden\x18\x14 \x01(\bH\x03R\rexecForbidden\x88\x01\x01B\x19\n" +
+	"\x0eexec_forbidden\x18\x14 \x01(\bH\x03R\rexecForbidden\x88\x01\x01\x12\x1e\n" +
+	"\bread_api\x18\x15 \x01(\bH\x04R\areadApi\x88\x01\x01B\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
-	"\x0f_exec_forbidden\"\x98\x03\n" +
+	"\x0f_exec_forbiddenB\v\n" +
+	"\t_read_api\"\x98\x03\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +

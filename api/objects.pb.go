@@ -3446,6 +3446,9 @@ type TaskPolicy struct {
 	SetuidAllowed bool `protobuf:"varint,6,opt,name=setuid_allowed,json=setuidAllowed,proto3" json:"setuid_allowed,omitempty"`
 	// If true, operators cannot run commands in the zone's tasks.
 	ExecForbidden bool `protobuf:"varint,7,opt,name=exec_forbidden,json=execForbidden,proto3" json:"exec_forbidden,omitempty"`
+	// If true, a task that mounts the Docker Engine's socket gets a read-only API of its zone in that
+	// place, unless bind_mounts allows the socket itself. Requires apply version 8.
+	ReadApi       bool `protobuf:"varint,8,opt,name=read_api,json=readApi,proto3" json:"read_api,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3525,6 +3528,13 @@ func (x *TaskPolicy) GetSetuidAllowed() bool {
 func (x *TaskPolicy) GetExecForbidden() bool {
 	if x != nil {
 		return x.ExecForbidden
+	}
+	return false
+}
+
+func (x *TaskPolicy) GetReadApi() bool {
+	if x != nil {
+		return x.ReadApi
 	}
 	return false
 }
@@ -7501,7 +7511,7 @@ const file_objects_proto_rawDesc = "" +
 	"host_ports\x18\x05 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x06 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\"\x9d\x02\n" +
+	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\"\xb8\x02\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -7511,7 +7521,8 @@ const file_objects_proto_rawDesc = "" +
 	"\vbind_mounts\x18\x05 \x03(\tR\n" +
 	"bindMounts\x12%\n" +
 	"\x0esetuid_allowed\x18\x06 \x01(\bR\rsetuidAllowed\x12%\n" +
-	"\x0eexec_forbidden\x18\a \x01(\bR\rexecForbidden\"O\n" +
+	"\x0eexec_forbidden\x18\a \x01(\bR\rexecForbidden\x12\x19\n" +
+	"\bread_api\x18\b \x01(\bR\areadApi\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\"\xa6\x03\n" +
