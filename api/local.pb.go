@@ -677,7 +677,9 @@ func (x *UnlockReply) GetNodeId() string {
 type InfoRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If true, the reply includes InfoReply.facts.
-	Facts         bool `protobuf:"varint,1,opt,name=facts,proto3" json:"facts,omitempty"`
+	Facts bool `protobuf:"varint,1,opt,name=facts,proto3" json:"facts,omitempty"`
+	// If true, the reply includes InfoReply.description and InfoReply.managers.
+	Host          bool `protobuf:"varint,2,opt,name=host,proto3" json:"host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -719,6 +721,13 @@ func (x *InfoRequest) GetFacts() bool {
 	return false
 }
 
+func (x *InfoRequest) GetHost() bool {
+	if x != nil {
+		return x.Host
+	}
+	return false
+}
+
 // InfoReply describes the daemon and its current state.
 type InfoReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -755,7 +764,11 @@ type InfoReply struct {
 	// 0.
 	ApplyVersion uint32 `protobuf:"varint,22,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`
 	// The problems that keep this node from working, with the root cause first.
-	Troubles      []*ErrorDetail `protobuf:"bytes,30,rep,name=troubles,proto3" json:"troubles,omitempty"`
+	Troubles []*ErrorDetail `protobuf:"bytes,30,rep,name=troubles,proto3" json:"troubles,omitempty"`
+	// What the node reports about itself, and the managers that it knows. Set only if
+	// InfoRequest.host is true.
+	Description   *NodeDescription `protobuf:"bytes,31,opt,name=description,proto3" json:"description,omitempty"`
+	Managers      []*ManagerInfo   `protobuf:"bytes,32,rep,name=managers,proto3" json:"managers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -951,12 +964,27 @@ func (x *InfoReply) GetTroubles() []*ErrorDetail {
 	return nil
 }
 
+func (x *InfoReply) GetDescription() *NodeDescription {
+	if x != nil {
+		return x.Description
+	}
+	return nil
+}
+
+func (x *InfoReply) GetManagers() []*ManagerInfo {
+	if x != nil {
+		return x.Managers
+	}
+	return nil
+}
+
 var File_local_proto protoreflect.FileDescriptor
 
 const file_local_proto_rawDesc = "" +
 	"\n" +
 	"\vlocal.proto\x12\twarden.v1\x1a\robjects.proto\x1a\rcontrol.proto\x1a\n" +
-	"join.proto\",\n" +
+	"join.proto\x1a\n" +
+	"node.proto\",\n" +
 	"\x10ReconnectRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"I\n" +
 	"\x0eReconnectReply\x12\x1d\n" +
@@ -1007,9 +1035,10 @@ const file_local_proto_rawDesc = "" +
 	"\n" +
 	"sealed_key\x18\x01 \x01(\fR\tsealedKey\"&\n" +
 	"\vUnlockReply\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"#\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"7\n" +
 	"\vInfoRequest\x12\x14\n" +
-	"\x05facts\x18\x01 \x01(\bR\x05facts\"\x88\x06\n" +
+	"\x05facts\x18\x01 \x01(\bR\x05facts\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\bR\x04host\"\xfa\x06\n" +
 	"\tInfoReply\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1d\n" +
 	"\n" +
@@ -1035,7 +1064,9 @@ const file_local_proto_rawDesc = "" +
 	"\x05facts\x18\x14 \x01(\v2\x10.warden.v1.FactsR\x05facts\x12%\n" +
 	"\x0eneeds_approval\x18\x15 \x01(\bR\rneedsApproval\x12#\n" +
 	"\rapply_version\x18\x16 \x01(\rR\fapplyVersion\x122\n" +
-	"\btroubles\x18\x1e \x03(\v2\x16.warden.v1.ErrorDetailR\btroubles2\xed\x02\n" +
+	"\btroubles\x18\x1e \x03(\v2\x16.warden.v1.ErrorDetailR\btroubles\x12<\n" +
+	"\vdescription\x18\x1f \x01(\v2\x1a.warden.v1.NodeDescriptionR\vdescription\x122\n" +
+	"\bmanagers\x18  \x03(\v2\x16.warden.v1.ManagerInfoR\bmanagers2\xed\x02\n" +
 	"\x05Local\x124\n" +
 	"\x04Init\x12\x16.warden.v1.InitRequest\x1a\x14.warden.v1.InitReply\x12>\n" +
 	"\x04Join\x12\x1b.warden.v1.LocalJoinRequest\x1a\x19.warden.v1.LocalJoinReply\x127\n" +
@@ -1075,6 +1106,8 @@ var file_local_proto_goTypes = []any{
 	(Role)(0),                // 13: warden.v1.Role
 	(*Facts)(nil),            // 14: warden.v1.Facts
 	(*ErrorDetail)(nil),      // 15: warden.v1.ErrorDetail
+	(*NodeDescription)(nil),  // 16: warden.v1.NodeDescription
+	(*ManagerInfo)(nil),      // 17: warden.v1.ManagerInfo
 }
 var file_local_proto_depIdxs = []int32{
 	12, // 0: warden.v1.InitRequest.availability:type_name -> warden.v1.Availability
@@ -1083,23 +1116,25 @@ var file_local_proto_depIdxs = []int32{
 	13, // 3: warden.v1.InfoReply.role:type_name -> warden.v1.Role
 	14, // 4: warden.v1.InfoReply.facts:type_name -> warden.v1.Facts
 	15, // 5: warden.v1.InfoReply.troubles:type_name -> warden.v1.ErrorDetail
-	2,  // 6: warden.v1.Local.Init:input_type -> warden.v1.InitRequest
-	4,  // 7: warden.v1.Local.Join:input_type -> warden.v1.LocalJoinRequest
-	6,  // 8: warden.v1.Local.Leave:input_type -> warden.v1.LeaveRequest
-	8,  // 9: warden.v1.Local.Unlock:input_type -> warden.v1.UnlockRequest
-	10, // 10: warden.v1.Local.Info:input_type -> warden.v1.InfoRequest
-	0,  // 11: warden.v1.Local.Reconnect:input_type -> warden.v1.ReconnectRequest
-	3,  // 12: warden.v1.Local.Init:output_type -> warden.v1.InitReply
-	5,  // 13: warden.v1.Local.Join:output_type -> warden.v1.LocalJoinReply
-	7,  // 14: warden.v1.Local.Leave:output_type -> warden.v1.LeaveReply
-	9,  // 15: warden.v1.Local.Unlock:output_type -> warden.v1.UnlockReply
-	11, // 16: warden.v1.Local.Info:output_type -> warden.v1.InfoReply
-	1,  // 17: warden.v1.Local.Reconnect:output_type -> warden.v1.ReconnectReply
-	12, // [12:18] is the sub-list for method output_type
-	6,  // [6:12] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	16, // 6: warden.v1.InfoReply.description:type_name -> warden.v1.NodeDescription
+	17, // 7: warden.v1.InfoReply.managers:type_name -> warden.v1.ManagerInfo
+	2,  // 8: warden.v1.Local.Init:input_type -> warden.v1.InitRequest
+	4,  // 9: warden.v1.Local.Join:input_type -> warden.v1.LocalJoinRequest
+	6,  // 10: warden.v1.Local.Leave:input_type -> warden.v1.LeaveRequest
+	8,  // 11: warden.v1.Local.Unlock:input_type -> warden.v1.UnlockRequest
+	10, // 12: warden.v1.Local.Info:input_type -> warden.v1.InfoRequest
+	0,  // 13: warden.v1.Local.Reconnect:input_type -> warden.v1.ReconnectRequest
+	3,  // 14: warden.v1.Local.Init:output_type -> warden.v1.InitReply
+	5,  // 15: warden.v1.Local.Join:output_type -> warden.v1.LocalJoinReply
+	7,  // 16: warden.v1.Local.Leave:output_type -> warden.v1.LeaveReply
+	9,  // 17: warden.v1.Local.Unlock:output_type -> warden.v1.UnlockReply
+	11, // 18: warden.v1.Local.Info:output_type -> warden.v1.InfoReply
+	1,  // 19: warden.v1.Local.Reconnect:output_type -> warden.v1.ReconnectReply
+	14, // [14:20] is the sub-list for method output_type
+	8,  // [8:14] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_local_proto_init() }
@@ -1110,6 +1145,7 @@ func file_local_proto_init() {
 	file_objects_proto_init()
 	file_control_proto_init()
 	file_join_proto_init()
+	file_node_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
