@@ -1301,8 +1301,10 @@ type UpdateClusterRequest struct {
 	DataPathPort uint32 `protobuf:"varint,6,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
 	// How long audit records are kept. 0 keeps the current value.
 	AuditRetentionNs int64 `protobuf:"varint,7,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Like UpdateNodeRequest.version, for the cluster's record.
+	Version       uint64 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateClusterRequest) Reset() {
@@ -1380,6 +1382,13 @@ func (x *UpdateClusterRequest) GetDataPathPort() uint32 {
 func (x *UpdateClusterRequest) GetAuditRetentionNs() int64 {
 	if x != nil {
 		return x.AuditRetentionNs
+	}
+	return 0
+}
+
+func (x *UpdateClusterRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
 	}
 	return 0
 }
@@ -2006,8 +2015,11 @@ type UpdateNodeRequest struct {
 	AddressesAdd []string `protobuf:"bytes,7,rep,name=addresses_add,json=addressesAdd,proto3" json:"addresses_add,omitempty"`
 	// Addresses to remove. Only addresses that an operator added can be removed.
 	AddressesRemove []string `protobuf:"bytes,8,rep,name=addresses_remove,json=addressesRemove,proto3" json:"addresses_remove,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If not 0, the call fails with "conflict" unless the node has this Meta.version. Managers before
+	// apply version 8 ignore this field.
+	Version       uint64 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateNodeRequest) Reset() {
@@ -2094,6 +2106,13 @@ func (x *UpdateNodeRequest) GetAddressesRemove() []string {
 		return x.AddressesRemove
 	}
 	return nil
+}
+
+func (x *UpdateNodeRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 type RemoveNodeRequest struct {
@@ -5679,7 +5698,11 @@ type EventsRequest struct {
 	// Like since_index, but a time.
 	SinceNs int64 `protobuf:"varint,3,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
 	// If not 0, the stream ends at this time.
-	UntilNs       int64 `protobuf:"varint,4,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
+	UntilNs int64 `protobuf:"varint,4,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
+	// If true, the first event has the action "start", and no change after it is missed. Updates
+	// list their changes, and a node is also reported when its NodeState changes. Managers before
+	// apply version 8 ignore this field.
+	Detailed      bool `protobuf:"varint,5,opt,name=detailed,proto3" json:"detailed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5742,6 +5765,13 @@ func (x *EventsRequest) GetUntilNs() int64 {
 	return 0
 }
 
+func (x *EventsRequest) GetDetailed() bool {
+	if x != nil {
+		return x.Detailed
+	}
+	return false
+}
+
 // Event is one committed change.
 type Event struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -5750,10 +5780,12 @@ type Event struct {
 	Kind   Kind                   `protobuf:"varint,3,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
 	Id     string                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
 	Name   string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
-	// One of "create", "update", "remove" and "resync".
+	// One of "create", "update", "remove", "resync" and "start".
 	Action string `protobuf:"bytes,6,opt,name=action,proto3" json:"action,omitempty"`
 	// A description of the change, such as "state: running".
-	Detail        string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
+	Detail string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
+	// Set only with EventsRequest.detailed.
+	Changes       []*EventChange `protobuf:"bytes,8,rep,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5837,6 +5869,75 @@ func (x *Event) GetDetail() string {
 	return ""
 }
 
+func (x *Event) GetChanges() []*EventChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+// EventChange is a property of a service or node that an update has changed.
+type EventChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Docker's name for the property, such as "replicas".
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Before        string `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
+	After         string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventChange) Reset() {
+	*x = EventChange{}
+	mi := &file_control_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventChange) ProtoMessage() {}
+
+func (x *EventChange) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventChange.ProtoReflect.Descriptor instead.
+func (*EventChange) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *EventChange) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *EventChange) GetBefore() string {
+	if x != nil {
+		return x.Before
+	}
+	return ""
+}
+
+func (x *EventChange) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
 type RevocationListRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If true, the call returns the root CA's list, which revokes issuing CAs. Otherwise it returns
@@ -5848,7 +5949,7 @@ type RevocationListRequest struct {
 
 func (x *RevocationListRequest) Reset() {
 	*x = RevocationListRequest{}
-	mi := &file_control_proto_msgTypes[69]
+	mi := &file_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5860,7 +5961,7 @@ func (x *RevocationListRequest) String() string {
 func (*RevocationListRequest) ProtoMessage() {}
 
 func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[69]
+	mi := &file_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5873,7 +5974,7 @@ func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListRequest.ProtoReflect.Descriptor instead.
 func (*RevocationListRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{69}
+	return file_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RevocationListRequest) GetRoot() bool {
@@ -5893,7 +5994,7 @@ type RevocationListPart struct {
 
 func (x *RevocationListPart) Reset() {
 	*x = RevocationListPart{}
-	mi := &file_control_proto_msgTypes[70]
+	mi := &file_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5905,7 +6006,7 @@ func (x *RevocationListPart) String() string {
 func (*RevocationListPart) ProtoMessage() {}
 
 func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[70]
+	mi := &file_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5918,7 +6019,7 @@ func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListPart.ProtoReflect.Descriptor instead.
 func (*RevocationListPart) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{70}
+	return file_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RevocationListPart) GetData() []byte {
@@ -6035,7 +6136,7 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xdc\x02\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xf6\x02\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
@@ -6043,7 +6144,8 @@ const file_control_proto_rawDesc = "" +
 	"\x11address_pools_add\x18\x04 \x03(\tR\x0faddressPoolsAdd\x12K\n" +
 	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12$\n" +
 	"\x0edata_path_port\x18\x06 \x01(\rR\fdataPathPort\x12,\n" +
-	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNsB\v\n" +
+	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNs\x12\x18\n" +
+	"\aversion\x18\b \x01(\x04R\aversionB\v\n" +
 	"\t_autolock\"C\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
 	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\"\x12\n" +
@@ -6088,7 +6190,7 @@ const file_control_proto_rawDesc = "" +
 	"\n" +
 	"expires_ns\x18\x03 \x01(\x03R\texpiresNs\x12\x18\n" +
 	"\arevoked\x18\x04 \x01(\rR\arevoked\x12\x1c\n" +
-	"\taddresses\x18\x05 \x03(\tR\taddresses\"\xa6\x03\n" +
+	"\taddresses\x18\x05 \x03(\tR\taddresses\"\xc0\x03\n" +
 	"\x11UpdateNodeRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12;\n" +
 	"\favailability\x18\x02 \x01(\x0e2\x17.warden.v1.AvailabilityR\favailability\x12J\n" +
@@ -6098,7 +6200,8 @@ const file_control_proto_rawDesc = "" +
 	"\x04zone\x18\x05 \x01(\tR\x04zone\x12#\n" +
 	"\x04role\x18\x06 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x12#\n" +
 	"\raddresses_add\x18\a \x03(\tR\faddressesAdd\x12)\n" +
-	"\x10addresses_remove\x18\b \x03(\tR\x0faddressesRemove\x1a<\n" +
+	"\x10addresses_remove\x18\b \x03(\tR\x0faddressesRemove\x12\x18\n" +
+	"\aversion\x18\t \x01(\x04R\aversion\x1a<\n" +
 	"\x0eLabelsAddEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"i\n" +
@@ -6434,13 +6537,14 @@ const file_control_proto_rawDesc = "" +
 	"references\x12\x16\n" +
 	"\x06follow\x18\x02 \x01(\bR\x06follow\x12\x12\n" +
 	"\x04tail\x18\x03 \x01(\x03R\x04tail\x12\x19\n" +
-	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\"\x8d\x01\n" +
+	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\"\xa9\x01\n" +
 	"\rEventsRequest\x12%\n" +
 	"\x05kinds\x18\x01 \x03(\x0e2\x0f.warden.v1.KindR\x05kinds\x12\x1f\n" +
 	"\vsince_index\x18\x02 \x01(\x04R\n" +
 	"sinceIndex\x12\x19\n" +
 	"\bsince_ns\x18\x03 \x01(\x03R\asinceNs\x12\x19\n" +
-	"\buntil_ns\x18\x04 \x01(\x03R\auntilNs\"\xaf\x01\n" +
+	"\buntil_ns\x18\x04 \x01(\x03R\auntilNs\x12\x1a\n" +
+	"\bdetailed\x18\x05 \x01(\bR\bdetailed\"\xe1\x01\n" +
 	"\x05Event\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12#\n" +
@@ -6448,7 +6552,12 @@ const file_control_proto_rawDesc = "" +
 	"\x02id\x18\x04 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x16\n" +
 	"\x06action\x18\x06 \x01(\tR\x06action\x12\x16\n" +
-	"\x06detail\x18\a \x01(\tR\x06detail\"+\n" +
+	"\x06detail\x18\a \x01(\tR\x06detail\x120\n" +
+	"\achanges\x18\b \x03(\v2\x16.warden.v1.EventChangeR\achanges\"O\n" +
+	"\vEventChange\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\"+\n" +
 	"\x15RevocationListRequest\x12\x12\n" +
 	"\x04root\x18\x01 \x01(\bR\x04root\"(\n" +
 	"\x12RevocationListPart\x12\x12\n" +
@@ -6540,7 +6649,7 @@ func file_control_proto_rawDescGZIP() []byte {
 }
 
 var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                   // 0: warden.v1.Liveness
 	(ZoneStep)(0),                   // 1: warden.v1.ZoneStep
@@ -6613,93 +6722,94 @@ var file_control_proto_goTypes = []any{
 	(*ControlLogsRequest)(nil),      // 68: warden.v1.ControlLogsRequest
 	(*EventsRequest)(nil),           // 69: warden.v1.EventsRequest
 	(*Event)(nil),                   // 70: warden.v1.Event
-	(*RevocationListRequest)(nil),   // 71: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),      // 72: warden.v1.RevocationListPart
-	nil,                             // 73: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                             // 74: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                             // 75: warden.v1.CreateNetworkRequest.OptionsEntry
-	nil,                             // 76: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                             // 77: warden.v1.UpdateSecretRequest.LabelsEntry
-	nil,                             // 78: warden.v1.CreateVolumeRequest.LabelsEntry
-	(Kind)(0),                       // 79: warden.v1.Kind
-	(*Object)(nil),                  // 80: warden.v1.Object
-	(PlacementStrategy)(0),          // 81: warden.v1.PlacementStrategy
-	(RootPlace)(0),                  // 82: warden.v1.RootPlace
-	(OnDeadline)(0),                 // 83: warden.v1.OnDeadline
-	(*RootChain)(nil),               // 84: warden.v1.RootChain
-	(Role)(0),                       // 85: warden.v1.Role
-	(Availability)(0),               // 86: warden.v1.Availability
-	(*Exposure)(nil),                // 87: warden.v1.Exposure
-	(*HostPort)(nil),                // 88: warden.v1.HostPort
-	(*TaskPolicy)(nil),              // 89: warden.v1.TaskPolicy
-	(Confinement)(0),                // 90: warden.v1.Confinement
-	(*NetworkFinding)(nil),          // 91: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),             // 92: warden.v1.ServiceSpec
-	(*ExecInput)(nil),               // 93: warden.v1.ExecInput
-	(*InviteOperatorRequest)(nil),   // 94: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),   // 95: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),           // 96: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),         // 97: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),   // 98: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),        // 99: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),      // 100: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),      // 101: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),       // 102: warden.v1.CheckAuditRequest
-	(*ImagesReply)(nil),             // 103: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 104: warden.v1.LogChunk
-	(*ExecOutput)(nil),              // 105: warden.v1.ExecOutput
-	(*InviteOperatorReply)(nil),     // 106: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),             // 107: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),           // 108: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),          // 109: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),        // 110: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),              // 111: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),         // 112: warden.v1.CheckAuditReply
+	(*EventChange)(nil),             // 71: warden.v1.EventChange
+	(*RevocationListRequest)(nil),   // 72: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),      // 73: warden.v1.RevocationListPart
+	nil,                             // 74: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                             // 75: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                             // 76: warden.v1.CreateNetworkRequest.OptionsEntry
+	nil,                             // 77: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                             // 78: warden.v1.UpdateSecretRequest.LabelsEntry
+	nil,                             // 79: warden.v1.CreateVolumeRequest.LabelsEntry
+	(Kind)(0),                       // 80: warden.v1.Kind
+	(*Object)(nil),                  // 81: warden.v1.Object
+	(PlacementStrategy)(0),          // 82: warden.v1.PlacementStrategy
+	(RootPlace)(0),                  // 83: warden.v1.RootPlace
+	(OnDeadline)(0),                 // 84: warden.v1.OnDeadline
+	(*RootChain)(nil),               // 85: warden.v1.RootChain
+	(Role)(0),                       // 86: warden.v1.Role
+	(Availability)(0),               // 87: warden.v1.Availability
+	(*Exposure)(nil),                // 88: warden.v1.Exposure
+	(*HostPort)(nil),                // 89: warden.v1.HostPort
+	(*TaskPolicy)(nil),              // 90: warden.v1.TaskPolicy
+	(Confinement)(0),                // 91: warden.v1.Confinement
+	(*NetworkFinding)(nil),          // 92: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),             // 93: warden.v1.ServiceSpec
+	(*ExecInput)(nil),               // 94: warden.v1.ExecInput
+	(*InviteOperatorRequest)(nil),   // 95: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),   // 96: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),           // 97: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),         // 98: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),   // 99: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),        // 100: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),      // 101: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),      // 102: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),       // 103: warden.v1.CheckAuditRequest
+	(*ImagesReply)(nil),             // 104: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 105: warden.v1.LogChunk
+	(*ExecOutput)(nil),              // 106: warden.v1.ExecOutput
+	(*InviteOperatorReply)(nil),     // 107: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),             // 108: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),           // 109: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),          // 110: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),        // 111: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),              // 112: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),         // 113: warden.v1.CheckAuditReply
 }
 var file_control_proto_depIdxs = []int32{
-	79,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
-	80,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	80,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	81,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
 	13,  // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
 	6,   // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
 	4,   // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
 	5,   // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	79,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	80,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
 	8,   // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
 	10,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	80,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
+	81,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
 	13,  // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
 	11,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
 	12,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
 	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
 	1,   // 14: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	81,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	82,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	83,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	84,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	85,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	86,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	73,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	85,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	85,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	87,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	88,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	89,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	88,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	88,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	90,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	74,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	75,  // 31: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	82,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	83,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	84,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	85,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	86,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	87,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	74,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	86,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	86,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	88,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	89,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	90,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	89,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	89,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	91,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	75,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	76,  // 31: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
 	35,  // 32: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
 	35,  // 33: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	91,  // 34: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	92,  // 35: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	92,  // 36: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	92,  // 37: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	92,  // 34: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	93,  // 35: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	93,  // 36: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	93,  // 37: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
 	44,  // 38: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	76,  // 39: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	77,  // 40: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	77,  // 39: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	78,  // 40: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
 	48,  // 41: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	78,  // 42: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	79,  // 42: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
 	54,  // 43: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
 	13,  // 44: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
 	56,  // 45: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
@@ -6720,125 +6830,126 @@ var file_control_proto_depIdxs = []int32{
 	58,  // 60: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
 	61,  // 61: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
 	67,  // 62: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	79,  // 63: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	79,  // 64: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	2,   // 65: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	7,   // 66: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	16,  // 67: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	17,  // 68: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	18,  // 69: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	19,  // 70: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	20,  // 71: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	21,  // 72: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	22,  // 73: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	23,  // 74: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	25,  // 75: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	15,  // 76: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	27,  // 77: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	15,  // 78: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	28,  // 79: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	30,  // 80: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	31,  // 81: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	15,  // 82: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	32,  // 83: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	15,  // 84: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	33,  // 85: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	36,  // 86: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	37,  // 87: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	38,  // 88: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	15,  // 89: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	15,  // 90: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	15,  // 91: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	40,  // 92: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	42,  // 93: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	39,  // 94: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	45,  // 95: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	47,  // 96: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	15,  // 97: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	46,  // 98: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	45,  // 99: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	47,  // 100: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	15,  // 101: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	49,  // 102: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	49,  // 103: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	51,  // 104: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	52,  // 105: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	53,  // 106: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	71,  // 107: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	68,  // 108: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	93,  // 109: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	69,  // 110: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	94,  // 111: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	95,  // 112: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	15,  // 113: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	96,  // 114: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	97,  // 115: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	98,  // 116: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	99,  // 117: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	100, // 118: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	101, // 119: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	102, // 120: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	3,   // 121: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	9,   // 122: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	14,  // 123: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	14,  // 124: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	14,  // 125: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	14,  // 126: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 127: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 128: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	14,  // 129: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	24,  // 130: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	26,  // 131: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	14,  // 132: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	14,  // 133: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	14,  // 134: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	29,  // 135: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	14,  // 136: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	14,  // 137: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	14,  // 138: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	14,  // 139: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	14,  // 140: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	34,  // 141: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	14,  // 142: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	14,  // 143: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	14,  // 144: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	14,  // 145: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	14,  // 146: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	14,  // 147: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	41,  // 148: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	43,  // 149: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	103, // 150: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	14,  // 151: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	48,  // 152: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	14,  // 153: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	14,  // 154: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	14,  // 155: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	48,  // 156: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	14,  // 157: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	50,  // 158: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	50,  // 159: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	14,  // 160: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	14,  // 161: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	55,  // 162: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	72,  // 163: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	104, // 164: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	105, // 165: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	70,  // 166: warden.v1.Control.Events:output_type -> warden.v1.Event
-	106, // 167: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	14,  // 168: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	14,  // 169: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	107, // 170: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	108, // 171: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	14,  // 172: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	109, // 173: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	110, // 174: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	111, // 175: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	112, // 176: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	121, // [121:177] is the sub-list for method output_type
-	65,  // [65:121] is the sub-list for method input_type
-	65,  // [65:65] is the sub-list for extension type_name
-	65,  // [65:65] is the sub-list for extension extendee
-	0,   // [0:65] is the sub-list for field type_name
+	80,  // 63: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	80,  // 64: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	71,  // 65: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	2,   // 66: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	7,   // 67: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	16,  // 68: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	17,  // 69: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	18,  // 70: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	19,  // 71: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	20,  // 72: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	21,  // 73: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	22,  // 74: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	23,  // 75: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	25,  // 76: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	15,  // 77: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	27,  // 78: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	15,  // 79: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	28,  // 80: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	30,  // 81: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	31,  // 82: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	15,  // 83: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	32,  // 84: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	15,  // 85: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	33,  // 86: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	36,  // 87: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	37,  // 88: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	38,  // 89: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	15,  // 90: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	15,  // 91: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	15,  // 92: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	40,  // 93: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	42,  // 94: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	39,  // 95: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	45,  // 96: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	47,  // 97: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	15,  // 98: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	46,  // 99: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	45,  // 100: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	47,  // 101: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	15,  // 102: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	49,  // 103: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	49,  // 104: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	51,  // 105: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	52,  // 106: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	53,  // 107: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	72,  // 108: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	68,  // 109: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	94,  // 110: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	69,  // 111: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	95,  // 112: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	96,  // 113: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	15,  // 114: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	97,  // 115: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	98,  // 116: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	99,  // 117: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	100, // 118: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	101, // 119: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	102, // 120: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	103, // 121: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	3,   // 122: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	9,   // 123: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	14,  // 124: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	14,  // 125: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	14,  // 126: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	14,  // 127: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 128: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	14,  // 129: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	14,  // 130: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	24,  // 131: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	26,  // 132: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	14,  // 133: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	14,  // 134: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	14,  // 135: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	29,  // 136: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	14,  // 137: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	14,  // 138: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	14,  // 139: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	14,  // 140: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	14,  // 141: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	34,  // 142: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	14,  // 143: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	14,  // 144: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	14,  // 145: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	14,  // 146: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	14,  // 147: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	14,  // 148: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	41,  // 149: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	43,  // 150: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	104, // 151: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	14,  // 152: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	48,  // 153: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	14,  // 154: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	14,  // 155: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	14,  // 156: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	48,  // 157: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	14,  // 158: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	50,  // 159: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	50,  // 160: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	14,  // 161: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	14,  // 162: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	55,  // 163: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	73,  // 164: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	105, // 165: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	106, // 166: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	70,  // 167: warden.v1.Control.Events:output_type -> warden.v1.Event
+	107, // 168: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	14,  // 169: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	14,  // 170: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	108, // 171: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	109, // 172: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	14,  // 173: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	110, // 174: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	111, // 175: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	112, // 176: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	113, // 177: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	122, // [122:178] is the sub-list for method output_type
+	66,  // [66:122] is the sub-list for method input_type
+	66,  // [66:66] is the sub-list for extension type_name
+	66,  // [66:66] is the sub-list for extension extendee
+	0,   // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -6861,7 +6972,7 @@ func file_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   77,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
