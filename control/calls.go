@@ -143,6 +143,10 @@ func (c caller) ExplainPlacement(ctx context.Context, r *api.ExplainPlacementReq
 	return answer(ctx, c, api.Control_ExplainPlacement_FullMethodName, r, (*call).explainPlacement)
 }
 
+func (c caller) CheckPlan(ctx context.Context, r *api.CheckPlanRequest) (*api.CheckPlanReply, error) {
+	return answer(ctx, c, api.Control_CheckPlan_FullMethodName, r, (*call).checkPlan)
+}
+
 func (c caller) CreateSecret(ctx context.Context, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
 	return answer(ctx, c, api.Control_CreateSecret_FullMethodName, r, (*call).createSecret)
 }

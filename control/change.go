@@ -74,6 +74,9 @@ func (c change) reword(err error) error {
 // of attempt n is derived from the call's ID and n, so that a repeated call finds the stored result
 // of the attempt that succeeded.
 func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, error)) (*api.ChangeReply, error) {
+	if s.trial != nil {
+		return s.rehearse(plan)
+	}
 	v, confirm, err := s.cfg.Store.Draft(ctx)
 	if err != nil {
 		return nil, err

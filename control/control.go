@@ -100,6 +100,7 @@ type Server struct {
 	managers sync.Mutex
 
 	resolving chan struct{} // semaphore for calls that contact a registry
+	checking  chan struct{} // semaphore for calls of CheckPlan
 	silent    silent
 	notes     notes
 	execs     atomic.Int64 // number of calls of Exec in progress
@@ -107,7 +108,7 @@ type Server struct {
 
 // New returns a Server.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg, resolving: make(chan struct{}, resolvesAtOnce), notes: notes{wake: make(chan struct{}, 1)}}
+	return &Server{cfg: cfg, resolving: make(chan struct{}, resolvesAtOnce), checking: make(chan struct{}, plansAtOnce), notes: notes{wake: make(chan struct{}, 1)}}
 }
 
 // forwardFor is how long a call waits for a leader.
@@ -122,6 +123,9 @@ type call struct {
 	// grants are the operator's grants when the call was authorised. They are nil at the local
 	// socket, but also for an operator who has none: ask limited first.
 	grants []*api.Grant
+	// trial is set while checkPlan makes the call. The call then reads and changes only this copy
+	// of the state.
+	trial *store.Trial
 }
 
 // here reports whether the manager that receives the call answers it, even if it is not the leader.
@@ -131,7 +135,7 @@ func here(method string, req any) bool {
 	}
 	return method == api.Control_Status_FullMethodName || method == api.Control_DiagnoseNetwork_FullMethodName || method == api.Control_ResolveImage_FullMethodName ||
 		method == api.Control_Images_FullMethodName || method == api.Control_ExplainPlacement_FullMethodName ||
-		method == api.Control_WhoAmI_FullMethodName || method == api.Control_CheckAudit_FullMethodName
+		method == api.Control_WhoAmI_FullMethodName || method == api.Control_CheckAudit_FullMethodName || method == api.Control_CheckPlan_FullMethodName
 }
 
 // wipe clears the value of a secret in a request.

@@ -29,6 +29,7 @@ var attempts = map[string]attempted{
 	"Exec":             {"exec", api.Kind_KIND_TASK},
 	"RevocationList":   {action: "read revocation list"},
 	"ExplainPlacement": {"explain placement", api.Kind_KIND_SERVICE},
+	"CheckPlan":        {action: "check plan"},
 	"DiagnoseNetwork":  {action: "diagnose network"},
 	"ResolveImage":     {action: "resolve image"},
 	"Images":           {"manage images", api.Kind_KIND_NODE},

@@ -9,7 +9,12 @@ import (
 
 // view returns this replica's newest state as the caller sees it. Every answer and every plan of a
 // change starts from view or from narrow. TestEveryViewIsNarrowed lists the exceptions.
-func (s *call) view() *store.View { return s.narrow(s.cfg.Store.View()) }
+func (s *call) view() *store.View {
+	if s.trial != nil {
+		return s.narrow(s.trial.View())
+	}
+	return s.narrow(s.cfg.Store.View())
+}
 
 // narrow returns v as the caller sees it. The grants are those in v, so a stream sees no more than
 // its operator may see at the moment.

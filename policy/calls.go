@@ -61,6 +61,7 @@ var table = map[string]need{
 	control + "RemoveService":    {inZone, Deploy, "remove services"},
 	control + "RollBackService":  {inZone, Deploy, "roll back services"},
 	control + "RebalanceService": {inZone, Deploy, "rebalance services"},
+	control + "CheckPlan":        {inZone, Deploy, "deploy stacks"},
 	control + "ResolveImage":     {inZone, Deploy, "deploy images"},
 	control + "Exec":             {inZone, Deploy, "run commands in tasks"},
 	control + "CreateSecret":     {inZone, Deploy, "create secrets"},

@@ -14,6 +14,8 @@ type (
 	State = state.State
 	// View is an immutable copy of the state at one index. See [state.View].
 	View = state.View
+	// Trial is a private copy of the state on which commands can be tried. See [state.Trial].
+	Trial = state.Trial
 	// Record is the interface that all records implement. See [state.Record].
 	Record = state.Record
 	// Key identifies one record. See [state.Key].
