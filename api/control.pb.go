@@ -126,6 +126,64 @@ func (ZoneStep) EnumDescriptor() ([]byte, []int) {
 	return file_control_proto_rawDescGZIP(), []int{1}
 }
 
+type StepEffect int32
+
+const (
+	StepEffect_STEP_EFFECT_UNSPECIFIED StepEffect = 0
+	StepEffect_STEP_EFFECT_REFUSED     StepEffect = 1
+	// The object is already as the step wants it.
+	StepEffect_STEP_EFFECT_NONE StepEffect = 2
+	// The object is created, changed or removed. A changed service keeps its tasks.
+	StepEffect_STEP_EFFECT_CHANGES StepEffect = 3
+	// The service is changed, and its tasks are replaced.
+	StepEffect_STEP_EFFECT_REPLACES_TASKS StepEffect = 4
+)
+
+// Enum value maps for StepEffect.
+var (
+	StepEffect_name = map[int32]string{
+		0: "STEP_EFFECT_UNSPECIFIED",
+		1: "STEP_EFFECT_REFUSED",
+		2: "STEP_EFFECT_NONE",
+		3: "STEP_EFFECT_CHANGES",
+		4: "STEP_EFFECT_REPLACES_TASKS",
+	}
+	StepEffect_value = map[string]int32{
+		"STEP_EFFECT_UNSPECIFIED":    0,
+		"STEP_EFFECT_REFUSED":        1,
+		"STEP_EFFECT_NONE":           2,
+		"STEP_EFFECT_CHANGES":        3,
+		"STEP_EFFECT_REPLACES_TASKS": 4,
+	}
+)
+
+func (x StepEffect) Enum() *StepEffect {
+	p := new(StepEffect)
+	*p = x
+	return p
+}
+
+func (x StepEffect) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (StepEffect) Descriptor() protoreflect.EnumDescriptor {
+	return file_control_proto_enumTypes[2].Descriptor()
+}
+
+func (StepEffect) Type() protoreflect.EnumType {
+	return &file_control_proto_enumTypes[2]
+}
+
+func (x StepEffect) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use StepEffect.Descriptor instead.
+func (StepEffect) EnumDescriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{2}
+}
+
 type ListRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Kind       Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
@@ -3351,6 +3409,418 @@ func (x *NodeVerdict) GetReasonClass() string {
 	return ""
 }
 
+type CheckPlanRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each step sees the effects of the steps before it.
+	Steps         []*PlanStep `protobuf:"bytes,1,rep,name=steps,proto3" json:"steps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckPlanRequest) Reset() {
+	*x = CheckPlanRequest{}
+	mi := &file_control_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckPlanRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckPlanRequest) ProtoMessage() {}
+
+func (x *CheckPlanRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckPlanRequest.ProtoReflect.Descriptor instead.
+func (*CheckPlanRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *CheckPlanRequest) GetSteps() []*PlanStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+// PlanStep is the request of one call.
+type PlanStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Of:
+	//
+	//	*PlanStep_CreateNetwork
+	//	*PlanStep_CreateSecret
+	//	*PlanStep_CreateConfig
+	//	*PlanStep_RotateSecret
+	//	*PlanStep_RotateConfig
+	//	*PlanStep_CreateService
+	//	*PlanStep_UpdateService
+	//	*PlanStep_RemoveService
+	Of isPlanStep_Of `protobuf_oneof:"of"`
+	// The size of a secret's or config's value, if the request leaves the value out. Only a template
+	// needs its value to be checked.
+	SizeBytes     uint32 `protobuf:"varint,9,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanStep) Reset() {
+	*x = PlanStep{}
+	mi := &file_control_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanStep) ProtoMessage() {}
+
+func (x *PlanStep) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanStep.ProtoReflect.Descriptor instead.
+func (*PlanStep) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *PlanStep) GetOf() isPlanStep_Of {
+	if x != nil {
+		return x.Of
+	}
+	return nil
+}
+
+func (x *PlanStep) GetCreateNetwork() *CreateNetworkRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_CreateNetwork); ok {
+			return x.CreateNetwork
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetCreateSecret() *CreateSecretRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_CreateSecret); ok {
+			return x.CreateSecret
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetCreateConfig() *CreateSecretRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_CreateConfig); ok {
+			return x.CreateConfig
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetRotateSecret() *RotateSecretRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_RotateSecret); ok {
+			return x.RotateSecret
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetRotateConfig() *RotateSecretRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_RotateConfig); ok {
+			return x.RotateConfig
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetCreateService() *CreateServiceRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_CreateService); ok {
+			return x.CreateService
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetUpdateService() *UpdateServiceRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_UpdateService); ok {
+			return x.UpdateService
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetRemoveService() *ReferenceRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_RemoveService); ok {
+			return x.RemoveService
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetSizeBytes() uint32 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+type isPlanStep_Of interface {
+	isPlanStep_Of()
+}
+
+type PlanStep_CreateNetwork struct {
+	CreateNetwork *CreateNetworkRequest `protobuf:"bytes,1,opt,name=create_network,json=createNetwork,proto3,oneof"`
+}
+
+type PlanStep_CreateSecret struct {
+	CreateSecret *CreateSecretRequest `protobuf:"bytes,2,opt,name=create_secret,json=createSecret,proto3,oneof"`
+}
+
+type PlanStep_CreateConfig struct {
+	CreateConfig *CreateSecretRequest `protobuf:"bytes,3,opt,name=create_config,json=createConfig,proto3,oneof"`
+}
+
+type PlanStep_RotateSecret struct {
+	RotateSecret *RotateSecretRequest `protobuf:"bytes,4,opt,name=rotate_secret,json=rotateSecret,proto3,oneof"`
+}
+
+type PlanStep_RotateConfig struct {
+	RotateConfig *RotateSecretRequest `protobuf:"bytes,5,opt,name=rotate_config,json=rotateConfig,proto3,oneof"`
+}
+
+type PlanStep_CreateService struct {
+	CreateService *CreateServiceRequest `protobuf:"bytes,6,opt,name=create_service,json=createService,proto3,oneof"`
+}
+
+type PlanStep_UpdateService struct {
+	UpdateService *UpdateServiceRequest `protobuf:"bytes,7,opt,name=update_service,json=updateService,proto3,oneof"`
+}
+
+type PlanStep_RemoveService struct {
+	RemoveService *ReferenceRequest `protobuf:"bytes,8,opt,name=remove_service,json=removeService,proto3,oneof"`
+}
+
+func (*PlanStep_CreateNetwork) isPlanStep_Of() {}
+
+func (*PlanStep_CreateSecret) isPlanStep_Of() {}
+
+func (*PlanStep_CreateConfig) isPlanStep_Of() {}
+
+func (*PlanStep_RotateSecret) isPlanStep_Of() {}
+
+func (*PlanStep_RotateConfig) isPlanStep_Of() {}
+
+func (*PlanStep_CreateService) isPlanStep_Of() {}
+
+func (*PlanStep_UpdateService) isPlanStep_Of() {}
+
+func (*PlanStep_RemoveService) isPlanStep_Of() {}
+
+type CheckPlanReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each step, in the same order.
+	Verdicts      []*StepVerdict `protobuf:"bytes,1,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckPlanReply) Reset() {
+	*x = CheckPlanReply{}
+	mi := &file_control_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckPlanReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckPlanReply) ProtoMessage() {}
+
+func (x *CheckPlanReply) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckPlanReply.ProtoReflect.Descriptor instead.
+func (*CheckPlanReply) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *CheckPlanReply) GetVerdicts() []*StepVerdict {
+	if x != nil {
+		return x.Verdicts
+	}
+	return nil
+}
+
+type StepVerdict struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Effect        StepEffect             `protobuf:"varint,1,opt,name=effect,proto3,enum=warden.v1.StepEffect" json:"effect,omitempty"`
+	Findings      []*StepFinding         `protobuf:"bytes,2,rep,name=findings,proto3" json:"findings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepVerdict) Reset() {
+	*x = StepVerdict{}
+	mi := &file_control_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepVerdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepVerdict) ProtoMessage() {}
+
+func (x *StepVerdict) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepVerdict.ProtoReflect.Descriptor instead.
+func (*StepVerdict) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *StepVerdict) GetEffect() StepEffect {
+	if x != nil {
+		return x.Effect
+	}
+	return StepEffect_STEP_EFFECT_UNSPECIFIED
+}
+
+func (x *StepVerdict) GetFindings() []*StepFinding {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+// StepFinding is a refusal or a warning.
+type StepFinding struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The error's code, or empty for a warning.
+	Code string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	Hint string `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
+	// The path of the field of the service's spec that causes the finding, such as "task.mounts".
+	// Empty if no single field does.
+	Field string `protobuf:"bytes,4,opt,name=field,proto3" json:"field,omitempty"`
+	// If the field is a list, the index of the entry in the step's request.
+	Index         uint32 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepFinding) Reset() {
+	*x = StepFinding{}
+	mi := &file_control_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepFinding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepFinding) ProtoMessage() {}
+
+func (x *StepFinding) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepFinding.ProtoReflect.Descriptor instead.
+func (*StepFinding) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *StepFinding) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *StepFinding) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *StepFinding) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
+func (x *StepFinding) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *StepFinding) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type CreateSecretRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3365,7 +3835,7 @@ type CreateSecretRequest struct {
 
 func (x *CreateSecretRequest) Reset() {
 	*x = CreateSecretRequest{}
-	mi := &file_control_proto_msgTypes[43]
+	mi := &file_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3847,7 @@ func (x *CreateSecretRequest) String() string {
 func (*CreateSecretRequest) ProtoMessage() {}
 
 func (x *CreateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[43]
+	mi := &file_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3860,7 @@ func (x *CreateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecretRequest.ProtoReflect.Descriptor instead.
 func (*CreateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{43}
+	return file_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CreateSecretRequest) GetName() string {
@@ -3444,7 +3914,7 @@ type LogInRequest struct {
 
 func (x *LogInRequest) Reset() {
 	*x = LogInRequest{}
-	mi := &file_control_proto_msgTypes[44]
+	mi := &file_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3456,7 +3926,7 @@ func (x *LogInRequest) String() string {
 func (*LogInRequest) ProtoMessage() {}
 
 func (x *LogInRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[44]
+	mi := &file_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3469,7 +3939,7 @@ func (x *LogInRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInRequest.ProtoReflect.Descriptor instead.
 func (*LogInRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{44}
+	return file_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LogInRequest) GetRegistry() string {
@@ -3510,7 +3980,7 @@ type RotateSecretRequest struct {
 
 func (x *RotateSecretRequest) Reset() {
 	*x = RotateSecretRequest{}
-	mi := &file_control_proto_msgTypes[45]
+	mi := &file_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3522,7 +3992,7 @@ func (x *RotateSecretRequest) String() string {
 func (*RotateSecretRequest) ProtoMessage() {}
 
 func (x *RotateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[45]
+	mi := &file_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3535,7 +4005,7 @@ func (x *RotateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateSecretRequest.ProtoReflect.Descriptor instead.
 func (*RotateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{45}
+	return file_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RotateSecretRequest) GetReference() string {
@@ -3567,7 +4037,7 @@ type RotateSecretReply struct {
 
 func (x *RotateSecretReply) Reset() {
 	*x = RotateSecretReply{}
-	mi := &file_control_proto_msgTypes[46]
+	mi := &file_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3579,7 +4049,7 @@ func (x *RotateSecretReply) String() string {
 func (*RotateSecretReply) ProtoMessage() {}
 
 func (x *RotateSecretReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[46]
+	mi := &file_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3592,7 +4062,7 @@ func (x *RotateSecretReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateSecretReply.ProtoReflect.Descriptor instead.
 func (*RotateSecretReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{46}
+	return file_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RotateSecretReply) GetId() string {
@@ -3650,7 +4120,7 @@ type UpdateSecretRequest struct {
 
 func (x *UpdateSecretRequest) Reset() {
 	*x = UpdateSecretRequest{}
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +4132,7 @@ func (x *UpdateSecretRequest) String() string {
 func (*UpdateSecretRequest) ProtoMessage() {}
 
 func (x *UpdateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +4145,7 @@ func (x *UpdateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSecretRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{47}
+	return file_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UpdateSecretRequest) GetReference() string {
@@ -3726,7 +4196,7 @@ type UpdateSecretReply struct {
 
 func (x *UpdateSecretReply) Reset() {
 	*x = UpdateSecretReply{}
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3738,7 +4208,7 @@ func (x *UpdateSecretReply) String() string {
 func (*UpdateSecretReply) ProtoMessage() {}
 
 func (x *UpdateSecretReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3751,7 +4221,7 @@ func (x *UpdateSecretReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSecretReply.ProtoReflect.Descriptor instead.
 func (*UpdateSecretReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{48}
+	return file_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UpdateSecretReply) GetId() string {
@@ -3794,7 +4264,7 @@ type CreateVolumeRequest struct {
 
 func (x *CreateVolumeRequest) Reset() {
 	*x = CreateVolumeRequest{}
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3806,7 +4276,7 @@ func (x *CreateVolumeRequest) String() string {
 func (*CreateVolumeRequest) ProtoMessage() {}
 
 func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3819,7 +4289,7 @@ func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVolumeRequest.ProtoReflect.Descriptor instead.
 func (*CreateVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{49}
+	return file_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CreateVolumeRequest) GetName() string {
@@ -3858,7 +4328,7 @@ type RemoveVolumeRequest struct {
 
 func (x *RemoveVolumeRequest) Reset() {
 	*x = RemoveVolumeRequest{}
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3870,7 +4340,7 @@ func (x *RemoveVolumeRequest) String() string {
 func (*RemoveVolumeRequest) ProtoMessage() {}
 
 func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3883,7 +4353,7 @@ func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{50}
+	return file_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RemoveVolumeRequest) GetReference() string {
@@ -3915,7 +4385,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4397,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4410,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{51}
+	return file_control_proto_rawDescGZIP(), []int{56}
 }
 
 type TaskProblem struct {
@@ -3956,7 +4426,7 @@ type TaskProblem struct {
 
 func (x *TaskProblem) Reset() {
 	*x = TaskProblem{}
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3968,7 +4438,7 @@ func (x *TaskProblem) String() string {
 func (*TaskProblem) ProtoMessage() {}
 
 func (x *TaskProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3981,7 +4451,7 @@ func (x *TaskProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskProblem.ProtoReflect.Descriptor instead.
 func (*TaskProblem) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{52}
+	return file_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TaskProblem) GetTaskId() string {
@@ -4067,7 +4537,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4549,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4562,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{53}
+	return file_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StatusReply) GetClusterId() string {
@@ -4305,7 +4775,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_control_proto_msgTypes[54]
+	mi := &file_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4317,7 +4787,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[54]
+	mi := &file_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4330,7 +4800,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{54}
+	return file_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Facts) GetTimeNs() int64 {
@@ -4390,7 +4860,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_control_proto_msgTypes[55]
+	mi := &file_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4402,7 +4872,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[55]
+	mi := &file_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4415,7 +4885,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{55}
+	return file_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Histogram) GetBounds() []float64 {
@@ -4456,7 +4926,7 @@ type TaskCount struct {
 
 func (x *TaskCount) Reset() {
 	*x = TaskCount{}
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4938,7 @@ func (x *TaskCount) String() string {
 func (*TaskCount) ProtoMessage() {}
 
 func (x *TaskCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4951,7 @@ func (x *TaskCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCount.ProtoReflect.Descriptor instead.
 func (*TaskCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{56}
+	return file_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TaskCount) GetState() string {
@@ -4512,7 +4982,7 @@ type RefusalCount struct {
 
 func (x *RefusalCount) Reset() {
 	*x = RefusalCount{}
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4524,7 +4994,7 @@ func (x *RefusalCount) String() string {
 func (*RefusalCount) ProtoMessage() {}
 
 func (x *RefusalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4537,7 +5007,7 @@ func (x *RefusalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalCount.ProtoReflect.Descriptor instead.
 func (*RefusalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{57}
+	return file_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RefusalCount) GetDoor() string {
@@ -4574,7 +5044,7 @@ type RenewalCount struct {
 
 func (x *RenewalCount) Reset() {
 	*x = RenewalCount{}
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4586,7 +5056,7 @@ func (x *RenewalCount) String() string {
 func (*RenewalCount) ProtoMessage() {}
 
 func (x *RenewalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4599,7 +5069,7 @@ func (x *RenewalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewalCount.ProtoReflect.Descriptor instead.
 func (*RenewalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{58}
+	return file_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RenewalCount) GetReason() string {
@@ -4635,7 +5105,7 @@ type ReasonCount struct {
 
 func (x *ReasonCount) Reset() {
 	*x = ReasonCount{}
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4647,7 +5117,7 @@ func (x *ReasonCount) String() string {
 func (*ReasonCount) ProtoMessage() {}
 
 func (x *ReasonCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4660,7 +5130,7 @@ func (x *ReasonCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReasonCount.ProtoReflect.Descriptor instead.
 func (*ReasonCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{59}
+	return file_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ReasonCount) GetReason() string {
@@ -4711,7 +5181,7 @@ type NodeFacts struct {
 
 func (x *NodeFacts) Reset() {
 	*x = NodeFacts{}
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +5193,7 @@ func (x *NodeFacts) String() string {
 func (*NodeFacts) ProtoMessage() {}
 
 func (x *NodeFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +5206,7 @@ func (x *NodeFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFacts.ProtoReflect.Descriptor instead.
 func (*NodeFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{60}
+	return file_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *NodeFacts) GetState() string {
@@ -4872,7 +5342,7 @@ type ManagerFacts struct {
 
 func (x *ManagerFacts) Reset() {
 	*x = ManagerFacts{}
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4884,7 +5354,7 @@ func (x *ManagerFacts) String() string {
 func (*ManagerFacts) ProtoMessage() {}
 
 func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4897,7 +5367,7 @@ func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerFacts.ProtoReflect.Descriptor instead.
 func (*ManagerFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{61}
+	return file_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ManagerFacts) GetReady() bool {
@@ -5064,7 +5534,7 @@ type RaftFacts struct {
 
 func (x *RaftFacts) Reset() {
 	*x = RaftFacts{}
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5076,7 +5546,7 @@ func (x *RaftFacts) String() string {
 func (*RaftFacts) ProtoMessage() {}
 
 func (x *RaftFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5089,7 +5559,7 @@ func (x *RaftFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftFacts.ProtoReflect.Descriptor instead.
 func (*RaftFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{62}
+	return file_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RaftFacts) GetTerm() uint64 {
@@ -5271,7 +5741,7 @@ type ClusterFacts struct {
 
 func (x *ClusterFacts) Reset() {
 	*x = ClusterFacts{}
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5753,7 @@ func (x *ClusterFacts) String() string {
 func (*ClusterFacts) ProtoMessage() {}
 
 func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5766,7 @@ func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFacts.ProtoReflect.Descriptor instead.
 func (*ClusterFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{63}
+	return file_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClusterFacts) GetRootNotAfterNs() int64 {
@@ -5471,7 +5941,7 @@ type LeaderFacts struct {
 
 func (x *LeaderFacts) Reset() {
 	*x = LeaderFacts{}
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5483,7 +5953,7 @@ func (x *LeaderFacts) String() string {
 func (*LeaderFacts) ProtoMessage() {}
 
 func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5496,7 +5966,7 @@ func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderFacts.ProtoReflect.Descriptor instead.
 func (*LeaderFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{64}
+	return file_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LeaderFacts) GetManagers() []*ManagerLock {
@@ -5561,7 +6031,7 @@ type ManagerLock struct {
 
 func (x *ManagerLock) Reset() {
 	*x = ManagerLock{}
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5573,7 +6043,7 @@ func (x *ManagerLock) String() string {
 func (*ManagerLock) ProtoMessage() {}
 
 func (x *ManagerLock) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5586,7 +6056,7 @@ func (x *ManagerLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerLock.ProtoReflect.Descriptor instead.
 func (*ManagerLock) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{65}
+	return file_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ManagerLock) GetNodeId() string {
@@ -5632,7 +6102,7 @@ type ControlLogsRequest struct {
 
 func (x *ControlLogsRequest) Reset() {
 	*x = ControlLogsRequest{}
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5644,7 +6114,7 @@ func (x *ControlLogsRequest) String() string {
 func (*ControlLogsRequest) ProtoMessage() {}
 
 func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5657,7 +6127,7 @@ func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlLogsRequest.ProtoReflect.Descriptor instead.
 func (*ControlLogsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{66}
+	return file_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ControlLogsRequest) GetReferences() []string {
@@ -5709,7 +6179,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_control_proto_msgTypes[67]
+	mi := &file_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5721,7 +6191,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[67]
+	mi := &file_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5734,7 +6204,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{67}
+	return file_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *EventsRequest) GetKinds() []Kind {
@@ -5792,7 +6262,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_control_proto_msgTypes[68]
+	mi := &file_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5804,7 +6274,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[68]
+	mi := &file_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5817,7 +6287,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{68}
+	return file_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -5889,7 +6359,7 @@ type EventChange struct {
 
 func (x *EventChange) Reset() {
 	*x = EventChange{}
-	mi := &file_control_proto_msgTypes[69]
+	mi := &file_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5901,7 +6371,7 @@ func (x *EventChange) String() string {
 func (*EventChange) ProtoMessage() {}
 
 func (x *EventChange) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[69]
+	mi := &file_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5914,7 +6384,7 @@ func (x *EventChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventChange.ProtoReflect.Descriptor instead.
 func (*EventChange) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{69}
+	return file_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *EventChange) GetName() string {
@@ -5949,7 +6419,7 @@ type RevocationListRequest struct {
 
 func (x *RevocationListRequest) Reset() {
 	*x = RevocationListRequest{}
-	mi := &file_control_proto_msgTypes[70]
+	mi := &file_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5961,7 +6431,7 @@ func (x *RevocationListRequest) String() string {
 func (*RevocationListRequest) ProtoMessage() {}
 
 func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[70]
+	mi := &file_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5974,7 +6444,7 @@ func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListRequest.ProtoReflect.Descriptor instead.
 func (*RevocationListRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{70}
+	return file_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RevocationListRequest) GetRoot() bool {
@@ -5994,7 +6464,7 @@ type RevocationListPart struct {
 
 func (x *RevocationListPart) Reset() {
 	*x = RevocationListPart{}
-	mi := &file_control_proto_msgTypes[71]
+	mi := &file_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6006,7 +6476,7 @@ func (x *RevocationListPart) String() string {
 func (*RevocationListPart) ProtoMessage() {}
 
 func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[71]
+	mi := &file_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6019,7 +6489,7 @@ func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListPart.ProtoReflect.Descriptor instead.
 func (*RevocationListPart) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{71}
+	return file_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RevocationListPart) GetData() []byte {
@@ -6312,7 +6782,32 @@ const file_control_proto_rawDesc = "" +
 	"\x05tasks\x18\x04 \x01(\rR\x05tasks\x12\x12\n" +
 	"\x04fits\x18\x05 \x01(\bR\x04fits\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12!\n" +
-	"\freason_class\x18\a \x01(\tR\vreasonClass\"\xfb\x01\n" +
+	"\freason_class\x18\a \x01(\tR\vreasonClass\"=\n" +
+	"\x10CheckPlanRequest\x12)\n" +
+	"\x05steps\x18\x01 \x03(\v2\x13.warden.v1.PlanStepR\x05steps\"\xef\x04\n" +
+	"\bPlanStep\x12H\n" +
+	"\x0ecreate_network\x18\x01 \x01(\v2\x1f.warden.v1.CreateNetworkRequestH\x00R\rcreateNetwork\x12E\n" +
+	"\rcreate_secret\x18\x02 \x01(\v2\x1e.warden.v1.CreateSecretRequestH\x00R\fcreateSecret\x12E\n" +
+	"\rcreate_config\x18\x03 \x01(\v2\x1e.warden.v1.CreateSecretRequestH\x00R\fcreateConfig\x12E\n" +
+	"\rrotate_secret\x18\x04 \x01(\v2\x1e.warden.v1.RotateSecretRequestH\x00R\frotateSecret\x12E\n" +
+	"\rrotate_config\x18\x05 \x01(\v2\x1e.warden.v1.RotateSecretRequestH\x00R\frotateConfig\x12H\n" +
+	"\x0ecreate_service\x18\x06 \x01(\v2\x1f.warden.v1.CreateServiceRequestH\x00R\rcreateService\x12H\n" +
+	"\x0eupdate_service\x18\a \x01(\v2\x1f.warden.v1.UpdateServiceRequestH\x00R\rupdateService\x12D\n" +
+	"\x0eremove_service\x18\b \x01(\v2\x1b.warden.v1.ReferenceRequestH\x00R\rremoveService\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\t \x01(\rR\tsizeBytesB\x04\n" +
+	"\x02of\"D\n" +
+	"\x0eCheckPlanReply\x122\n" +
+	"\bverdicts\x18\x01 \x03(\v2\x16.warden.v1.StepVerdictR\bverdicts\"p\n" +
+	"\vStepVerdict\x12-\n" +
+	"\x06effect\x18\x01 \x01(\x0e2\x15.warden.v1.StepEffectR\x06effect\x122\n" +
+	"\bfindings\x18\x02 \x03(\v2\x16.warden.v1.StepFindingR\bfindings\"u\n" +
+	"\vStepFinding\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
+	"\x04hint\x18\x03 \x01(\tR\x04hint\x12\x14\n" +
+	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
+	"\x05index\x18\x05 \x01(\rR\x05index\"\xfb\x01\n" +
 	"\x13CreateSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12B\n" +
 	"\x06labels\x18\x02 \x03(\v2*.warden.v1.CreateSecretRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -6570,7 +7065,14 @@ const file_control_proto_rawDesc = "" +
 	"\x15ZONE_STEP_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fZONE_STEP_DRAIN\x10\x01\x12\x12\n" +
 	"\x0eZONE_STEP_WIPE\x10\x02\x12\x15\n" +
-	"\x11ZONE_STEP_REISSUE\x10\x032\x9c\x1f\n" +
+	"\x11ZONE_STEP_REISSUE\x10\x03*\x91\x01\n" +
+	"\n" +
+	"StepEffect\x12\x1b\n" +
+	"\x17STEP_EFFECT_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
+	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
+	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xe1\x1f\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -6605,7 +7107,8 @@ const file_control_proto_rawDesc = "" +
 	"\x0fRollBackService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12G\n" +
 	"\x10RebalanceService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
 	"\fResolveImage\x12\x1e.warden.v1.ResolveImageRequest\x1a\x1c.warden.v1.ResolveImageReply\x12X\n" +
-	"\x10ExplainPlacement\x12\".warden.v1.ExplainPlacementRequest\x1a .warden.v1.ExplainPlacementReply\x12>\n" +
+	"\x10ExplainPlacement\x12\".warden.v1.ExplainPlacementRequest\x1a .warden.v1.ExplainPlacementReply\x12C\n" +
+	"\tCheckPlan\x12\x1b.warden.v1.CheckPlanRequest\x1a\x19.warden.v1.CheckPlanReply\x12>\n" +
 	"\x06Images\x12\x1c.warden.v1.NodeImagesRequest\x1a\x16.warden.v1.ImagesReply\x12F\n" +
 	"\fCreateSecret\x12\x1e.warden.v1.CreateSecretRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
 	"\fRotateSecret\x12\x1e.warden.v1.RotateSecretRequest\x1a\x1c.warden.v1.RotateSecretReply\x12C\n" +
@@ -6648,308 +7151,328 @@ func file_control_proto_rawDescGZIP() []byte {
 	return file_control_proto_rawDescData
 }
 
-var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                   // 0: warden.v1.Liveness
 	(ZoneStep)(0),                   // 1: warden.v1.ZoneStep
-	(*ListRequest)(nil),             // 2: warden.v1.ListRequest
-	(*ListReply)(nil),               // 3: warden.v1.ListReply
-	(*NetworkUse)(nil),              // 4: warden.v1.NetworkUse
-	(*NetworkMember)(nil),           // 5: warden.v1.NetworkMember
-	(*SecretUse)(nil),               // 6: warden.v1.SecretUse
-	(*BrowseRequest)(nil),           // 7: warden.v1.BrowseRequest
-	(*Filter)(nil),                  // 8: warden.v1.Filter
-	(*BrowseReply)(nil),             // 9: warden.v1.BrowseReply
-	(*Line)(nil),                    // 10: warden.v1.Line
-	(*Rollout)(nil),                 // 11: warden.v1.Rollout
-	(*SecretUsers)(nil),             // 12: warden.v1.SecretUsers
-	(*NodeState)(nil),               // 13: warden.v1.NodeState
-	(*ChangeReply)(nil),             // 14: warden.v1.ChangeReply
-	(*ReferenceRequest)(nil),        // 15: warden.v1.ReferenceRequest
-	(*UpdateClusterRequest)(nil),    // 16: warden.v1.UpdateClusterRequest
-	(*RotateUnlockKeyRequest)(nil),  // 17: warden.v1.RotateUnlockKeyRequest
-	(*RotateDEKRequest)(nil),        // 18: warden.v1.RotateDEKRequest
-	(*RotateIssuingRequest)(nil),    // 19: warden.v1.RotateIssuingRequest
-	(*RequestIssuingRequest)(nil),   // 20: warden.v1.RequestIssuingRequest
-	(*RotateCARequest)(nil),         // 21: warden.v1.RotateCARequest
-	(*RotateTunnelKeysRequest)(nil), // 22: warden.v1.RotateTunnelKeysRequest
-	(*ResetTimeRequest)(nil),        // 23: warden.v1.ResetTimeRequest
-	(*ResetTimeReply)(nil),          // 24: warden.v1.ResetTimeReply
-	(*CreateTokenRequest)(nil),      // 25: warden.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),        // 26: warden.v1.CreateTokenReply
-	(*UpdateNodeRequest)(nil),       // 27: warden.v1.UpdateNodeRequest
-	(*RemoveNodeRequest)(nil),       // 28: warden.v1.RemoveNodeRequest
-	(*RemoveNodeReply)(nil),         // 29: warden.v1.RemoveNodeReply
-	(*CreateZoneRequest)(nil),       // 30: warden.v1.CreateZoneRequest
-	(*UpdateZoneRequest)(nil),       // 31: warden.v1.UpdateZoneRequest
-	(*CreateNetworkRequest)(nil),    // 32: warden.v1.CreateNetworkRequest
-	(*DiagnoseNetworkRequest)(nil),  // 33: warden.v1.DiagnoseNetworkRequest
-	(*DiagnoseNetworkReply)(nil),    // 34: warden.v1.DiagnoseNetworkReply
-	(*NodeFinding)(nil),             // 35: warden.v1.NodeFinding
-	(*CreateServiceRequest)(nil),    // 36: warden.v1.CreateServiceRequest
-	(*UpdateServiceRequest)(nil),    // 37: warden.v1.UpdateServiceRequest
-	(*ScaleServiceRequest)(nil),     // 38: warden.v1.ScaleServiceRequest
-	(*NodeImagesRequest)(nil),       // 39: warden.v1.NodeImagesRequest
-	(*ResolveImageRequest)(nil),     // 40: warden.v1.ResolveImageRequest
-	(*ResolveImageReply)(nil),       // 41: warden.v1.ResolveImageReply
-	(*ExplainPlacementRequest)(nil), // 42: warden.v1.ExplainPlacementRequest
-	(*ExplainPlacementReply)(nil),   // 43: warden.v1.ExplainPlacementReply
-	(*NodeVerdict)(nil),             // 44: warden.v1.NodeVerdict
-	(*CreateSecretRequest)(nil),     // 45: warden.v1.CreateSecretRequest
-	(*LogInRequest)(nil),            // 46: warden.v1.LogInRequest
-	(*RotateSecretRequest)(nil),     // 47: warden.v1.RotateSecretRequest
-	(*RotateSecretReply)(nil),       // 48: warden.v1.RotateSecretReply
-	(*UpdateSecretRequest)(nil),     // 49: warden.v1.UpdateSecretRequest
-	(*UpdateSecretReply)(nil),       // 50: warden.v1.UpdateSecretReply
-	(*CreateVolumeRequest)(nil),     // 51: warden.v1.CreateVolumeRequest
-	(*RemoveVolumeRequest)(nil),     // 52: warden.v1.RemoveVolumeRequest
-	(*StatusRequest)(nil),           // 53: warden.v1.StatusRequest
-	(*TaskProblem)(nil),             // 54: warden.v1.TaskProblem
-	(*StatusReply)(nil),             // 55: warden.v1.StatusReply
-	(*Facts)(nil),                   // 56: warden.v1.Facts
-	(*Histogram)(nil),               // 57: warden.v1.Histogram
-	(*TaskCount)(nil),               // 58: warden.v1.TaskCount
-	(*RefusalCount)(nil),            // 59: warden.v1.RefusalCount
-	(*RenewalCount)(nil),            // 60: warden.v1.RenewalCount
-	(*ReasonCount)(nil),             // 61: warden.v1.ReasonCount
-	(*NodeFacts)(nil),               // 62: warden.v1.NodeFacts
-	(*ManagerFacts)(nil),            // 63: warden.v1.ManagerFacts
-	(*RaftFacts)(nil),               // 64: warden.v1.RaftFacts
-	(*ClusterFacts)(nil),            // 65: warden.v1.ClusterFacts
-	(*LeaderFacts)(nil),             // 66: warden.v1.LeaderFacts
-	(*ManagerLock)(nil),             // 67: warden.v1.ManagerLock
-	(*ControlLogsRequest)(nil),      // 68: warden.v1.ControlLogsRequest
-	(*EventsRequest)(nil),           // 69: warden.v1.EventsRequest
-	(*Event)(nil),                   // 70: warden.v1.Event
-	(*EventChange)(nil),             // 71: warden.v1.EventChange
-	(*RevocationListRequest)(nil),   // 72: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),      // 73: warden.v1.RevocationListPart
-	nil,                             // 74: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                             // 75: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                             // 76: warden.v1.CreateNetworkRequest.OptionsEntry
-	nil,                             // 77: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                             // 78: warden.v1.UpdateSecretRequest.LabelsEntry
-	nil,                             // 79: warden.v1.CreateVolumeRequest.LabelsEntry
-	(Kind)(0),                       // 80: warden.v1.Kind
-	(*Object)(nil),                  // 81: warden.v1.Object
-	(PlacementStrategy)(0),          // 82: warden.v1.PlacementStrategy
-	(RootPlace)(0),                  // 83: warden.v1.RootPlace
-	(OnDeadline)(0),                 // 84: warden.v1.OnDeadline
-	(*RootChain)(nil),               // 85: warden.v1.RootChain
-	(Role)(0),                       // 86: warden.v1.Role
-	(Availability)(0),               // 87: warden.v1.Availability
-	(*Exposure)(nil),                // 88: warden.v1.Exposure
-	(*HostPort)(nil),                // 89: warden.v1.HostPort
-	(*TaskPolicy)(nil),              // 90: warden.v1.TaskPolicy
-	(Confinement)(0),                // 91: warden.v1.Confinement
-	(*NetworkFinding)(nil),          // 92: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),             // 93: warden.v1.ServiceSpec
-	(*ExecInput)(nil),               // 94: warden.v1.ExecInput
-	(*InviteOperatorRequest)(nil),   // 95: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),   // 96: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),           // 97: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),         // 98: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),   // 99: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),        // 100: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),      // 101: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),      // 102: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),       // 103: warden.v1.CheckAuditRequest
-	(*ImagesReply)(nil),             // 104: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 105: warden.v1.LogChunk
-	(*ExecOutput)(nil),              // 106: warden.v1.ExecOutput
-	(*InviteOperatorReply)(nil),     // 107: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),             // 108: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),           // 109: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),          // 110: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),        // 111: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),              // 112: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),         // 113: warden.v1.CheckAuditReply
+	(StepEffect)(0),                 // 2: warden.v1.StepEffect
+	(*ListRequest)(nil),             // 3: warden.v1.ListRequest
+	(*ListReply)(nil),               // 4: warden.v1.ListReply
+	(*NetworkUse)(nil),              // 5: warden.v1.NetworkUse
+	(*NetworkMember)(nil),           // 6: warden.v1.NetworkMember
+	(*SecretUse)(nil),               // 7: warden.v1.SecretUse
+	(*BrowseRequest)(nil),           // 8: warden.v1.BrowseRequest
+	(*Filter)(nil),                  // 9: warden.v1.Filter
+	(*BrowseReply)(nil),             // 10: warden.v1.BrowseReply
+	(*Line)(nil),                    // 11: warden.v1.Line
+	(*Rollout)(nil),                 // 12: warden.v1.Rollout
+	(*SecretUsers)(nil),             // 13: warden.v1.SecretUsers
+	(*NodeState)(nil),               // 14: warden.v1.NodeState
+	(*ChangeReply)(nil),             // 15: warden.v1.ChangeReply
+	(*ReferenceRequest)(nil),        // 16: warden.v1.ReferenceRequest
+	(*UpdateClusterRequest)(nil),    // 17: warden.v1.UpdateClusterRequest
+	(*RotateUnlockKeyRequest)(nil),  // 18: warden.v1.RotateUnlockKeyRequest
+	(*RotateDEKRequest)(nil),        // 19: warden.v1.RotateDEKRequest
+	(*RotateIssuingRequest)(nil),    // 20: warden.v1.RotateIssuingRequest
+	(*RequestIssuingRequest)(nil),   // 21: warden.v1.RequestIssuingRequest
+	(*RotateCARequest)(nil),         // 22: warden.v1.RotateCARequest
+	(*RotateTunnelKeysRequest)(nil), // 23: warden.v1.RotateTunnelKeysRequest
+	(*ResetTimeRequest)(nil),        // 24: warden.v1.ResetTimeRequest
+	(*ResetTimeReply)(nil),          // 25: warden.v1.ResetTimeReply
+	(*CreateTokenRequest)(nil),      // 26: warden.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),        // 27: warden.v1.CreateTokenReply
+	(*UpdateNodeRequest)(nil),       // 28: warden.v1.UpdateNodeRequest
+	(*RemoveNodeRequest)(nil),       // 29: warden.v1.RemoveNodeRequest
+	(*RemoveNodeReply)(nil),         // 30: warden.v1.RemoveNodeReply
+	(*CreateZoneRequest)(nil),       // 31: warden.v1.CreateZoneRequest
+	(*UpdateZoneRequest)(nil),       // 32: warden.v1.UpdateZoneRequest
+	(*CreateNetworkRequest)(nil),    // 33: warden.v1.CreateNetworkRequest
+	(*DiagnoseNetworkRequest)(nil),  // 34: warden.v1.DiagnoseNetworkRequest
+	(*DiagnoseNetworkReply)(nil),    // 35: warden.v1.DiagnoseNetworkReply
+	(*NodeFinding)(nil),             // 36: warden.v1.NodeFinding
+	(*CreateServiceRequest)(nil),    // 37: warden.v1.CreateServiceRequest
+	(*UpdateServiceRequest)(nil),    // 38: warden.v1.UpdateServiceRequest
+	(*ScaleServiceRequest)(nil),     // 39: warden.v1.ScaleServiceRequest
+	(*NodeImagesRequest)(nil),       // 40: warden.v1.NodeImagesRequest
+	(*ResolveImageRequest)(nil),     // 41: warden.v1.ResolveImageRequest
+	(*ResolveImageReply)(nil),       // 42: warden.v1.ResolveImageReply
+	(*ExplainPlacementRequest)(nil), // 43: warden.v1.ExplainPlacementRequest
+	(*ExplainPlacementReply)(nil),   // 44: warden.v1.ExplainPlacementReply
+	(*NodeVerdict)(nil),             // 45: warden.v1.NodeVerdict
+	(*CheckPlanRequest)(nil),        // 46: warden.v1.CheckPlanRequest
+	(*PlanStep)(nil),                // 47: warden.v1.PlanStep
+	(*CheckPlanReply)(nil),          // 48: warden.v1.CheckPlanReply
+	(*StepVerdict)(nil),             // 49: warden.v1.StepVerdict
+	(*StepFinding)(nil),             // 50: warden.v1.StepFinding
+	(*CreateSecretRequest)(nil),     // 51: warden.v1.CreateSecretRequest
+	(*LogInRequest)(nil),            // 52: warden.v1.LogInRequest
+	(*RotateSecretRequest)(nil),     // 53: warden.v1.RotateSecretRequest
+	(*RotateSecretReply)(nil),       // 54: warden.v1.RotateSecretReply
+	(*UpdateSecretRequest)(nil),     // 55: warden.v1.UpdateSecretRequest
+	(*UpdateSecretReply)(nil),       // 56: warden.v1.UpdateSecretReply
+	(*CreateVolumeRequest)(nil),     // 57: warden.v1.CreateVolumeRequest
+	(*RemoveVolumeRequest)(nil),     // 58: warden.v1.RemoveVolumeRequest
+	(*StatusRequest)(nil),           // 59: warden.v1.StatusRequest
+	(*TaskProblem)(nil),             // 60: warden.v1.TaskProblem
+	(*StatusReply)(nil),             // 61: warden.v1.StatusReply
+	(*Facts)(nil),                   // 62: warden.v1.Facts
+	(*Histogram)(nil),               // 63: warden.v1.Histogram
+	(*TaskCount)(nil),               // 64: warden.v1.TaskCount
+	(*RefusalCount)(nil),            // 65: warden.v1.RefusalCount
+	(*RenewalCount)(nil),            // 66: warden.v1.RenewalCount
+	(*ReasonCount)(nil),             // 67: warden.v1.ReasonCount
+	(*NodeFacts)(nil),               // 68: warden.v1.NodeFacts
+	(*ManagerFacts)(nil),            // 69: warden.v1.ManagerFacts
+	(*RaftFacts)(nil),               // 70: warden.v1.RaftFacts
+	(*ClusterFacts)(nil),            // 71: warden.v1.ClusterFacts
+	(*LeaderFacts)(nil),             // 72: warden.v1.LeaderFacts
+	(*ManagerLock)(nil),             // 73: warden.v1.ManagerLock
+	(*ControlLogsRequest)(nil),      // 74: warden.v1.ControlLogsRequest
+	(*EventsRequest)(nil),           // 75: warden.v1.EventsRequest
+	(*Event)(nil),                   // 76: warden.v1.Event
+	(*EventChange)(nil),             // 77: warden.v1.EventChange
+	(*RevocationListRequest)(nil),   // 78: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),      // 79: warden.v1.RevocationListPart
+	nil,                             // 80: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                             // 81: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                             // 82: warden.v1.CreateNetworkRequest.OptionsEntry
+	nil,                             // 83: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                             // 84: warden.v1.UpdateSecretRequest.LabelsEntry
+	nil,                             // 85: warden.v1.CreateVolumeRequest.LabelsEntry
+	(Kind)(0),                       // 86: warden.v1.Kind
+	(*Object)(nil),                  // 87: warden.v1.Object
+	(PlacementStrategy)(0),          // 88: warden.v1.PlacementStrategy
+	(RootPlace)(0),                  // 89: warden.v1.RootPlace
+	(OnDeadline)(0),                 // 90: warden.v1.OnDeadline
+	(*RootChain)(nil),               // 91: warden.v1.RootChain
+	(Role)(0),                       // 92: warden.v1.Role
+	(Availability)(0),               // 93: warden.v1.Availability
+	(*Exposure)(nil),                // 94: warden.v1.Exposure
+	(*HostPort)(nil),                // 95: warden.v1.HostPort
+	(*TaskPolicy)(nil),              // 96: warden.v1.TaskPolicy
+	(Confinement)(0),                // 97: warden.v1.Confinement
+	(*NetworkFinding)(nil),          // 98: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),             // 99: warden.v1.ServiceSpec
+	(*ExecInput)(nil),               // 100: warden.v1.ExecInput
+	(*InviteOperatorRequest)(nil),   // 101: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),   // 102: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),           // 103: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),         // 104: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),   // 105: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),        // 106: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),      // 107: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),      // 108: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),       // 109: warden.v1.CheckAuditRequest
+	(*ImagesReply)(nil),             // 110: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 111: warden.v1.LogChunk
+	(*ExecOutput)(nil),              // 112: warden.v1.ExecOutput
+	(*InviteOperatorReply)(nil),     // 113: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),             // 114: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),           // 115: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),          // 116: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),        // 117: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),              // 118: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),         // 119: warden.v1.CheckAuditReply
 }
 var file_control_proto_depIdxs = []int32{
-	80,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
-	81,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
-	13,  // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
-	6,   // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
-	4,   // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
-	5,   // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	80,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
-	8,   // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
-	10,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	81,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
-	13,  // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
-	11,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
-	12,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
+	86,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	87,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	14,  // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
+	7,   // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
+	5,   // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
+	6,   // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
+	86,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	9,   // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
+	11,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
+	87,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
+	14,  // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
+	12,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
+	13,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
 	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
 	1,   // 14: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	82,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	83,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	84,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	85,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	86,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	87,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	74,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	86,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	86,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	88,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	89,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	90,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	89,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	89,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	91,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	75,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	76,  // 31: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	35,  // 32: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	35,  // 33: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	92,  // 34: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	93,  // 35: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	93,  // 36: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	93,  // 37: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	44,  // 38: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	77,  // 39: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	78,  // 40: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	48,  // 41: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	79,  // 42: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	54,  // 43: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	13,  // 44: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	56,  // 45: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	62,  // 46: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	63,  // 47: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	65,  // 48: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	66,  // 49: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	58,  // 50: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	60,  // 51: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	59,  // 52: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	60,  // 53: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	57,  // 54: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	57,  // 55: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	64,  // 56: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	57,  // 57: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	57,  // 58: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	57,  // 59: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	58,  // 60: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	61,  // 61: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	67,  // 62: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	80,  // 63: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	80,  // 64: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	71,  // 65: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	2,   // 66: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	7,   // 67: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	16,  // 68: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	17,  // 69: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	18,  // 70: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	19,  // 71: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	20,  // 72: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	21,  // 73: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	22,  // 74: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	23,  // 75: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	25,  // 76: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	15,  // 77: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	27,  // 78: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	15,  // 79: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	28,  // 80: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	30,  // 81: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	31,  // 82: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	15,  // 83: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	32,  // 84: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	15,  // 85: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	33,  // 86: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	36,  // 87: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	37,  // 88: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	38,  // 89: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	15,  // 90: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	15,  // 91: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	15,  // 92: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	40,  // 93: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	42,  // 94: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	39,  // 95: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	45,  // 96: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	47,  // 97: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	15,  // 98: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	46,  // 99: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	45,  // 100: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	47,  // 101: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	15,  // 102: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	49,  // 103: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	49,  // 104: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	51,  // 105: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	52,  // 106: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	53,  // 107: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	72,  // 108: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	68,  // 109: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	94,  // 110: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	69,  // 111: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	95,  // 112: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	96,  // 113: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	15,  // 114: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	97,  // 115: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	98,  // 116: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	99,  // 117: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	100, // 118: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	101, // 119: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	102, // 120: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	103, // 121: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	3,   // 122: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	9,   // 123: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	14,  // 124: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	14,  // 125: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	14,  // 126: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	14,  // 127: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 128: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	14,  // 129: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	14,  // 130: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	24,  // 131: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	26,  // 132: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	14,  // 133: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	14,  // 134: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	14,  // 135: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	29,  // 136: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	14,  // 137: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	14,  // 138: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	14,  // 139: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	14,  // 140: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	14,  // 141: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	34,  // 142: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	14,  // 143: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	14,  // 144: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	14,  // 145: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	14,  // 146: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	14,  // 147: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	14,  // 148: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	41,  // 149: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	43,  // 150: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	104, // 151: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	14,  // 152: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	48,  // 153: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	14,  // 154: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	14,  // 155: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	14,  // 156: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	48,  // 157: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	14,  // 158: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	50,  // 159: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	50,  // 160: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	14,  // 161: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	14,  // 162: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	55,  // 163: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	73,  // 164: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	105, // 165: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	106, // 166: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	70,  // 167: warden.v1.Control.Events:output_type -> warden.v1.Event
-	107, // 168: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	14,  // 169: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	14,  // 170: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	108, // 171: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	109, // 172: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	14,  // 173: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	110, // 174: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	111, // 175: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	112, // 176: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	113, // 177: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	122, // [122:178] is the sub-list for method output_type
-	66,  // [66:122] is the sub-list for method input_type
-	66,  // [66:66] is the sub-list for extension type_name
-	66,  // [66:66] is the sub-list for extension extendee
-	0,   // [0:66] is the sub-list for field type_name
+	88,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	89,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	90,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	91,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	92,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	93,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	80,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	92,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	92,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	94,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	95,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	96,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	95,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	95,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	97,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	81,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	82,  // 31: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	36,  // 32: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	36,  // 33: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	98,  // 34: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	99,  // 35: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	99,  // 36: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	99,  // 37: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	45,  // 38: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	47,  // 39: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	33,  // 40: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	51,  // 41: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	51,  // 42: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	53,  // 43: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	53,  // 44: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	37,  // 45: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	38,  // 46: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	16,  // 47: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	49,  // 48: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	2,   // 49: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	50,  // 50: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	83,  // 51: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	84,  // 52: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	54,  // 53: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	85,  // 54: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	60,  // 55: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	14,  // 56: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	62,  // 57: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	68,  // 58: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	69,  // 59: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	71,  // 60: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	72,  // 61: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	64,  // 62: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	66,  // 63: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	65,  // 64: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	66,  // 65: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	63,  // 66: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	63,  // 67: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	70,  // 68: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	63,  // 69: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	63,  // 70: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	63,  // 71: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	64,  // 72: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	67,  // 73: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	73,  // 74: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	86,  // 75: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	86,  // 76: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	77,  // 77: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	3,   // 78: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	8,   // 79: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	17,  // 80: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	18,  // 81: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	19,  // 82: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	20,  // 83: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	21,  // 84: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	22,  // 85: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	23,  // 86: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	24,  // 87: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	26,  // 88: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	16,  // 89: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	28,  // 90: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	16,  // 91: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	29,  // 92: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	31,  // 93: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	32,  // 94: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	16,  // 95: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	33,  // 96: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	16,  // 97: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	34,  // 98: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	37,  // 99: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	38,  // 100: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	39,  // 101: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	16,  // 102: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	16,  // 103: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	16,  // 104: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	41,  // 105: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	43,  // 106: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	46,  // 107: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	40,  // 108: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	51,  // 109: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	53,  // 110: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	16,  // 111: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	52,  // 112: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	51,  // 113: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	53,  // 114: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	16,  // 115: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	55,  // 116: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	55,  // 117: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	57,  // 118: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	58,  // 119: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	59,  // 120: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	78,  // 121: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	74,  // 122: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	100, // 123: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	75,  // 124: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	101, // 125: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	102, // 126: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	16,  // 127: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	103, // 128: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	104, // 129: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	105, // 130: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	106, // 131: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	107, // 132: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	108, // 133: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	109, // 134: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	4,   // 135: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	10,  // 136: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	15,  // 137: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	15,  // 138: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	15,  // 139: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	15,  // 140: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 141: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 142: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	15,  // 143: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	25,  // 144: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	27,  // 145: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	15,  // 146: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	15,  // 147: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	15,  // 148: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	30,  // 149: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	15,  // 150: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	15,  // 151: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	15,  // 152: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	15,  // 153: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	15,  // 154: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	35,  // 155: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	15,  // 156: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	15,  // 157: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	15,  // 158: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	15,  // 159: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	15,  // 160: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	15,  // 161: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	42,  // 162: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	44,  // 163: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	48,  // 164: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	110, // 165: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	15,  // 166: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	54,  // 167: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	15,  // 168: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	15,  // 169: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	15,  // 170: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	54,  // 171: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	15,  // 172: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	56,  // 173: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	56,  // 174: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	15,  // 175: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	15,  // 176: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	61,  // 177: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	79,  // 178: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	111, // 179: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	112, // 180: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	76,  // 181: warden.v1.Control.Events:output_type -> warden.v1.Event
+	113, // 182: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	15,  // 183: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	15,  // 184: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	114, // 185: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	115, // 186: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	15,  // 187: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	116, // 188: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	117, // 189: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	118, // 190: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	119, // 191: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	135, // [135:192] is the sub-list for method output_type
+	78,  // [78:135] is the sub-list for method input_type
+	78,  // [78:78] is the sub-list for extension type_name
+	78,  // [78:78] is the sub-list for extension extendee
+	0,   // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -6966,13 +7489,23 @@ func file_control_proto_init() {
 	file_control_proto_msgTypes[8].OneofWrappers = []any{}
 	file_control_proto_msgTypes[14].OneofWrappers = []any{}
 	file_control_proto_msgTypes[29].OneofWrappers = []any{}
+	file_control_proto_msgTypes[44].OneofWrappers = []any{
+		(*PlanStep_CreateNetwork)(nil),
+		(*PlanStep_CreateSecret)(nil),
+		(*PlanStep_CreateConfig)(nil),
+		(*PlanStep_RotateSecret)(nil),
+		(*PlanStep_RotateConfig)(nil),
+		(*PlanStep_CreateService)(nil),
+		(*PlanStep_UpdateService)(nil),
+		(*PlanStep_RemoveService)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   78,
+			NumEnums:      3,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -48,6 +48,7 @@ const (
 	Control_RebalanceService_FullMethodName = "/warden.v1.Control/RebalanceService"
 	Control_ResolveImage_FullMethodName     = "/warden.v1.Control/ResolveImage"
 	Control_ExplainPlacement_FullMethodName = "/warden.v1.Control/ExplainPlacement"
+	Control_CheckPlan_FullMethodName        = "/warden.v1.Control/CheckPlan"
 	Control_Images_FullMethodName           = "/warden.v1.Control/Images"
 	Control_CreateSecret_FullMethodName     = "/warden.v1.Control/CreateSecret"
 	Control_RotateSecret_FullMethodName     = "/warden.v1.Control/RotateSecret"
@@ -153,6 +154,9 @@ type ControlClient interface {
 	// ExplainPlacement reports for each node whether the node would accept one more task of a
 	// service, and if not, why. The service need not exist yet. The call changes nothing.
 	ExplainPlacement(ctx context.Context, in *ExplainPlacementRequest, opts ...grpc.CallOption) (*ExplainPlacementReply, error)
+	// CheckPlan makes a series of calls on a private copy of the state, and reports what each would
+	// do. The call changes nothing. The manager that receives the call answers it.
+	CheckPlan(ctx context.Context, in *CheckPlanRequest, opts ...grpc.CallOption) (*CheckPlanReply, error)
 	// Images lists the images on a node, or removes the images that no task uses and no service
 	// needs.
 	Images(ctx context.Context, in *NodeImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
@@ -514,6 +518,16 @@ func (c *controlClient) ExplainPlacement(ctx context.Context, in *ExplainPlaceme
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExplainPlacementReply)
 	err := c.cc.Invoke(ctx, Control_ExplainPlacement_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) CheckPlan(ctx context.Context, in *CheckPlanRequest, opts ...grpc.CallOption) (*CheckPlanReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckPlanReply)
+	err := c.cc.Invoke(ctx, Control_CheckPlan_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -914,6 +928,9 @@ type ControlServer interface {
 	// ExplainPlacement reports for each node whether the node would accept one more task of a
 	// service, and if not, why. The service need not exist yet. The call changes nothing.
 	ExplainPlacement(context.Context, *ExplainPlacementRequest) (*ExplainPlacementReply, error)
+	// CheckPlan makes a series of calls on a private copy of the state, and reports what each would
+	// do. The call changes nothing. The manager that receives the call answers it.
+	CheckPlan(context.Context, *CheckPlanRequest) (*CheckPlanReply, error)
 	// Images lists the images on a node, or removes the images that no task uses and no service
 	// needs.
 	Images(context.Context, *NodeImagesRequest) (*ImagesReply, error)
@@ -1068,6 +1085,9 @@ func (UnimplementedControlServer) ResolveImage(context.Context, *ResolveImageReq
 }
 func (UnimplementedControlServer) ExplainPlacement(context.Context, *ExplainPlacementRequest) (*ExplainPlacementReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExplainPlacement not implemented")
+}
+func (UnimplementedControlServer) CheckPlan(context.Context, *CheckPlanRequest) (*CheckPlanReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckPlan not implemented")
 }
 func (UnimplementedControlServer) Images(context.Context, *NodeImagesRequest) (*ImagesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Images not implemented")
@@ -1686,6 +1706,24 @@ func _Control_ExplainPlacement_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_CheckPlan_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckPlanRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).CheckPlan(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_CheckPlan_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).CheckPlan(ctx, req.(*CheckPlanRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_Images_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(NodeImagesRequest)
 	if err := dec(in); err != nil {
@@ -2244,6 +2282,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExplainPlacement",
 			Handler:    _Control_ExplainPlacement_Handler,
+		},
+		{
+			MethodName: "CheckPlan",
+			Handler:    _Control_CheckPlan_Handler,
 		},
 		{
 			MethodName: "Images",
