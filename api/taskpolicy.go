@@ -10,12 +10,16 @@ import (
 // Values converts the policy to the type that package taskspec uses.
 func (p *TaskPolicy) Values() taskspec.Policy {
 	return taskspec.Policy{Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts(),
-		Setuid: p.GetSetuidAllowed()}
+		Setuid: p.GetSetuidAllowed(), ReadAPI: p.GetReadApi()}
 }
 
 // At returns the policy as managers and nodes of an apply version understand it. Before
 // warden.PrivilegesVersion, a zone allows SYS_CHROOT only if it adds this capability.
 func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
+	if applyVersion < warden.ReadAPIVersion && p.GetReadApi() {
+		p = Clone(p)
+		p.ReadApi = false
+	}
 	added := p.GetCapabilityAdd()
 	if applyVersion >= warden.PrivilegesVersion || slices.Contains(added, "SYS_CHROOT") || slices.Contains(added, "ALL") {
 		return p
@@ -30,12 +34,31 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 
 // Check returns a CodeWrongZone error if the zone's policy does not allow spec. had is the
 // service's current task spec, or nil for a new service.
-func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
+func (p *TaskPolicy) Check(spec, had *TaskSpec) error { return checkPolicy(p.Values(), spec, had) }
+
+// CheckAt is like Check, with the rules and the hints of an apply version.
+func (p *TaskPolicy) CheckAt(applyVersion uint32, spec, had *TaskSpec) error {
+	values := p.At(applyVersion).Values()
+	values.OffersReadAPI = applyVersion >= warden.ReadAPIVersion
+	return checkPolicy(values, spec, had)
+}
+
+func checkPolicy(p taskspec.Policy, spec, had *TaskSpec) error {
 	now := spec.program()
 	if had == nil || had.GetZone() != spec.GetZone() {
-		return p.Values().Check(spec.GetZone(), now, nil)
+		return p.Check(spec.GetZone(), now, nil)
 	}
-	return p.Values().Check(spec.GetZone(), now, new(had.program()))
+	return p.Check(spec.GetZone(), now, new(had.program()))
+}
+
+// GivesReadAPI reports whether a task with this spec gets the read-only API of its zone.
+func (p *TaskPolicy) GivesReadAPI(spec *TaskSpec) bool {
+	return p.GetReadApi() && slices.ContainsFunc(spec.mounts(), p.Values().GivesReadAPI)
+}
+
+// GivesEngine reports whether a task with this spec gets the Docker Engine's own socket.
+func (p *TaskPolicy) GivesEngine(spec *TaskSpec) bool {
+	return slices.ContainsFunc(spec.mounts(), p.Values().GivesEngine)
 }
 
 // program returns the parts of the spec that a TaskPolicy checks.

@@ -38,6 +38,9 @@ func changePolicy(now *api.TaskPolicy, r *api.UpdateZoneRequest) (*api.TaskPolic
 	next.BindMounts = append(next.BindMounts, r.GetBindMountsAdd()...)
 	slices.Sort(next.BindMounts)
 	next.BindMounts = slices.Compact(next.BindMounts)
+	if r.ReadApi != nil {
+		next.ReadApi = *r.ReadApi
+	}
 	if r.ExecForbidden != nil {
 		next.ExecForbidden = *r.ExecForbidden
 	}

@@ -22,7 +22,7 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		asked := r.GetTaskPolicy()
 		policy, err := changePolicy(nil, &api.UpdateZoneRequest{Confinement: asked.GetConfinement(), CapabilityAdd: asked.GetCapabilityAdd(), CapabilityDrop: asked.GetCapabilityDrop(), ImagesAdd: asked.GetImages(), BindMountsAdd: asked.GetBindMounts(),
-			ExecForbidden: new(asked.GetExecForbidden()), SetuidAllowed: new(asked.GetSetuidAllowed())})
+			ExecForbidden: new(asked.GetExecForbidden()), SetuidAllowed: new(asked.GetSetuidAllowed()), ReadApi: new(asked.GetReadApi())})
 		if err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
 		}
@@ -44,6 +44,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 			return c, needsExec(op)
 		case z.TaskPolicy.GetSetuidAllowed() && v.ApplyVersion() < warden.PrivilegesVersion:
 			return c, needsSetuid(op)
+		case z.TaskPolicy.GetReadApi() && v.ApplyVersion() < warden.ReadAPIVersion:
+			return c, needsReadAPI(op)
 		case z.TaskPolicy != nil:
 			return c, needsContainers(op, v.ApplyVersion())
 		case z.HostNetworkForbidden || len(z.HostPorts) > 0:
@@ -88,6 +90,9 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 		if z.TaskPolicy.GetSetuidAllowed() && v.ApplyVersion() < warden.PrivilegesVersion {
 			return c, needsSetuid(op)
 		}
+		if r.GetReadApi() && v.ApplyVersion() < warden.ReadAPIVersion {
+			return c, needsReadAPI(op)
+		}
 		if r.OfflineLimitNs != nil {
 			z.OfflineLimitNs = *r.OfflineLimitNs
 		}
@@ -100,7 +105,11 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 		if proto.Equal(now, z) {
 			c.already = now.Meta
 		}
-		warnings = append(shutOut(v, now, z), setuidWarnings(v, now, z)...)
+		sockets, err := socketChange(v, op, now, z)
+		if err != nil {
+			return c, err
+		}
+		warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets)
 		if z.OfflineLimitNs != now.OfflineLimitNs {
 			warnings = append(warnings, unlimited(v, z)...)
 		}

@@ -33,7 +33,15 @@ func Zone(z *api.Zone) Object {
 	policy := z.GetTaskPolicy().Values()
 	return record(z.GetId(), z.GetMeta(), Member{"Name", z.GetName()}, Member{"HostNetwork", HostNetwork(z)}, Member{"HostPorts", portTexts(z.GetHostPorts())},
 		Member{"Confinement", policy.Confinement()}, Member{"Capabilities", List(policy.Capabilities())}, Member{"Images", policy.AllowedImages()}, Member{"BindMounts", List(policy.BindMounts)},
-		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)}, Member{"Setuid", Setuid(z)})
+		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)}, Member{"Setuid", Setuid(z)}, Member{"DockerAPI", DockerAPI(z)})
+}
+
+// DockerAPI says whether the zone's tasks can get the read-only API.
+func DockerAPI(z *api.Zone) string {
+	if z.GetTaskPolicy().GetReadApi() {
+		return "read-only"
+	}
+	return "off"
 }
 
 // Setuid says whether set-uid programs work in the zone's tasks.

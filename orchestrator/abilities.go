@@ -88,6 +88,9 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 	if d.GetApplyVersion() >= warden.ProgramsVersion {
 		can |= scheduler.NewSettings
 	}
+	if d.GetApplyVersion() >= warden.ReadAPIVersion {
+		can |= scheduler.ReadAPI
+	}
 	if d.GetApplyVersion() >= warden.PrivilegesVersion || abilities(d)&scheduler.Grant != 0 {
 		can |= scheduler.GrantConfined
 	}

@@ -216,6 +216,8 @@ func (c *cluster) group(t *api.Task) *group {
 	}
 	if why := c.offPolicy(c.zone(spec.GetZone()), spec); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassZone, why)
+	} else if c.zone(spec.GetZone()).GetTaskPolicy().GivesReadAPI(spec) {
+		g.Needs |= scheduler.ReadAPI
 	} else if c.zone(spec.GetZone()).GetTaskPolicy().At(warden.PrivilegesVersion-1).Check(spec, nil) != nil {
 		g.Needs |= scheduler.NewSettings // an older node would reject the task
 	}

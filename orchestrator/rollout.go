@@ -408,7 +408,7 @@ func (c *cluster) forbidden(spec *api.TaskSpec) string {
 // offPolicy returns which part of the spec the zone's task policy forbids, followed by a hint. It
 // returns "" if the policy allows the spec.
 func (c *cluster) offPolicy(zone *api.Zone, spec *api.TaskSpec) string {
-	if err := zone.GetTaskPolicy().At(c.version).Check(spec, nil); err != nil {
+	if err := zone.GetTaskPolicy().CheckAt(c.version, spec, nil); err != nil {
 		return err.Error() + ": " + warden.HintOf(err)
 	}
 	return ""

@@ -53,6 +53,7 @@ const (
 	Bridge  Needs = 1 << (iota - 1) // connect a task to the default bridge of a Docker Engine
 	// GrantConfined is the ability to grant SYS_CHROOT, and NET_RAW in the task's own network.
 	GrantConfined Needs = 1 << (iota - 1)
+	ReadAPI       Needs = 1 << (iota - 1) // serve the read-only API in place of the engine's socket
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -73,6 +74,7 @@ var needs = []struct {
 	{Contain, "confine tasks as the service asks: its warden is older", ClassAbility},
 	{NameNode, "resolve host-gateway: its warden is older", ClassAbility},
 	{Capitals, "accept capitals in the name or the aliases of a service: its warden is older", ClassAbility},
+	{ReadAPI, "serve the read-only API in place of the Docker socket: its warden is older", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }
 

@@ -22,6 +22,12 @@ type Policy struct {
 	// empty list allows none.
 	BindMounts []string
 	Setuid     bool // set-uid programs gain their privileges in tasks with ordinary confinement
+	// ReadAPI gives a task the read-only API for a mount of the engine's socket that BindMounts does
+	// not allow.
+	ReadAPI bool
+	// OffersReadAPI lets the hint of a refusal name that setting. Refusals are part of the replicated
+	// state, so older rules keep their words.
+	OffersReadAPI bool
 }
 
 // Confinement returns the weakest confinement that tasks may have.
@@ -99,11 +105,15 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 	}
 	for _, m := range s.Mounts {
 		had := had != nil && slices.ContainsFunc(had.Mounts, func(h Mount) bool { return h.Type == MountBind && h.Source == m.Source })
-		if m.Type != MountBind || had {
+		if m.Type != MountBind || had || p.GivesReadAPI(m) {
 			continue
 		}
 		if paths := LacksPaths(m.Source, p.BindMounts, guarded); len(paths) > 0 {
-			return refuse("--bind-mount-add "+strings.Join(paths, " --bind-mount-add "), "", "does not allow tasks to mount %s of their nodes", strings.Join(paths, ", "))
+			err := refuse("--bind-mount-add "+strings.Join(paths, " --bind-mount-add "), "", "does not allow tasks to mount %s of their nodes", strings.Join(paths, ", "))
+			if p.OffersReadAPI {
+				return offerReadAPI(err, zone, m, paths)
+			}
+			return err
 		}
 	}
 	if p.allowsImage(s.Image) || had != nil && had.Image == s.Image {
@@ -137,7 +147,8 @@ func (p Policy) lacks(c Container, had *Program) []string {
 }
 
 // guarded lists the default locations of the paths that would give a task control of its node.
-var guarded = []string{warden.DefaultStateDir, warden.DefaultSocket, "/run/docker.sock", "/var/run/docker.sock"}
+// Each node adds the paths that it really uses, such as that of --docker-socket (mounts.Node).
+var guarded = append([]string{warden.DefaultStateDir, warden.DefaultSocket}, engineSockets...)
 
 // LacksPaths returns the paths that a zone must still allow before its tasks can mount source. If
 // source contains a guarded path or lies within one, that guarded path must be allowed explicitly.

@@ -96,7 +96,13 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 // executors share the volumes, so that a service finds its data whichever executor runs it.
 func (o options) node(tasks string) mounts.Node {
 	engine := strings.TrimPrefix(cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), "unix://")
-	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: []string{filepath.Dir(tasks), o.socket, engine}}
+	guarded := []string{filepath.Dir(tasks), engine}
+	for _, socket := range []string{o.socket, o.dockerSocket} {
+		if abs, err := filepath.Abs(socket); socket != "" && err == nil {
+			guarded = append(guarded, abs)
+		}
+	}
+	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: guarded}
 }
 
 // RemoveVolume implements executor.Volumes.

@@ -31,13 +31,14 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 		policy  api.TaskPolicy
 		offline time.Duration
 		noExec  *bool
+		readAPI *bool
 	)
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
 		Short: "Create a zone",
 		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.
 
-` + hostNetworkHelp + taskPolicyHelp + offlineHelp,
+` + hostNetworkHelp + taskPolicyHelp + readAPIHelp + offlineHelp,
 		Example: "  wardenctl zone create pci\n  wardenctl zone create --host-network forbid --host-port 53/udp pci\n  wardenctl zone create --confinement strict --image registry.example/pci/* pci\n  wardenctl zone create --offline-limit 12h shops",
 		Args:    takes(1, 1),
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
@@ -48,6 +49,11 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 			}
 			if policy.ExecForbidden = noExec != nil && *noExec; policy.ExecForbidden {
 				if err := d.needs(ctx, warden.ExecVersion, "--exec"); err != nil {
+					return err
+				}
+			}
+			if policy.ReadApi = readAPI != nil && *readAPI; policy.ReadApi {
+				if err := d.needs(ctx, warden.ReadAPIVersion, "--docker-api"); err != nil {
 					return err
 				}
 			}
@@ -86,6 +92,7 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 	cmd.Flags().StringArrayVar(&policy.Images, "image", nil, "allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")
 	offlineFlag(cmd.Flags(), &offline)
 	execFlag(cmd.Flags(), &noExec)
+	readAPIFlag(cmd.Flags(), &readAPI)
 	return cmd
 }
 
@@ -138,7 +145,7 @@ func zoneUpdateCommand(c *cli) *cobra.Command {
 
 ` + hostNetworkHelp + taskPolicyHelp + `
 
-Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + offlineHelp,
+Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + readAPIHelp + offlineHelp,
 		Example: "  wardenctl zone update --host-network forbid pci\n  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci\n  wardenctl zone update --cap-add NET_ADMIN default\n  wardenctl zone update --offline-limit 12h shops",
 		Args:    takes(1, 1), ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
 	}
@@ -173,6 +180,11 @@ Running tasks continue when the zone forbids what they have, but their services 
 				return err
 			}
 		}
+		if request.ReadApi != nil {
+			if err := d.needs(ctx, warden.ReadAPIVersion, "--docker-api"); err != nil {
+				return err
+			}
+		}
 		if err := d.needs(ctx, warden.NetworksVersion, "zone update"); err != nil {
 			return err
 		}
@@ -196,6 +208,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 	cmd.Flags().StringArrayVar(&request.ImagesRemove, "image-rm", nil, "remove `IMAGE` from the images that the zone allows (repeatable)")
 	offlineFlag(cmd.Flags(), &offline)
 	execFlag(cmd.Flags(), &request.ExecForbidden)
+	readAPIFlag(cmd.Flags(), &request.ReadApi)
 	return cmd
 }
 
@@ -256,7 +269,7 @@ func zoneListCommand(c *cli) *cobra.Command {
 
 // zoneListing returns the table of zones, sorted by name. Pure.
 func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
-	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec"}}
+	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI"}}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	var rows []row
 	for _, z := range zones {
@@ -266,7 +279,7 @@ func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
 				ports = append(ports, p.Text())
 			}
 			policy := z.GetTaskPolicy().Values()
-			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z),
+			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z), "DockerAPI": dockerview.DockerAPI(z),
 				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","), "Images": strings.Join(policy.AllowedImages(), ","), "BindMounts": strings.Join(policy.BindMounts, ","), "OfflineLimit": dockerview.OfflineLimit(z), "CreatedAt": ago(z.GetMeta().GetCreatedNs(), now)})
 		}
 	}

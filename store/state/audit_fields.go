@@ -280,6 +280,7 @@ func (f *facts) zone(z *api.Zone) {
 	f.add("bind_mounts", p.GetBindMounts()...)
 	f.flag("setuid_allowed", p.GetSetuidAllowed())
 	f.flag("exec_forbidden", p.GetExecForbidden())
+	f.flag("read_api", p.GetReadApi())
 	f.seconds("offline_limit_seconds", z.GetOfflineLimitNs())
 }
 

@@ -35,7 +35,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 		if !starts(x, old, next) {
 			had = old.GetSpec().GetTask()
 		}
-		if err := taskPolicy(x, zone).Check(spec.GetTask(), had); err != nil {
+		if err := taskPolicy(x, zone).CheckAt(x.version(), spec.GetTask(), had); err != nil {
 			return err
 		}
 		if err := spec.GetPlacement().Check(); err != nil {
@@ -238,7 +238,7 @@ func placeTask(x *tx, next *api.Task) error {
 		}
 	}
 	if x.version() >= warden.ContainersVersion {
-		if err := taskPolicy(x, node.GetZone()).Check(next.GetSpec(), nil); err != nil {
+		if err := taskPolicy(x, node.GetZone()).CheckAt(x.version(), next.GetSpec(), nil); err != nil {
 			return err
 		}
 		if err := checkReplicasPerNode(x, node, next); err != nil {
@@ -271,7 +271,7 @@ func placeTask(x *tx, next *api.Task) error {
 
 // taskPolicy returns the zone's restrictions on tasks.
 func taskPolicy(x *tx, zone string) *api.TaskPolicy {
-	return first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, zone).GetTaskPolicy().At(x.version())
+	return first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, zone).GetTaskPolicy()
 }
 
 // joinNetworks checks that the node can provide the task's network. A task with its own network
