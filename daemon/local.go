@@ -187,7 +187,22 @@ func (l *local) Info(_ context.Context, r *api.InfoRequest) (*api.InfoReply, err
 	if r.GetFacts() {
 		info.Facts = l.d.facts()
 	}
+	if r.GetHost() {
+		info.Description, info.Managers = l.d.describe(), l.d.knownManagers()
+	}
 	return info, nil
+}
+
+// knownManagers returns the managers that this node would dial.
+func (d *Daemon) knownManagers() []*api.ManagerInfo {
+	d.mu.Lock()
+	i := d.identity
+	d.mu.Unlock()
+	if i == nil {
+		return nil
+	}
+	list, _ := i.known()
+	return list.GetManagers()
 }
 
 func (d *Daemon) info() *api.InfoReply {

@@ -1,3 +1,67 @@
 package dockerapi
 
-var nodeRoutes = []route{}
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+var nodeRoutes = []route{
+	{pattern: "GET /nodes", handle: listNodes, readOnly: true},
+	{pattern: "GET /nodes/{id}", handle: inspectNode, readOnly: true},
+}
+
+func listNodes(r *request) error {
+	f, err := r.filters("id", "name", "label", "node.label", "role", "membership")
+	if err != nil {
+		return err
+	}
+	for key, words := range map[string][]string{"role": {"manager", "worker"}, "membership": {"accepted", "pending"}} {
+		for i, value := range f[key] {
+			if f[key][i] = strings.ToLower(value); !slices.Contains(words, f[key][i]) {
+				return dockerError(http.StatusBadRequest, "invalid %s filter: '%s'; use %s or %s", key, warden.Clip(value), words[0], words[1])
+			}
+		}
+	}
+	lines, err := r.all(api.Kind_KIND_NODE)
+	if err != nil {
+		return err
+	}
+	trust, nodes := r.trust(), make([]swarm.Node, 0, len(lines))
+	for _, line := range lines {
+		n := line.GetObject().GetNode()
+		// A node has a record only once it has been admitted, so none is pending.
+		if !f.prefix("id", n.GetId()) || !f.prefix("name", n.GetHostname()) || !f.equal("role", n.EffectiveRole().Word()) || !f.equal("membership", "accepted") {
+			continue
+		}
+		node := dockerspec.FormatNode(n, line.GetNode(), trust)
+		if f.labels("label", node.Description.Engine.Labels) && f.labels("node.label", node.Spec.Labels) {
+			nodes = append(nodes, node)
+		}
+	}
+	return r.reply(http.StatusOK, nodes)
+}
+
+func inspectNode(r *request) error {
+	line, err := r.find(api.Kind_KIND_NODE, r.id())
+	if err != nil {
+		return err
+	}
+	return r.reply(http.StatusOK, dockerspec.FormatNode(line.GetObject().GetNode(), line.GetNode(), r.trust()))
+}
+
+// trust returns the cluster's CAs, or nil if the caller cannot read them. It reads the manager's
+// replica, which a list that the caller has just read has brought up to date.
+func (r *request) trust() *dockerspec.Trust {
+	if r.Control == nil {
+		return nil
+	}
+	c, _ := r.clusterRecord(r.ctx, true)
+	return dockerspec.TrustOf(c)
+}

@@ -1,0 +1,145 @@
+package dockerapi
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/api/types/system"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+// leaderlessText is Swarm's text for managers without a leader.
+const leaderlessText = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online."
+
+// showInfo describes the node that answers. It reads only that node's replica, so it also answers
+// while the managers have no leader.
+func showInfo(r *request) error {
+	ctx, cancel := context.WithTimeout(r.ctx, systemPatience)
+	defer cancel()
+	h, err := r.host(ctx)
+	if err != nil {
+		return err
+	}
+	cluster, own := r.swarmInfo(ctx, h)
+	d := cmp.Or(h.GetDescription(), own.GetDescription())
+	resources := dockerspec.FormatNodeResources(d)
+	info := system.Info{
+		ID: h.GetNodeId(), Name: h.GetHostname(), ServerVersion: cmp.Or(h.GetVersion(), r.server.cfg.Version), Swarm: cluster,
+		Containers: len(h.GetTasks()), ContainersRunning: len(h.GetTasks()), DockerRootDir: h.GetStateDir(),
+		OperatingSystem: "Warden", OSType: "linux", Architecture: dockerspec.Machine(d.GetArch()),
+		NCPU: int(resources.NanoCPUs / 1e9), MemTotal: resources.MemoryBytes, GenericResources: resources.GenericResources,
+		SystemTime: time.Now().UTC().Format(time.RFC3339Nano), IndexServerAddress: "https://index.docker.io/v1/",
+		LoggingDriver: "local", DefaultRuntime: cmp.Or(h.GetExecutor(), d.GetExecutor()),
+		Labels: []string{}, DriverStatus: [][2]string{}, SecurityOptions: []string{}, CDISpecDirs: []string{},
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.GetEngineLabels())) {
+		info.Labels = append(info.Labels, name+"="+d.GetEngineLabels()[name])
+	}
+	for _, a := range d.GetAbilities() {
+		info.MemoryLimit = info.MemoryLimit || a.GetLimitsMemory()
+		info.CPUCfsQuota = info.CPUCfsQuota || a.GetLimitsCpu()
+	}
+	info.SwapLimit, info.CPUCfsPeriod = info.MemoryLimit, info.CPUCfsQuota
+	plugins := map[string]*[]string{"Log": &info.Plugins.Log, "Network": &info.Plugins.Network, "Volume": &info.Plugins.Volume}
+	for _, driver := range dockerspec.Drivers() {
+		*plugins[driver.Type] = append(*plugins[driver.Type], driver.Name)
+	}
+	if h.GetMessage() != "" && cluster.Error == "" {
+		info.Warnings = append(info.Warnings, "WARNING: "+h.GetMessage())
+	}
+	for _, trouble := range h.GetTroubles() {
+		info.Warnings = append(info.Warnings, "WARNING: "+withHint(trouble.Err()))
+	}
+	if r.Control == nil {
+		info.Warnings = append(info.Warnings, "WARNING: this socket is a read-only view of the task's zone")
+	}
+	return r.reply(http.StatusOK, info)
+}
+
+// withHint returns the text of an error together with its hint.
+func withHint(err error) string {
+	if hint := warden.HintOf(err); hint != "" {
+		return err.Error() + "; " + hint
+	}
+	return err.Error()
+}
+
+// swarmInfo describes the node's place in its cluster. It also returns the node's record, if the
+// caller can see it. The numbers of nodes count those that the caller can see.
+func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, own *api.Node) {
+	info = swarm.Info{LocalNodeState: h.swarmState(), ControlAvailable: h.control}
+	switch info.LocalNodeState {
+	case swarm.LocalNodeStateActive:
+	case swarm.LocalNodeStateLocked:
+		info.Error = `Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it. It needs unlock key ` + h.GetUnlockKeyId() + "."
+		return info, nil
+	case swarm.LocalNodeStateError:
+		info.Error = h.GetMessage()
+		fallthrough
+	default:
+		return info, nil
+	}
+	info.NodeID = h.GetNodeId()
+	address := h.GetDescription().GetAdvertise()
+	for _, m := range h.GetManagers() {
+		info.RemoteManagers = append(info.RemoteManagers, swarm.Peer{NodeID: m.GetNodeId(), Addr: m.GetAddress()})
+		if m.GetNodeId() == info.NodeID {
+			address = m.GetAddress()
+		}
+	}
+	if r.Control != nil {
+		info.NodeAddr, _, _ = net.SplitHostPort(address)
+	}
+	if !h.control {
+		return info, nil
+	}
+	for line, err := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true}) {
+		if err != nil {
+			info.Error = withHint(err)
+			break
+		}
+		n := line.GetObject().GetNode()
+		if info.Nodes++; n.EffectiveRole() == api.Role_ROLE_MANAGER {
+			info.Managers++
+		}
+		if n.GetId() == info.NodeID {
+			own, info.NodeAddr = n, cmp.Or(info.NodeAddr, n.GetIp())
+		}
+	}
+	info.Managers = max(info.Managers, len(info.RemoteManagers)) // All operators know the managers.
+	info.Nodes = max(info.Nodes, info.Managers)
+	// Clients expect a cluster wherever ControlAvailable is true.
+	info.Cluster = &swarm.ClusterInfo{ID: h.GetClusterId(), Spec: dockerspec.FormatSwarmSpec(nil)}
+	if r.Control == nil {
+		return info, own
+	}
+	if c, err := r.clusterRecord(ctx, true); err == nil {
+		*info.Cluster = dockerspec.FormatSwarm(c)
+	}
+	if who, err := r.Control.WhoAmI(ctx, &api.WhoAmIRequest{}); err == nil && who.GetNoLeader() {
+		info.Error = leaderlessText
+	}
+	return info, own
+}
+
+// clusterRecord reads the cluster's record. With replica, the manager answers at once from its own
+// copy, which may be behind.
+func (r *request) clusterRecord(ctx context.Context, replica bool) (*api.Cluster, error) {
+	reply, err := r.Control.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_CLUSTER, Local: replica})
+	if err != nil {
+		return nil, api.FromError(err)
+	}
+	if len(reply.GetObjects()) == 0 {
+		return nil, warden.Errorf(warden.CodeUnavailable, "reading the cluster's settings", "this manager has not received the state yet")
+	}
+	return reply.Objects[0].GetCluster(), nil
+}

@@ -1,0 +1,134 @@
+package dockerspec
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden"
+	"warden/api"
+)
+
+// FormatNode shows a node with what the leader knows of it.
+func FormatNode(n *api.Node, st *api.NodeState, trust *Trust) swarm.Node {
+	d := n.GetDescription()
+	node := swarm.Node{
+		ID: n.GetId(), Meta: FormatMeta(n.GetMeta()), Spec: FormatNodeSpec(n),
+		Description: swarm.NodeDescription{
+			Hostname:  n.GetHostname(),
+			Platform:  swarm.Platform{Architecture: Machine(d.GetArch()), OS: d.GetOs()},
+			Resources: FormatNodeResources(d),
+			Engine:    swarm.EngineDescription{EngineVersion: d.GetVersion(), Labels: d.GetEngineLabels(), Plugins: Drivers()},
+			TLSInfo:   trust.ofNode(n),
+		},
+		Status: swarm.NodeStatus{State: swarm.NodeState(st.GetLiveness().Word()), Message: cmp.Or(st.GetMessage(), n.Moving(st)), Addr: n.GetIp()},
+	}
+	if n.GetRole() == api.Role_ROLE_MANAGER {
+		node.ManagerStatus = &swarm.ManagerStatus{Leader: st.GetLeader(), Reachability: swarm.Reachability(st.Reachability()), Addr: n.GetAddress()}
+	}
+	return node
+}
+
+// FormatNodeSpec shows the settings of a node. ZoneLabel names the zone that the node is in, or is
+// moving to.
+func FormatNodeSpec(n *api.Node) swarm.NodeSpec {
+	labels := make(map[string]string, len(n.GetLabels())+1)
+	maps.Copy(labels, n.GetLabels())
+	labels[ZoneLabel] = cmp.Or(n.GetNextZone(), n.GetZone())
+	return swarm.NodeSpec{
+		Annotations: swarm.Annotations{Labels: labels},
+		Role:        swarm.NodeRole(n.GetDesiredRole().Word()), Availability: swarm.NodeAvailability(n.GetAvailability().Word()),
+	}
+}
+
+// FormatNodeResources shows the resources that a node offers.
+func FormatNodeResources(d *api.NodeDescription) swarm.Resources {
+	resources := swarm.Resources{NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes()}
+	for _, kind := range slices.Sorted(maps.Keys(d.GetGenericResources())) {
+		resources.GenericResources = append(resources.GenericResources,
+			swarm.GenericResource{DiscreteResourceSpec: &swarm.DiscreteGenericResource{Kind: kind, Value: d.GetGenericResources()[kind]}})
+	}
+	return resources
+}
+
+// Drivers returns the drivers that a spec may name. Docker's clients know them as plugins.
+func Drivers() []swarm.PluginDescription {
+	return []swarm.PluginDescription{
+		{Type: "Log", Name: "json-file"}, {Type: "Log", Name: "local"},
+		{Type: "Network", Name: "host"}, {Type: "Network", Name: "overlay"},
+		{Type: "Volume", Name: "local"},
+	}
+}
+
+// Machine converts Go's name of an architecture to the kernel's, which Docker shows for nodes.
+func Machine(arch string) string {
+	switch arch {
+	case "amd64":
+		return "x86_64"
+	case "arm64":
+		return "aarch64"
+	case "386":
+		return "i686"
+	case "arm":
+		return "armv7l"
+	}
+	return arch
+}
+
+// ParseNode returns the request that gives the node the spec. The request names only what differs,
+// and has the node's version.
+//
+// The spec's labels replace the node's. ZoneLabel is not stored: another value moves the node to
+// that zone, and without the label the node stays. An empty role or availability stays, too.
+func ParseNode(spec *swarm.NodeSpec, n *api.Node) (*api.UpdateNodeRequest, Findings) {
+	var refused refusedFields
+	r := &api.UpdateNodeRequest{Reference: n.GetId(), Version: n.GetMeta().GetVersion(), LabelsAdd: map[string]string{}}
+	if spec.Name != "" && spec.Name != n.GetHostname() {
+		refused.add("Name", "a node is named after its host", "leave the name out, or start the node's daemon with --hostname")
+	}
+	if availability := refused.availability(spec.Availability); availability != n.GetAvailability() {
+		r.Availability = availability
+	}
+	role := api.Role(api.Role_value["ROLE_"+strings.ToUpper(string(spec.Role))])
+	if role == api.Role_ROLE_UNSPECIFIED && spec.Role != "" {
+		refused.add("Role", fmt.Sprintf("%q is not a role", warden.Clip(string(spec.Role))), "use worker or manager")
+	} else if role != n.GetDesiredRole() {
+		r.Role = role
+	}
+	if zone, ok := spec.Labels[ZoneLabel]; ok && zone != cmp.Or(n.GetNextZone(), n.GetZone()) {
+		if r.Zone = zone; warden.CheckName("zone", zone) != nil {
+			refused.add("Labels", fmt.Sprintf("the label %s moves the node to a zone, and %q is not the name of a zone", ZoneLabel, warden.Clip(zone)), "`wardenctl zone ls` lists the zones")
+		}
+	}
+	for name, value := range spec.Labels {
+		if old, ok := n.GetLabels()[name]; name != ZoneLabel && (!ok || old != value) {
+			r.LabelsAdd[name] = value
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(n.GetLabels())) {
+		if _, ok := spec.Labels[name]; name != ZoneLabel && !ok {
+			r.LabelsRemove = append(r.LabelsRemove, name)
+		}
+	}
+	return r, Findings(refused)
+}
+
+// refusedFields collects the refusals of a node's or the cluster's spec.
+type refusedFields Findings
+
+func (f *refusedFields) add(field, text, hint string) {
+	*f = append(*f, Finding{Field: field, Text: text, Hint: hint, Refusal: true})
+}
+
+// availability reads the field Availability, which may be empty.
+func (f *refusedFields) availability(word swarm.NodeAvailability) api.Availability {
+	availability := api.Availability(api.Availability_value["AVAILABILITY_"+strings.ToUpper(string(word))])
+	if availability == api.Availability_AVAILABILITY_UNSPECIFIED && word != "" {
+		f.add("Availability", fmt.Sprintf("%q is not an availability", warden.Clip(string(word))), "use active, pause or drain")
+	}
+	return availability
+}
