@@ -40,7 +40,8 @@ func needsContainers(op string, version uint32) error {
 // createService checks a spec and stores it. The orchestrator then creates the tasks. If the spec
 // names a secret without a version, each task gets the version that is current when the task is
 // created.
-func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (*api.ChangeReply, error) {
+func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (reply *api.ChangeReply, err error) {
+	defer s.warnOfSocket(s.view(), &reply)
 	if r.Spec == nil || r.Spec.Task == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, "creating a service", "the spec is missing")
 	}
@@ -69,13 +70,14 @@ func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (
 // that the caller read. The orchestrator then replaces the affected tasks, and resumes a paused
 // update. Unless an update is paused, an unchanged spec creates no new version. A refused update
 // changes nothing. Errors: CodeConflict if the version has changed, and those of createService.
-func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (*api.ChangeReply, error) {
+func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (reply *api.ChangeReply, err error) {
+	defer s.warnOfSocket(s.view(), &reply)
 	op := "updating service " + r.Reference
 	if r.Spec == nil || r.Spec.Task == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the spec is missing")
 	}
 	stale := false
-	reply, err := s.alter(ctx, func(v *store.View) (change, error) {
+	reply, err = s.alter(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_SERVICE, action: "update service", name: r.Reference}
 		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
 		if err != nil {
@@ -153,10 +155,11 @@ func (s *call) scaleService(ctx context.Context, r *api.ScaleServiceRequest) (*a
 }
 
 // rollBackService restores the spec that worked before the service's last update.
-func (s *call) rollBackService(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+func (s *call) rollBackService(ctx context.Context, r *api.ReferenceRequest) (reply *api.ChangeReply, err error) {
+	defer s.warnOfSocket(s.view(), &reply)
 	op := "rolling back service " + r.Reference
 	id := ""
-	reply, err := s.commit(ctx, func(v *store.View) (change, error) {
+	reply, err = s.commit(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_SERVICE, action: "roll back service", name: r.Reference}
 		if v.ApplyVersion() < warden.ContainersVersion {
 			return c, upgradeFirst(op, "older managers cannot roll services back")
