@@ -37,10 +37,10 @@ func Delete(r Record) *api.Operation {
 	return &api.Operation{Of: &api.Operation_Delete{Delete: &api.Delete{Kind: kind, Id: r.GetId(), Expect: r.GetMeta().GetVersion()}}}
 }
 
-// RevokeTokens returns the operations that revoke each outstanding token for which match returns
-// true.
+// RevokeTokens returns the operations that revoke each token for which match returns true, if a
+// node can use the token now or later.
 func RevokeTokens(v *View, now int64, match func(*api.Token) bool) (ops []*api.Operation) {
-	for _, old := range v.OutstandingTokens(now) {
+	for _, old := range v.RevocableTokens(now) {
 		if match(old) {
 			t := api.Clone(old)
 			t.RevokedNs = now

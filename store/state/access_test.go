@@ -535,3 +535,17 @@ func TestNoCommandChangesAnotherZone(t *testing.T) {
 	}
 	t.Log(changed)
 }
+
+func TestWithdrawalRevivesNoTokenAfterARotation(t *testing.T) {
+	e := newEstate(t)
+	token := storetest.Token(api.Role_ROLE_WORKER)
+	token.UsesMax = 1
+	e.ok(store.Put(token, 0))
+	parked := storetest.Node("parked", token)
+	parked.Description = nil
+	e.ok(storetest.Join(parked)...)
+	v := e.s.View()
+	e.ok(store.RevokeTokens(v, v.Time(), func(*api.Token) bool { return true })...)
+	e.ok(withdraw(parked.Id))
+	wantOutcome(t, "a later join", e.apply(storetest.Join(storetest.Node("later", token))...), warden.CodeRevoked, "")
+}

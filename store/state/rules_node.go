@@ -225,7 +225,7 @@ func withdrawJoin(x *tx, id string) error {
 	switch {
 	case node == nil:
 		return warden.Errorf(warden.CodeNotFound, op, "it does not exist")
-	case node.GetTokenId() == "" || node.GetDescription() != nil || node.GetWasManager():
+	case !mayWithdraw(node):
 		return warden.Errorf(warden.CodeInUse, op, "it has already had a session with a manager")
 	case len(idsOf(x.txn, api.Kind_KIND_TASK, byNode, id)) > 0 || len(idsOf(x.txn, api.Kind_KIND_EXPOSURE, byNode, id)) > 0:
 		return warden.Errorf(warden.CodeInUse, op, "it was given tasks")

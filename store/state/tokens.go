@@ -12,6 +12,28 @@ func (v *View) OutstandingTokens(now int64) (out []*api.Token) {
 	return out
 }
 
+// RevocableTokens is like OutstandingTokens, but includes each used-up token that would get a use
+// back if a node withdrew its join.
+func (v *View) RevocableTokens(now int64) (out []*api.Token) {
+	returnable := map[string]bool{}
+	for _, n := range v.Whole().Nodes() {
+		if mayWithdraw(n) {
+			returnable[n.GetTokenId()] = true
+		}
+	}
+	for _, t := range v.Tokens() {
+		if isOutstanding(t, now) || returnable[t.GetId()] && t.GetRevokedNs() == 0 && t.GetExpiresNs() > now {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+// mayWithdraw reports whether the node has joined with a token and has never had a session.
+func mayWithdraw(n *api.Node) bool {
+	return n.GetTokenId() != "" && n.GetDescription() == nil && !n.GetWasManager()
+}
+
 func isOutstanding(t *api.Token, now int64) bool {
 	return t.GetRevokedNs() == 0 && t.GetExpiresNs() > now && (t.GetUsesMax() == 0 || t.GetUses() < t.GetUsesMax())
 }
