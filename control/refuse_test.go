@@ -285,6 +285,10 @@ func TestRefusals(t *testing.T) {
 
 		{method: "CreateConfig", req: &api.CreateSecretRequest{Name: "new"}, code: warden.CodeInvalid, text: "empty"},
 		{method: "CreateConfig", req: &api.CreateSecretRequest{Name: "new", Data: make([]byte, warden.ConfigBytesMax+1)}, code: warden.CodeTooLarge, text: "1024000"},
+		{method: "UpdateSecret", req: &api.UpdateSecretRequest{Reference: "nobody"}, code: warden.CodeNotFound},
+		{method: "UpdateSecret", req: &api.UpdateSecretRequest{Reference: "db", Data: make([]byte, warden.SecretBytesMax+1)}, code: warden.CodeTooLarge},
+		{method: "UpdateSecret", req: &api.UpdateSecretRequest{Reference: "db", Labels: map[string]string{"": "b"}}, code: warden.CodeInvalid},
+		{method: "UpdateConfig", req: &api.UpdateSecretRequest{Reference: "db"}, code: warden.CodeNotFound, text: "no config"},
 		{method: "RotateConfig", req: &api.RotateSecretRequest{Reference: "db", Data: []byte("x")}, code: warden.CodeNotFound, text: "no config"},
 		{method: "CreateVolume", req: &api.CreateVolumeRequest{Name: "a/b", Node: "up"}, code: warden.CodeInvalid, text: "a/b"},
 		{method: "CreateVolume", req: &api.CreateVolumeRequest{Name: "data", Node: "nobody"}, code: warden.CodeNotFound, text: "nobody"},

@@ -160,20 +160,14 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 		if err := noLogin(op, now); err != nil {
 			return c, err
 		}
-		if err := mayRotate(v, op, now, uint64(len(r.Data))); err != nil {
+		version, err := nextVersion(v, op, next, r.Data)
+		if err != nil {
 			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
 				full = id
 			}
 			return c, err
 		}
-		if err := checkNextVersion(v, op, now, r.Data); err != nil {
-			return c, err
-		}
-		version, err := seal(v, next, next.CurrentVersion, r.Data)
-		if err != nil {
-			return c, warden.Wrap(op, err)
-		}
-		c.ops = []*api.Operation{store.Put(next, now.Meta.Version), store.Put(version, 0)}
+		c.ops = []*api.Operation{store.Put(next, now.Meta.Version), version}
 		return c, nil
 	})
 	// An earlier run of this call may have created the last version, and its reply was lost.
@@ -186,14 +180,37 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 		return nil, err
 	}
 	v := s.view()
-	reply := &api.RotateSecretReply{Id: done.Id, Index: done.Index, Version: rotatedAt(v, done.Id, done.Index)}
-	if reply.Version == 0 {
+	version := rotatedAt(v, done.Id, done.Index)
+	if version == 0 {
 		return nil, doneBefore(done.Index, nil)
 	}
-	for _, sv := range v.Services() {
+	return rotation(v, done.Id, version, done.Index), nil
+}
+
+// nextVersion checks data as the value of next's current version, which does not exist yet, and
+// returns the operation that stores the version.
+func nextVersion(v *store.View, op string, next *api.Secret, data []byte) (*api.Operation, error) {
+	now := v.File(next.Id)
+	if err := mayRotate(v, op, now, uint64(len(data))); err != nil {
+		return nil, err
+	}
+	if err := checkNextVersion(v, op, now, data); err != nil {
+		return nil, err
+	}
+	version, err := seal(v, next, next.CurrentVersion, data)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	return store.Put(version, 0), nil
+}
+
+// rotation describes a new version of a secret or config, with the services that get it.
+func rotation(v *store.View, id string, version, index uint64) *api.RotateSecretReply {
+	reply := &api.RotateSecretReply{Id: id, Index: index, Version: version}
+	for sv := range v.ServicesBySecret(id) {
 		switch {
-		case sv.Wanted() == 0 || !follows(sv, done.Id):
-		case slices.ContainsFunc(sv.Spec.Task.Files(), func(r *api.SecretReference) bool { return r.SecretId == done.Id && r.Version == 0 && !r.InPlace() }):
+		case sv.Wanted() == 0 || !follows(sv, id):
+		case slices.ContainsFunc(sv.Spec.Task.Files(), func(r *api.SecretReference) bool { return r.SecretId == id && r.Version == 0 && !r.InPlace() }):
 			reply.Services = append(reply.Services, sv.Spec.Name)
 		default:
 			reply.Refreshed = append(reply.Refreshed, sv.Spec.Name)
@@ -201,7 +218,7 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 	}
 	slices.Sort(reply.Services)
 	slices.Sort(reply.Refreshed)
-	return reply, nil
+	return reply
 }
 
 // rotatedAt returns the version that was made at the index; 0 where none was.

@@ -2,9 +2,13 @@ package control
 
 import (
 	"context"
+	"crypto/subtle"
+	"maps"
 
 	"warden"
 	"warden/api"
+	"warden/secrets"
+	"warden/store"
 )
 
 func (s *call) updateSecret(ctx context.Context, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
@@ -15,6 +19,118 @@ func (s *call) updateConfig(ctx context.Context, r *api.UpdateSecretRequest) (*a
 	return s.updateFile(ctx, api.Kind_KIND_CONFIG, r)
 }
 
+// updateFile sets the labels of a secret or config, and rotates it if the value differs from the
+// current version. Both changes are one command.
 func (s *call) updateFile(ctx context.Context, kind api.Kind, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
-	return nil, warden.Errorf(warden.CodeUnsupported, "updating", "this manager cannot update secrets and configs")
+	noun := store.Noun(kind)
+	op := "updating " + noun + " " + warden.Clip(r.Reference)
+	if err := checkLabels(op, r.Labels); err != nil {
+		return nil, err
+	}
+	id, err := s.beforeUpdate(ctx, op, kind, r)
+	if err != nil {
+		return nil, err
+	}
+	reply := &api.UpdateSecretReply{Id: id}
+	var version uint64 // the new version, or 0
+	repeated := false
+	done, err := s.alter(ctx, func(v *store.View) (change, error) {
+		now := v.File(id)
+		c := change{kind: kind, id: id, action: "update " + noun, name: now.GetName(), already: now.GetMeta()}
+		if now == nil {
+			return c, warden.Errorf(warden.CodeNotFound, op, "the %s was removed meanwhile", noun)
+		}
+		if repeated = !r.DryRun && s.request.effect(v) != nil; repeated {
+			return c, nil
+		}
+		if r.Version != 0 && r.Version != now.Meta.Version {
+			return c, warden.Hint(warden.Errorf(warden.CodeConflict, op, "the %s has changed since it was read", noun), "run the command again")
+		}
+		next := api.Clone(now)
+		next.Labels = r.Labels
+		ops := []*api.Operation{store.Put(next, now.Meta.Version)}
+		reply.LabelsChanged, version = !maps.Equal(now.Labels, r.Labels), 0
+		if differs, err := valueDiffers(v, now, r.Data); err != nil {
+			return c, warden.Wrap(op, err)
+		} else if differs {
+			next.CurrentVersion++
+			put, err := nextVersion(v, op, next, r.Data)
+			if err != nil {
+				return c, err
+			}
+			ops, version, c.action = append(ops, put), next.CurrentVersion, "rotate "+noun
+		}
+		if !r.DryRun && (reply.LabelsChanged || version != 0) {
+			c.ops, c.already = ops, nil
+		}
+		return c, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	v := s.view()
+	if reply.Index = done.Index; repeated {
+		version = rotatedAt(v, id, done.Index)
+		reply.LabelsChanged = version == 0
+	}
+	if version != 0 {
+		reply.Rotation = rotation(v, id, version, done.Index)
+	}
+	return reply, nil
+}
+
+// beforeUpdate authorises an update, and returns the ID of the secret or config. Every outcome of
+// an update with a value tells whether the value is the current one, even a refusal. The caller
+// must therefore be allowed to rotate, and the audit log records the comparison of a secret first.
+func (s *call) beforeUpdate(ctx context.Context, op string, kind api.Kind, r *api.UpdateSecretRequest) (string, error) {
+	v, err := s.fresh(ctx)
+	if err != nil {
+		return "", err
+	}
+	id, err := v.Resolve(kind, r.Reference)
+	if err != nil {
+		return "", err
+	}
+	now := v.File(id)
+	next := api.Clone(now)
+	if len(r.Data) > 0 {
+		if err := checkValue(op, kind, r.Data); err != nil {
+			return "", err
+		}
+		next.CurrentVersion++
+	}
+	if err := s.authorise(v, store.Put(next, now.Meta.Version)); err != nil {
+		return "", warden.Wrap(op, err)
+	}
+	if err := noLogin(op, now); err != nil || len(r.Data) == 0 || now.Config {
+		return id, err
+	}
+	return id, s.note(ctx, "compare secret", &api.AuditObject{Kind: kind, Id: id, Name: now.Name, Zones: now.Zones})
+}
+
+// valueDiffers reports whether data is neither empty nor the current value of the secret or config.
+func valueDiffers(v *store.View, of *api.Secret, data []byte) (bool, error) {
+	current := v.FileVersion(of.Id, of.CurrentVersion)
+	if len(data) == 0 || current.GetSizeBytes() != uint64(len(data)) {
+		return len(data) > 0, nil
+	}
+	if of.Config {
+		return subtle.ConstantTimeCompare(current.Data, data) == 0, nil
+	}
+	cluster := v.Whole().Cluster()
+	ks, err := secrets.ParseKeyset(cluster.Keyset)
+	if err != nil {
+		return false, err
+	}
+	value, err := secrets.OpenVersion(ks, cluster.Id, of.Id, current.Version, current.Ciphertext, current.WrappedKey)
+	if err != nil {
+		return false, err
+	}
+	defer value.Wipe()
+	differs := false
+	err = value.Use(func(stored []byte) error {
+		differs = subtle.ConstantTimeCompare(stored, data) == 0
+		return nil
+	})
+	return differs, err
 }

@@ -46,6 +46,8 @@ func init() {
 		{3, "RemoveSecret", removeSecret, checkRemoveSecret, mayRemoveSecret},
 		{2, "CreateConfig", createConfig, nil, never},
 		{2, "RotateConfig", rotateConfig, nil, never},
+		{2, "UpdateSecret", updateFile(api.Kind_KIND_SECRET), checkUpdateSecret, never},
+		{1, "UpdateConfig", updateFile(api.Kind_KIND_CONFIG), nil, never},
 		{3, "RemoveConfig", reference(api.Kind_KIND_CONFIG), checkRemoved(api.Kind_KIND_CONFIG), never},
 		{5, "CreateService", createService, checkCreateService, never},
 		{1, "ResetTime", func(*controlled) proto.Message { return &api.ResetTimeRequest{} }, nil, always},
@@ -374,6 +376,28 @@ func checkRotateSecret(c *controlled, k *call, before, after *store.View) {
 		c.t.Fatalf("RotateSecret(%v) = %v, the current version is %d", k.req, reply, n)
 	}
 	c.values[store.SecretVersionID(reply.Id, reply.Version)] = string(k.req.(*api.RotateSecretRequest).Data)
+}
+
+func updateFile(kind api.Kind) func(*controlled) proto.Message {
+	return func(c *controlled) proto.Message {
+		r := &api.UpdateSecretRequest{Reference: c.ref(kind), Data: []byte("another value"), DryRun: c.in.pick(4) == 3}
+		if kind == api.Kind_KIND_SECRET {
+			r.Data = c.value()
+		}
+		return r
+	}
+}
+
+func checkUpdateSecret(c *controlled, k *call, before, after *store.View) {
+	r, reply := k.req.(*api.UpdateSecretRequest), k.reply.(*api.UpdateSecretReply)
+	want := before.Secret(reply.Id).GetCurrentVersion()
+	if reply.Rotation != nil && !r.DryRun {
+		want++
+		c.values[store.SecretVersionID(reply.Id, want)] = string(r.Data)
+	}
+	if n := after.Secret(reply.Id).GetCurrentVersion(); n != want {
+		c.t.Fatalf("UpdateSecret(%v) = %v, the current version is %d, want %d", r, reply, n, want)
+	}
 }
 
 func mayRotateSecret(v *store.View, req proto.Message) bool {
