@@ -34,7 +34,7 @@ var may = map[string]string{
 	"dockerview":           ". api",
 	"internal/inproc":      "",
 	"dockerspec":           ". api taskspec scheduler servicespec",
-	"dockerapi":            ". api dockerspec servicespec autolock internal/courier internal/sensitive",
+	"dockerapi":            ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive",
 	"stack/compose":        ". api dockerspec",
 	"stack":                ". api convergence dockerspec servicespec stack/compose",
 	"autolock":             ". internal/sensitive internal/durable internal/keyset",

@@ -64,7 +64,7 @@ func checkBrowse(r *api.BrowseRequest) error {
 	const op = "listing"
 	keys := api.FilterKeys(r.Kind)
 	switch {
-	case len(keys) == 0:
+	case len(keys) == 0 && !(r.Whole && r.Kind == api.Kind_KIND_NETWORK):
 		return warden.Errorf(warden.CodeInvalid, op, "there is no list of kind %d", r.Kind)
 	case len(r.Nodes) > 0 && r.Kind != api.Kind_KIND_TASK, len(r.Services) > 0 && r.Kind != api.Kind_KIND_TASK && r.Kind != api.Kind_KIND_SERVICE:
 		return warden.Errorf(warden.CodeInvalid, op, "a list of each %s has no such part", store.Noun(r.Kind))

@@ -32,6 +32,9 @@ func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (
 	if err := checkLabels(op, r.Labels); err != nil {
 		return nil, err
 	}
+	if err := warden.CheckLabels("options", r.Options); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	zones, err := s.zonesFor(slices.Compact(slices.Sorted(slices.Values(r.Zones))))
 	if err != nil {
 		return nil, warden.Wrap(op, err)
@@ -44,12 +47,16 @@ func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (
 		if err := needsNetworks(op, v.ApplyVersion()); err != nil {
 			return change{kind: api.Kind_KIND_NETWORK, action: op, name: r.Name}, err
 		}
-		c, err := create(v, op, r.Name, &api.Network{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, Internal: r.Internal, Subnet: r.Subnet, Attachable: r.Attachable})
+		c, err := create(v, op, r.Name, &api.Network{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, Internal: r.Internal, Subnet: r.Subnet,
+			Attachable: r.Attachable, Options: r.Options})
 		if err != nil || c.already != nil {
 			return c, err
 		}
 		if r.Attachable && v.ApplyVersion() < warden.HabitsVersion {
 			return c, upgradeFirst(op, "older managers do not support --attachable")
+		}
+		if len(r.Options) > 0 && v.ApplyVersion() < warden.DockerFieldsVersion {
+			return c, upgradeFirst(op, "older managers do not store the options of a network")
 		}
 		for _, z := range zones {
 			if v.Zone(z) == nil {

@@ -1,3 +1,184 @@
 package dockerapi
 
-var fileRoutes = []route{}
+import (
+	"context"
+	"net/http"
+
+	"github.com/moby/moby/api/types/swarm"
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+var fileRoutes = append(secretFiles.routes("/secrets"), configFiles.routes("/configs")...)
+
+// files describes secrets or configs, whose endpoints are alike.
+type files struct {
+	kind   api.Kind
+	record func(*api.Object) *api.Secret
+	// parse reads the spec in the request's body. It also returns the spec's own labels.
+	parse  func(*request, dockerspec.Options) (*api.CreateSecretRequest, map[string]string, dockerspec.Findings, error)
+	format func(record *api.Secret, data []byte) any
+	create controlCall[*api.CreateSecretRequest, *api.ChangeReply]
+	update controlCall[*api.UpdateSecretRequest, *api.UpdateSecretReply]
+	remove controlCall[*api.ReferenceRequest, *api.ChangeReply]
+}
+
+type controlCall[Q, R any] func(api.ControlClient, context.Context, Q, ...grpc.CallOption) (R, error)
+
+var secretFiles = files{
+	kind: api.Kind_KIND_SECRET, record: (*api.Object).GetSecret,
+	parse: func(r *request, opt dockerspec.Options) (*api.CreateSecretRequest, map[string]string, dockerspec.Findings, error) {
+		var spec swarm.SecretSpec
+		err := r.decode(&spec)
+		wanted, found := dockerspec.ParseSecret(&spec, opt)
+		return wanted, spec.Labels, found, err
+	},
+	format: func(s *api.Secret, _ []byte) any { return dockerspec.FormatSecret(s) },
+	create: api.ControlClient.CreateSecret, update: api.ControlClient.UpdateSecret, remove: api.ControlClient.RemoveSecret,
+}
+
+var configFiles = files{
+	kind: api.Kind_KIND_CONFIG, record: (*api.Object).GetConfig,
+	parse: func(r *request, opt dockerspec.Options) (*api.CreateSecretRequest, map[string]string, dockerspec.Findings, error) {
+		var spec swarm.ConfigSpec
+		err := r.decode(&spec)
+		wanted, found := dockerspec.ParseConfig(&spec, opt)
+		return wanted, spec.Labels, found, err
+	},
+	format: func(c *api.Secret, data []byte) any { return dockerspec.FormatConfig(c, data) },
+	create: api.ControlClient.CreateConfig, update: api.ControlClient.UpdateConfig, remove: api.ControlClient.RemoveConfig,
+}
+
+func (f files) routes(path string) []route {
+	return []route{
+		{pattern: "GET " + path, handle: f.list},
+		{pattern: "POST " + path + "/create", handle: f.post},
+		{pattern: "GET " + path + "/{id}", handle: f.inspect},
+		{pattern: "POST " + path + "/{id}/update", handle: f.change},
+		{pattern: "DELETE " + path + "/{id}", handle: f.delete},
+	}
+}
+
+// list leaves out the values of configs. The audit log records each read of a value, and the docker
+// command lists configs only to find their IDs.
+func (f files) list(r *request) error {
+	wanted, err := r.filters("id", "label", "name", "names")
+	if err != nil {
+		return err
+	}
+	lines, err := r.all(f.kind)
+	if err != nil {
+		return err
+	}
+	shown := []any{}
+	for _, line := range lines {
+		s := f.record(line.Object)
+		if s.Login == nil && wanted.prefix("id", s.Id) && wanted.prefix("name", s.Name) && wanted.equal("names", s.Name) &&
+			wanted.labels("label", dockerspec.FormatSecret(s).Spec.Labels) {
+			shown = append(shown, f.format(s, nil))
+		}
+	}
+	return r.reply(http.StatusOK, shown)
+}
+
+// find returns the record that the request's path names. A login for a registry is stored as a
+// secret, but is none for Docker's clients.
+func (f files) find(r *request) (*api.Secret, error) {
+	line, err := r.find(f.kind, r.id())
+	if err != nil {
+		return nil, err
+	}
+	if s := f.record(line.Object); s.Login == nil {
+		return s, nil
+	}
+	return nil, dockerError(http.StatusNotFound, "%s %s not found", nounOf(f.kind), warden.Clip(r.id()))
+}
+
+func (f files) inspect(r *request) error {
+	s, err := f.find(r)
+	if err != nil {
+		return err
+	}
+	var data []byte
+	if s.Config {
+		if data, err = configData(r, s); err != nil {
+			return err
+		}
+	}
+	return r.reply(http.StatusOK, f.format(s, data))
+}
+
+// configData returns the current value of a config, or nil if the caller may not read it.
+func configData(r *request, config *api.Secret) ([]byte, error) {
+	reply, err := r.Control.List(r.ctx, &api.ListRequest{Kind: api.Kind_KIND_CONFIG_VERSION, References: []string{config.Id}})
+	if warden.CodeOf(api.FromError(err)) == warden.CodeDenied {
+		return nil, nil
+	} else if err != nil || len(reply.Objects) == 0 {
+		return nil, err
+	}
+	return reply.Objects[0].GetConfigVersion().GetData(), nil
+}
+
+func (f files) post(r *request) error {
+	opt, err := r.options()
+	if err != nil {
+		return err
+	}
+	wanted, _, found, err := f.parse(r, opt)
+	defer clear(wanted.Data)
+	if err != nil {
+		return err
+	}
+	if err := found.Err("creating " + nounOf(f.kind) + " " + warden.Clip(wanted.Name)); err != nil {
+		return err
+	}
+	reply, err := f.create(r.Control, r.ctx, wanted)
+	if err != nil {
+		return err
+	}
+	return r.reply(http.StatusCreated, swarm.SecretCreateResponse{ID: reply.Id})
+}
+
+// change sets the labels. Unlike Swarm, it stores a different value as the next version.
+func (f files) change(r *request) error {
+	version, err := r.objectVersion(nounOf(f.kind))
+	if err != nil {
+		return err
+	}
+	wanted, labels, found, err := f.parse(r, dockerspec.Options{})
+	defer clear(wanted.Data)
+	if err != nil {
+		return err
+	}
+	stored, err := f.find(r)
+	if err != nil {
+		return err
+	}
+	update, more := dockerspec.UpdateFile(stored, wanted, labels[dockerspec.ZonesLabel] != "")
+	if err := append(found, more...).Err("updating " + nounOf(f.kind) + " " + stored.Name); err != nil {
+		return err
+	}
+	if update.Version = version; version != stored.Meta.GetVersion() {
+		return errOutOfSequence
+	}
+	if _, err := f.update(r.Control, r.ctx, update); warden.CodeOf(api.FromError(err)) == warden.CodeConflict {
+		return errOutOfSequence
+	} else if err != nil {
+		return err
+	}
+	return r.reply(http.StatusOK, nil)
+}
+
+func (f files) delete(r *request) error {
+	s, err := f.find(r)
+	if err != nil {
+		return err
+	}
+	if _, err := f.remove(r.Control, r.ctx, &api.ReferenceRequest{Reference: s.Id}); err != nil {
+		return namedError(err, s.Id, s.Name)
+	}
+	return r.reply(http.StatusNoContent, nil)
+}

@@ -1,3 +1,247 @@
 package dockerapi
 
-var networkRoutes = []route{}
+import (
+	"errors"
+	"net/http"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/moby/moby/api/types/network"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+var networkRoutes = []route{
+	{pattern: "GET /networks", handle: listNetworks, readOnly: true},
+	{pattern: "GET /networks/{$}", handle: listNetworks, readOnly: true},
+	{pattern: "GET /networks/{id}", handle: inspectNetwork, readOnly: true},
+	{pattern: "POST /networks/create", handle: createNetwork},
+	{pattern: "DELETE /networks/{id}", handle: removeNetwork},
+	{pattern: "POST /networks/prune", handle: pruneNetworks},
+	{pattern: "POST /networks/{id}/connect", handle: refuseContainer},
+	{pattern: "POST /networks/{id}/disconnect", handle: refuseContainer},
+}
+
+func listNetworks(r *request) error {
+	wanted, err := r.filters("dangling", "driver", "id", "label", "name", "scope", "type")
+	if err != nil {
+		return err
+	}
+	fits, err := networkFilter(r, wanted)
+	if err != nil {
+		return err
+	}
+	lines, err := r.all(api.Kind_KIND_NETWORK)
+	if err != nil {
+		return err
+	}
+	shown := []network.Network{dockerspec.HostNetwork()}
+	for _, line := range lines {
+		shown = append(shown, dockerspec.FormatNetwork(line.Object.GetNetwork()))
+	}
+	return r.reply(http.StatusOK, slices.DeleteFunc(shown, func(n network.Network) bool { return !fits(n) }))
+}
+
+// networkFilter returns the test that a list's filters stand for.
+func networkFilter(r *request, wanted filters) (func(network.Network) bool, error) {
+	for _, kind := range wanted["type"] {
+		if kind != "builtin" && kind != "custom" {
+			return nil, dockerError(http.StatusBadRequest, "invalid filter: 'type'='%s'", warden.Clip(kind))
+		}
+	}
+	var used map[string]bool
+	dangling := false
+	if values := wanted["dangling"]; len(values) > 0 {
+		var err error
+		if dangling, err = strconv.ParseBool(values[0]); err != nil || len(values) > 1 {
+			return nil, dockerError(http.StatusBadRequest, `invalid value for filter 'dangling', must be "true" (or "1"), or "false" (or "0")`)
+		}
+		if used, err = usedNetworks(r); err != nil {
+			return nil, err
+		}
+	}
+	id, err := patterns(wanted["id"])
+	if err != nil {
+		return nil, err
+	}
+	name, err := patterns(wanted["name"])
+	return func(n network.Network) bool {
+		kind := "custom"
+		if n.ID == dockerspec.HostNetworkID {
+			kind = "builtin"
+		}
+		return id(n.ID) && name(n.Name) && wanted.equal("driver", n.Driver) && wanted.equal("scope", n.Scope) && wanted.equal("type", kind) &&
+			wanted.labels("label", n.Labels) && (used == nil || used[n.ID] != dangling)
+	}, err
+}
+
+// Limits of the regular expressions of one filter. A short expression can have a large program,
+// because a repetition such as {1000} is written out.
+const (
+	patternBytesMax   = 8 << 10
+	patternRepeatsMax = 4
+)
+
+// patterns returns the test for a filter whose values are regular expressions. As in Docker, an
+// invalid expression matches nothing.
+func patterns(values []string) (func(string) bool, error) {
+	if all := strings.Join(values, " "); len(all) > patternBytesMax || strings.Count(all, "{") > patternRepeatsMax {
+		return nil, dockerError(http.StatusBadRequest, "invalid filter: the patterns may have %d bytes and %d counted repetitions together", patternBytesMax, patternRepeatsMax)
+	}
+	var compiled []*regexp.Regexp
+	for _, v := range values {
+		if re, err := regexp.Compile(v); err == nil {
+			compiled = append(compiled, re)
+		}
+	}
+	return func(text string) bool {
+		return len(values) == 0 || slices.ContainsFunc(compiled, func(re *regexp.Regexp) bool { return re.MatchString(text) })
+	}, nil
+}
+
+// usedNetworks returns the IDs of the networks that have a visible service, and of the host's.
+func usedNetworks(r *request) (map[string]bool, error) {
+	services, err := r.all(api.Kind_KIND_SERVICE)
+	used := map[string]bool{dockerspec.HostNetworkID: true}
+	for _, line := range services {
+		for _, a := range line.Object.GetService().GetSpec().GetTask().GetNetwork().GetNetworks() {
+			used[a.NetworkId] = true
+		}
+	}
+	return used, err
+}
+
+// findNetwork returns the network that the request's path names.
+func findNetwork(r *request) (network.Network, error) {
+	host := dockerspec.HostNetwork()
+	line, err := r.find(api.Kind_KIND_NETWORK, r.id())
+	// The ID of the host's network begins with its name.
+	if e, ok := errors.AsType[*exactError](err); r.id() == host.Name && err == nil ||
+		ok && e.status == http.StatusNotFound && len(r.id()) >= len(host.Name) && strings.HasPrefix(host.ID, r.id()) {
+		return host, nil
+	}
+	return dockerspec.FormatNetwork(line.GetObject().GetNetwork()), err
+}
+
+func inspectNetwork(r *request) error {
+	n, err := findNetwork(r)
+	if err != nil {
+		return err
+	}
+	switch scope := r.query("scope"); {
+	case scope == "" || scope == n.Scope:
+	case scope == "swarm": // Services can join the host's network, so it has both scopes.
+		n.Scope = scope
+	default:
+		return dockerError(http.StatusNotFound, "network %s not found", warden.Clip(r.id()))
+	}
+	shown := network.Inspect{Network: n, Containers: map[string]network.EndpointResource{}}
+	if r.flag("verbose") {
+		if shown.Services, err = networkMembers(r, n.ID); err != nil {
+			return err
+		}
+	}
+	return r.reply(http.StatusOK, shown)
+}
+
+// networkMembers returns the services in a network with their running tasks, by the service's name.
+func networkMembers(r *request, id string) (map[string]network.ServiceInfo, error) {
+	services, err := r.all(api.Kind_KIND_SERVICE)
+	if err != nil {
+		return nil, err
+	}
+	inNetwork := func(t *api.TaskSpec) bool {
+		return slices.ContainsFunc(t.GetNetwork().GetNetworks(), func(a *api.NetworkAttachment) bool { return a.NetworkId == id })
+	}
+	members := map[string]network.ServiceInfo{}
+	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK}
+	for _, line := range services {
+		s := line.Object.GetService()
+		if !inNetwork(s.GetSpec().GetTask()) {
+			continue
+		}
+		info := network.ServiceInfo{Ports: []string{}, Tasks: []network.Task{}}
+		for _, ip := range s.VirtualIps {
+			if ip.NetworkId == id {
+				info.VIP, _ = netip.ParseAddr(ip.Address)
+			}
+		}
+		for _, p := range s.Ports {
+			info.Ports = append(info.Ports, "Target: "+strconv.Itoa(int(p.Target))+", Publish: "+strconv.Itoa(int(p.Published)))
+		}
+		members[s.Spec.Name], tasks.Services = info, append(tasks.Services, s.Id)
+	}
+	if len(members) == 0 {
+		return nil, nil
+	}
+	for line, err := range r.Source.Browse(r.ctx, tasks) {
+		if err != nil {
+			return nil, err
+		}
+		if t := line.Object.GetTask(); t.GetStatus().GetState() == api.TaskState_TASK_RUNNING && inNetwork(t.Spec) {
+			address, _ := netip.ParseAddr(t.Address)
+			info := members[t.ServiceName]
+			info.Tasks = append(info.Tasks, network.Task{Name: t.Name() + "." + t.Id, EndpointID: t.Id, EndpointIP: address, Info: map[string]string{"Node": line.Hostname}})
+			members[t.ServiceName] = info
+		}
+	}
+	return members, nil
+}
+
+func createNetwork(r *request) error {
+	var spec struct {
+		network.CreateRequest
+		CheckDuplicate bool // Older clients send it. Names are always unique.
+	}
+	if err := r.decode(&spec); err != nil {
+		return err
+	}
+	opt, err := r.options()
+	if err != nil {
+		return err
+	}
+	if spec.Name == network.NetworkHost {
+		return dockerError(http.StatusForbidden, "operation is not permitted on predefined host network")
+	}
+	wanted, found := dockerspec.ParseNetwork(&spec.CreateRequest, opt)
+	if err := found.Err("creating network " + warden.Clip(spec.Name)); err != nil {
+		return err
+	}
+	reply, err := r.Control.CreateNetwork(r.ctx, wanted)
+	if warden.CodeOf(api.FromError(err)) == warden.CodeExists {
+		return dockerError(http.StatusConflict, "network with name %s already exists", spec.Name)
+	} else if err != nil {
+		return err
+	}
+	return r.reply(http.StatusCreated, network.CreateResponse{ID: reply.Id, Warning: strings.Join(append(found.Warnings(), reply.Warnings...), "\n")})
+}
+
+func removeNetwork(r *request) error {
+	n, err := findNetwork(r)
+	if err != nil {
+		return err
+	}
+	if n.ID == dockerspec.HostNetworkID {
+		return dockerError(http.StatusForbidden, "host is a pre-defined network and cannot be removed")
+	}
+	if _, err := r.Control.RemoveNetwork(r.ctx, &api.ReferenceRequest{Reference: n.ID}); err != nil {
+		return namedError(err, n.ID, n.Name)
+	}
+	return r.reply(http.StatusNoContent, nil)
+}
+
+// namedError replaces an object's ID by its name in the text of a manager's error. Calls name
+// objects by ID, but users know them by name.
+func namedError(err error, id, name string) error {
+	err = api.FromError(err)
+	return &warden.Error{Code: warden.CodeOf(err), Err: errors.New(strings.ReplaceAll(err.Error(), id, name)), HintText: warden.HintOf(err)}
+}
+
+func refuseContainer(*request) error {
+	return dockerError(http.StatusNotImplemented, "only the tasks of services join networks; use `docker service update --network-add` or `--network-rm`")
+}

@@ -1,17 +1,81 @@
 package dockerspec
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/moby/moby/api/types/swarm"
 
 	"warden/api"
+	"warden/taskspec"
 )
 
-// ParseSecret returns the request that creates the secret.
+// ParseSecret returns the request that creates the secret. The request shares the spec's data.
 func ParseSecret(spec *swarm.SecretSpec, opt Options) (*api.CreateSecretRequest, Findings) {
-	return &api.CreateSecretRequest{Name: spec.Name, Labels: spec.Labels, Data: spec.Data}, nil
+	r, found := parseFile(spec.Annotations, spec.Data, spec.Templating, opt)
+	if d := spec.Driver; d != nil && (d.Name != "" || len(d.Options) > 0) {
+		found = append(found, Finding{Field: "Driver", Refusal: true,
+			Text: "managers store all secrets themselves, and load no plugins", Hint: "pipe the value from your store into `docker secret create NAME -`"})
+	}
+	return r, found
 }
 
-// ParseConfig returns the request that creates the config.
+// ParseConfig is like ParseSecret, for a config.
 func ParseConfig(spec *swarm.ConfigSpec, opt Options) (*api.CreateSecretRequest, Findings) {
-	return &api.CreateSecretRequest{Name: spec.Name, Labels: spec.Labels, Data: spec.Data}, nil
+	return parseFile(spec.Annotations, spec.Data, spec.Templating, opt)
+}
+
+func parseFile(a swarm.Annotations, data []byte, templating *swarm.Driver, opt Options) (*api.CreateSecretRequest, Findings) {
+	labels, zones, found := zonesOfNew(a.Labels, opt)
+	r := &api.CreateSecretRequest{Name: a.Name, Labels: labels, Zones: zones, Data: data}
+	if templating == nil {
+		return r, found
+	}
+	r.TemplateDriver = templating.Name
+	if taskspec.CheckTemplateDriver(templating.Name) != nil {
+		found = append(found, Finding{Field: "Templating.Name", Refusal: true, Text: "there is no such template driver", Hint: "write golang"})
+	}
+	if len(templating.Options) > 0 {
+		found = append(found, Finding{Field: "Templating.Options", Refusal: true, Text: "the template driver has no options", Hint: "leave them out"})
+	}
+	return r, found
+}
+
+// UpdateFile returns the request that makes the stored secret or config what wanted describes.
+// wanted comes from ParseSecret or ParseConfig. The record keeps its zones. If the spec has named
+// zones, set namesZones: other zones than the record's are then refused.
+func UpdateFile(stored *api.Secret, wanted *api.CreateSecretRequest, namesZones bool) (*api.UpdateSecretRequest, Findings) {
+	var found Findings
+	fixed := func(field, what string) {
+		found = append(found, Finding{Field: field, Refusal: true, Text: what + " cannot change", Hint: "create one with another name, or remove this one first"})
+	}
+	if wanted.Name != "" && wanted.Name != stored.Name {
+		fixed("Name", "the name of a secret or config")
+	}
+	if wanted.TemplateDriver != stored.TemplateDriver {
+		fixed("Templating", "the template driver of a secret or config")
+	}
+	if namesZones && !slices.Equal(wanted.Zones, slices.Sorted(slices.Values(stored.Zones))) {
+		zones := "any zone"
+		if len(stored.Zones) > 0 {
+			zones = strings.Join(stored.Zones, ", ")
+		}
+		fixed("Labels", "the zones of "+stored.Name+" ("+zones+")")
+	}
+	return &api.UpdateSecretRequest{Reference: stored.Id, Labels: wanted.Labels, Data: wanted.Data}, found
+}
+
+// FormatSecret shows a secret, which never includes its value.
+func FormatSecret(s *api.Secret) swarm.Secret {
+	c := FormatConfig(s, nil)
+	return swarm.Secret{ID: c.ID, Meta: c.Meta, Spec: swarm.SecretSpec{Annotations: c.Spec.Annotations, Templating: c.Spec.Templating}}
+}
+
+// FormatConfig shows a config with the given value, which may be nil.
+func FormatConfig(c *api.Secret, data []byte) swarm.Config {
+	spec := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: c.GetName(), Labels: joinZones(c.GetLabels(), c.GetZones())}, Data: data}
+	if driver := c.GetTemplateDriver(); driver != "" {
+		spec.Templating = &swarm.Driver{Name: driver}
+	}
+	return swarm.Config{ID: c.GetId(), Meta: FormatMeta(c.GetMeta()), Spec: spec}
 }

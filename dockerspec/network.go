@@ -1,12 +1,94 @@
 package dockerspec
 
 import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
 	"github.com/moby/moby/api/types/network"
 
+	"warden"
 	"warden/api"
 )
 
+// Docker's driver and scope for Warden's only kind of network.
+const (
+	networkDriver = "overlay"
+	networkScope  = "swarm"
+)
+
+// HostNetworkID is the ID of the network that stands for the network of a node.
+const HostNetworkID = "host000000000000000000000"
+
 // ParseNetwork returns the request that creates the network.
 func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkRequest, Findings) {
-	return &api.CreateNetworkRequest{Name: spec.Name, Labels: spec.Labels}, nil
+	labels, zones, found := zonesOfNew(spec.Labels, opt)
+	r := &api.CreateNetworkRequest{Name: spec.Name, Labels: labels, Zones: zones, Internal: spec.Internal, Attachable: spec.Attachable}
+	refuse := func(asked bool, field, text, hint string) {
+		if asked {
+			found = append(found, Finding{Field: field, Text: text, Hint: hint, Refusal: true})
+		}
+	}
+	const leaveOut = "leave it out"
+	refuse(spec.Driver != "" && spec.Driver != networkDriver, "Driver", fmt.Sprintf("all networks use the driver overlay, not %q", warden.Clip(spec.Driver)),
+		"ask for the driver overlay. For the node's own network, put the service into the network host")
+	refuse(spec.Scope != "" && spec.Scope != networkScope, "Scope", "all networks have the scope swarm", leaveOut)
+	refuse(spec.EnableIPv4 != nil && !*spec.EnableIPv4, "EnableIPv4", "tasks have IPv4 addresses", leaveOut)
+	refuse(spec.EnableIPv6 != nil && *spec.EnableIPv6, "EnableIPv6", "tasks have IPv4 addresses only",
+		leaveOut+". A service in the network host has the IPv6 addresses of its node")
+	refuse(spec.Ingress, "Ingress", "published ports need no network", leaveOut)
+	refuse(spec.ConfigOnly, "ConfigOnly", "networks cannot share a configuration", "give each network its own settings")
+	refuse(spec.ConfigFrom != nil && spec.ConfigFrom.Network != "", "ConfigFrom", "networks cannot share a configuration", "give each network its own settings")
+	if ipam := spec.IPAM; ipam != nil {
+		const fromPools = "tasks get their addresses from their node"
+		refuse(ipam.Driver != "" && ipam.Driver != "default", "IPAM.Driver", "the managers give out all addresses", leaveOut)
+		refuse(len(ipam.Options) > 0, "IPAM.Options", "the managers give out all addresses", "leave them out")
+		for i, c := range ipam.Config {
+			field := fmt.Sprintf("IPAM.Config[%d].", i)
+			refuse(c.Subnet.IsValid() && r.Subnet != "", field+"Subnet", "a network has one subnet, for its virtual IPs", "keep one IPv4 subnet")
+			refuse(c.Gateway.IsValid(), field+"Gateway", "the node of a task is its gateway", leaveOut)
+			refuse(c.IPRange.IsValid(), field+"IPRange", fromPools, "choose the addresses of all tasks with `docker swarm init --default-addr-pool`")
+			refuse(len(c.AuxAddress) > 0, field+"AuxiliaryAddresses", fromPools, "keep addresses that others use out of the subnet and the cluster's address pools")
+			if c.Subnet.IsValid() && r.Subnet == "" {
+				r.Subnet = c.Subnet.Masked().String()
+				found = append(found, Finding{Field: field + "Subnet", Text: "the subnet holds only the virtual IPs of services, and " + fromPools,
+					Hint: "a program that admits clients by their address must admit the cluster's address pools"})
+			}
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(spec.Options)) {
+		switch key {
+		case "encrypted": // Networks are always encrypted.
+		case "com.docker.network.driver.mtu":
+			found = append(found, Finding{Field: "Options", Text: "the option " + key + " has no effect, because the MTU follows the routes between the nodes"})
+		default:
+			refuse(true, "Options", fmt.Sprintf("networks have no option %q", warden.Clip(key)), leaveOut)
+		}
+	}
+	if opt.ApplyVersion >= warden.DockerFieldsVersion {
+		r.Options = spec.Options
+	}
+	return r, found
+}
+
+// FormatNetwork shows a network.
+func FormatNetwork(n *api.Network) network.Network {
+	shown := network.Network{
+		Name: n.GetName(), ID: n.GetId(), Created: timeOf(n.GetMeta().GetCreatedNs()), Scope: networkScope, Driver: networkDriver, EnableIPv4: true,
+		IPAM: network.IPAM{Driver: "default", Config: []network.IPAMConfig{}}, Internal: n.GetInternal(), Attachable: n.GetAttachable(),
+		Options: map[string]string{}, Labels: joinZones(n.GetLabels(), n.GetZones()),
+	}
+	maps.Copy(shown.Options, n.GetOptions())
+	if subnet, err := netip.ParsePrefix(n.GetSubnet()); err == nil {
+		shown.IPAM.Config = []network.IPAMConfig{{Subnet: subnet}}
+	}
+	return shown
+}
+
+// HostNetwork shows the network that stands for the node's own. Warden has no record of it.
+func HostNetwork() network.Network {
+	n := FormatNetwork(&api.Network{Id: HostNetworkID, Name: network.NetworkHost})
+	n.Driver, n.Scope = network.NetworkHost, "local"
+	return n
 }

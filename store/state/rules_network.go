@@ -23,6 +23,11 @@ func ruleNetwork(x *tx, old, next *api.Network) error {
 		zonesExist(x, next.GetZones())); err != nil {
 		return err
 	}
+	if x.version() >= warden.DockerFieldsVersion {
+		if err := warden.CheckLabels("options", next.GetOptions()); err != nil {
+			return err
+		}
+	}
 	if old != nil {
 		if err := frozen(old, next, func(c *api.Network) { c.Labels, c.Zones = old.GetLabels(), old.GetZones() }); err != nil {
 			return err

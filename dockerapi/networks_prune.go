@@ -1,0 +1,78 @@
+package dockerapi
+
+import (
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/network"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+// pruneNetworks removes the matching networks that no service is in. It passes over the networks
+// that the caller may not remove.
+func pruneNetworks(r *request) error {
+	wanted, err := r.filters("label", "label!", "until")
+	if err != nil {
+		return err
+	}
+	var until time.Time
+	if values := wanted["until"]; len(values) > 1 {
+		return dockerError(http.StatusBadRequest, "more than one until filter specified")
+	} else if len(values) == 1 {
+		if until, err = pruneTime(values[0], time.Now()); err != nil {
+			return err
+		}
+	}
+	used, err := usedNetworks(r)
+	if err != nil {
+		return err
+	}
+	lines, err := r.all(api.Kind_KIND_NETWORK)
+	if err != nil {
+		return err
+	}
+	report := network.PruneReport{NetworksDeleted: []string{}}
+	var denied error
+	for _, line := range lines {
+		n := dockerspec.FormatNetwork(line.Object.GetNetwork())
+		if used[n.ID] || !until.IsZero() && n.Created.After(until) || !wanted.labels("label", n.Labels) ||
+			len(wanted["label!"]) > 0 && wanted.labels("label!", n.Labels) {
+			continue
+		}
+		_, err := r.Control.RemoveNetwork(r.ctx, &api.ReferenceRequest{Reference: n.ID})
+		switch warden.CodeOf(api.FromError(err)) {
+		case "":
+			report.NetworksDeleted = append(report.NetworksDeleted, n.Name)
+		case warden.CodeDenied:
+			denied = namedError(err, n.ID, n.Name)
+		case warden.CodeInUse, warden.CodeNotFound:
+		default:
+			return namedError(err, n.ID, n.Name)
+		}
+	}
+	if denied != nil && len(report.NetworksDeleted) == 0 {
+		return denied
+	}
+	return r.reply(http.StatusOK, report)
+}
+
+// pruneTime reads the filter "until", which clients pass on as the user has typed it. A time
+// without a zone is the server's local time, as in Docker.
+func pruneTime(text string, now time.Time) (time.Time, error) {
+	if age, err := time.ParseDuration(text); err == nil && text != "0" {
+		return now.Add(-age), nil
+	}
+	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02Z07:00", time.DateOnly} {
+		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
+			return t, nil
+		}
+	}
+	if sinceEpoch, err := time.ParseDuration(text + "s"); err == nil && strings.Trim(text, "0123456789.") == "" {
+		return time.Unix(0, 0).Add(sinceEpoch), nil
+	}
+	return time.Time{}, dockerError(http.StatusBadRequest, "invalid filter: until=%s is neither a time nor a duration", warden.Clip(text))
+}

@@ -1,0 +1,52 @@
+package dockerspec
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"warden"
+)
+
+// SplitZones separates the labels of a network, secret or config from the sorted zones that
+// ZonesLabel names. zones is empty if there is no such label.
+func SplitZones(labels map[string]string) (rest map[string]string, zones []string, found Findings) {
+	rest = maps.Clone(labels)
+	delete(rest, ZonesLabel)
+	for zone := range strings.SplitSeq(labels[ZonesLabel], ",") {
+		if zone = strings.TrimSpace(zone); zone != "" {
+			zones = append(zones, zone)
+		}
+	}
+	// If a misspelt label were stored, the object would silently land in another zone.
+	for _, key := range slices.Sorted(maps.Keys(rest)) {
+		if name := strings.ToLower(strings.TrimSpace(key)); name == ZoneLabel || name == ZonesLabel {
+			found = append(found, Finding{Field: "Labels", Refusal: true,
+				Text: "the label " + warden.Clip(key) + " does not choose the zones of a network, secret or config", Hint: "write " + ZonesLabel})
+		}
+	}
+	return rest, slices.Compact(slices.Sorted(slices.Values(zones))), found
+}
+
+// zonesOfNew is like SplitZones for a new object, which always gets a zone.
+func zonesOfNew(labels map[string]string, opt Options) (map[string]string, []string, Findings) {
+	rest, zones, found := SplitZones(labels)
+	if len(zones) == 0 {
+		zones = []string{cmp.Or(opt.Zone, warden.DefaultZone)}
+	}
+	return rest, zones, found
+}
+
+// joinZones is the inverse of SplitZones. The result is never nil.
+func joinZones(labels map[string]string, zones []string) map[string]string {
+	all := make(map[string]string, len(labels)+1)
+	maps.Copy(all, labels)
+	// wardenctl can store these labels, but they would not tell the truth here.
+	delete(all, ZoneLabel)
+	delete(all, ZonesLabel)
+	if len(zones) > 0 {
+		all[ZonesLabel] = strings.Join(zones, ",")
+	}
+	return all
+}
