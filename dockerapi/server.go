@@ -29,6 +29,9 @@ type Config struct {
 type Server struct {
 	cfg Config
 	mux *http.ServeMux
+
+	kept  keptSecrets // new join tokens and unlock keys
+	shown shownSpecs  // for updates of nodes and the cluster
 }
 
 // NewServer returns a server that serves nothing until Serve is called.
