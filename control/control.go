@@ -104,6 +104,8 @@ type Server struct {
 	silent    silent
 	notes     notes
 	execs     atomic.Int64 // number of calls of Exec in progress
+
+	statePolls statePolls
 }
 
 // New returns a Server.

@@ -38,11 +38,18 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 			return err
 		}
 	}
+	states, endStates := s.watchStates(ctx, r, kinds)
+	defer endStates()
 	watched := watchedKinds(s.view(), kinds)
 	w := s.cfg.Store.Watch(watched...)
 	defer w.Close()
 	start := s.view()
 	told := snapshot(start, watched)
+	if r.Detailed {
+		if err := s.announce(ctx, r, start, send); err != nil {
+			return err
+		}
+	}
 	live, stop, send := within(ctx, r, send)
 	defer stop()
 	if wantsPast(r) {
@@ -51,7 +58,7 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 		}
 	}
 	for {
-		ch, err := w.Next(live)
+		ch, err := states.next(live, w)
 		if ctx.Err() != nil || err != nil && live.Err() != nil {
 			return nil // the caller is gone, or the requested period is over
 		}
@@ -60,7 +67,7 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 		}
 		now := s.view()
 		if ch.Resync {
-			if err := send(&api.Event{TimeNs: time.Now().UnixNano(), Index: now.Index(), Action: "resync", Detail: "events were lost: read the lists again"}); err != nil {
+			if err := send(&api.Event{TimeNs: time.Now().UnixNano(), Index: now.Index(), Action: api.EventResync, Detail: "events were lost: read the lists again"}); err != nil {
 				return err
 			}
 			told = snapshot(now, watched)
@@ -68,7 +75,11 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 		var events []*api.Event
 		for _, k := range withFollowers(now, kinds, told, ch.Keys) {
 			after := now.Object(k.Kind, k.ID)
-			if e := shownEvent(now, event(told[k], after, k, now)); e != nil && slices.Contains(kinds, k.Kind) {
+			e := shownEvent(now, event(told[k], after, k, now))
+			if r.Detailed {
+				e = withChanges(e, told[k], after)
+			}
+			if e != nil && slices.Contains(kinds, k.Kind) {
 				events = append(events, e)
 			}
 			told[k] = after
@@ -77,7 +88,7 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 			}
 		}
 		slices.SortStableFunc(events, func(a, b *api.Event) int { return cmp.Compare(a.Index, b.Index) })
-		for _, e := range events {
+		for _, e := range append(events, states.events(live, now)...) {
 			if err := send(e); err != nil {
 				return err
 			}
@@ -86,6 +97,30 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 			return nil
 		}
 	}
+}
+
+// announce sends the first event of a detailed stream, unless the stream cannot have the past events
+// that the request asks for.
+func (s *call) announce(ctx context.Context, r *api.EventsRequest, v *store.View, send func(*api.Event) error) error {
+	if wantsPast(r) {
+		if _, err := s.keptRecords(ctx, "reading past events", v); err != nil {
+			return err
+		}
+	}
+	return send(&api.Event{TimeNs: time.Now().UnixNano(), Index: v.Index(), Action: api.EventStart})
+}
+
+// withChanges adds the changed properties to an event, which may be nil. It returns nil if only the
+// progress of a service's creation was recorded.
+func withChanges(e *api.Event, before, after *api.Object) *api.Event {
+	if e.GetAction() != "update" {
+		return e
+	}
+	e.Changes = api.EventChanges(before, after)
+	if s := after.GetService(); s != nil && len(e.Changes) == 0 && s.Meta.GetIndex() == before.GetService().GetMeta().GetIndex() {
+		return nil
+	}
+	return e
 }
 
 // snapshot returns the records of the given kinds, by key. A view may be newer than the changes

@@ -32,7 +32,7 @@ func within(ctx context.Context, r *api.EventsRequest, send func(*api.Event) err
 		ctx, stop = context.WithDeadline(ctx, time.Unix(0, r.UntilNs))
 	}
 	return ctx, stop, func(e *api.Event) error {
-		if e.Action != "resync" && (e.Index <= r.SinceIndex || !between(e.TimeNs, r.SinceNs, r.UntilNs)) {
+		if e.Action != api.EventResync && (e.Index <= r.SinceIndex || !between(e.TimeNs, r.SinceNs, r.UntilNs)) {
 			return nil
 		}
 		return send(e)
@@ -40,7 +40,8 @@ func within(ctx context.Context, r *api.EventsRequest, send func(*api.Event) err
 }
 
 // pastEvents sends the events of the kinds that the request asks for and that happened up to the
-// view v. If retention has removed some of them, a "resync" event comes first.
+// view v. If retention has removed some of them, a "resync" event comes first, except in a
+// detailed stream, whose reader takes that event for a gap.
 func (s *call) pastEvents(ctx context.Context, r *api.EventsRequest, kinds []api.Kind, v *store.View, send func(*api.Event) error) error {
 	const op = "reading past events"
 	kept, err := s.keptRecords(ctx, op, v)
@@ -48,8 +49,8 @@ func (s *call) pastEvents(ctx context.Context, r *api.EventsRequest, kinds []api
 		return err
 	}
 	log := s.cfg.Store.Audit()
-	if oldest, err := headOf(ctx, log, kept.From); kept.From > 1 && err == nil && oldest.TimeNs > r.SinceNs && oldest.Index > r.SinceIndex {
-		if err := send(&api.Event{TimeNs: oldest.TimeNs, Index: oldest.Index, Action: "resync", Detail: "earlier events are no longer kept"}); err != nil {
+	if oldest, err := headOf(ctx, log, kept.From); !r.Detailed && kept.From > 1 && err == nil && oldest.TimeNs > r.SinceNs && oldest.Index > r.SinceIndex {
+		if err := send(&api.Event{TimeNs: oldest.TimeNs, Index: oldest.Index, Action: api.EventResync, Detail: "earlier events are no longer kept"}); err != nil {
 			return err
 		}
 	}
@@ -73,7 +74,7 @@ func (s *call) pastEvents(ctx context.Context, r *api.EventsRequest, kinds []api
 				continue
 			}
 			last = &api.Event{TimeNs: record.TimeNs, Index: record.Index, Kind: o.Kind, Id: o.Id, Name: o.Name}
-			if completePast(last, o, sees) && !onHiddenNode(v, o) {
+			if completePast(last, o, sees) && !onHiddenNode(v, o) && (!r.Detailed || addPastChanges(last, o)) {
 				if err := send(last); err != nil {
 					return err
 				}
@@ -153,6 +154,25 @@ func completePast(e *api.Event, o *api.AuditObject, sees seer) bool {
 	}
 	e.Detail = pastDetail(o, e.Action)
 	return true
+}
+
+// pastProperties names the field of an audit record that holds each property of api.EventChanges.
+var pastProperties = map[api.Kind][]struct{ name, field string }{
+	api.Kind_KIND_SERVICE: {{"image", "image"}, {"replicas", "replicas"}, {"updatestate", "update_state"}},
+	api.Kind_KIND_NODE:    {{"availability", "availability"}, {"desiredrole", "desired_role"}, {"role", "role"}},
+}
+
+// addPastChanges is like withChanges, and reports whether a detailed stream has the event.
+func addPastChanges(e *api.Event, o *api.AuditObject) bool {
+	if e.Action != "update" {
+		return true
+	}
+	for _, p := range pastProperties[o.Kind] {
+		if was, is := strings.Join(before(o, p.field), ""), fact(o, p.field); was != is {
+			e.Changes = append(e.Changes, &api.EventChange{Name: p.name, Before: was, After: is})
+		}
+	}
+	return o.Kind != api.Kind_KIND_SERVICE || o.Version != 1
 }
 
 // pastDetail returns the detail that the live event had, as far as the audit record holds the

@@ -31,6 +31,9 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 		to = &parsed
 	}
 	reply, err := s.changeCluster(ctx, "update cluster", func(c *api.Cluster) (changed bool, err error) {
+		if done, err := s.checkBasis(op, c.Meta, r.Version); done || err != nil {
+			return false, err
+		}
 		if ttl != 0 && c.LeafTtlNs != r.LeafTtlNs {
 			c.LeafTtlNs, changed = r.LeafTtlNs, true
 		}

@@ -47,6 +47,10 @@ func (s *call) updateNode(ctx context.Context, r *api.UpdateNodeRequest) (*api.C
 		if err := s.mayUpdateNode(v, now, r); err != nil {
 			return c, warden.Wrap(op, err)
 		}
+		if done, err := s.checkBasis(op, now.Meta, r.Version); done || err != nil {
+			c.already = now.Meta
+			return c, err
+		}
 		if r.Availability != api.Availability_AVAILABILITY_UNSPECIFIED {
 			n.Availability = r.Availability
 		}

@@ -1,3 +1,148 @@
 package dockerapi
 
-var eventRoutes = []route{}
+import (
+	"encoding/json"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/events"
+
+	"warden"
+	"warden/api"
+)
+
+var eventRoutes = []route{
+	{pattern: "GET /events", handle: streamEvents, readOnly: true},
+}
+
+// eventKinds are the kinds of records for which Swarm has events. It has none for tasks.
+var eventKinds = []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_NODE, api.Kind_KIND_NETWORK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG}
+
+// The filters for one object. The keys in engineEventFilters name objects that only an engine has.
+var (
+	objectEventFilters = []string{"service", "node", "network", "secret", "config"}
+	engineEventFilters = []string{"container", "image", "volume", "plugin", "daemon"}
+)
+
+// eventFiltersMax bounds the number of values that each event of a stream is compared with.
+const eventFiltersMax = 1000
+
+// streamEvents sends the headers once the source has subscribed. A client that lists objects after
+// it has got the headers therefore misses no change. If events are lost, the stream breaks off.
+func streamEvents(r *request) error {
+	f, err := r.filters(slices.Concat([]string{"type", "event", "scope", "label"}, objectEventFilters, engineEventFilters)...)
+	if err != nil {
+		return err
+	}
+	request, err := eventsRequest(f, r.query("since"), r.query("until"))
+	if err != nil {
+		return err
+	}
+	var send func([]byte) error
+	for e, err := range r.Source.Events(r.ctx, request) {
+		if err == nil && send == nil {
+			send, err = r.stream("application/json")
+		}
+		if err != nil {
+			return err
+		}
+		if e.GetAction() == api.EventResync {
+			return warden.Errorf(warden.CodeLimited, "watching events", "the client has fallen behind, and events were lost")
+		}
+		if m := eventMessage(e); e.GetAction() != api.EventStart && matchesEvent(f, m) {
+			line, err := json.Marshal(m)
+			if err == nil {
+				err = send(append(line, '\n'))
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// eventsRequest returns the request for the events that can match the filters, between two times.
+func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
+	values := 0
+	for _, some := range f {
+		values += len(some)
+	}
+	if values > eventFiltersMax {
+		return nil, dockerError(http.StatusBadRequest, "invalid filter: it has %d values; the limit is %d", values, eventFiltersMax)
+	}
+	request := &api.EventsRequest{Detailed: true}
+	var err error
+	if request.SinceNs, err = eventTime("since", since); err != nil {
+		return nil, err
+	}
+	if request.UntilNs, err = eventTime("until", until); err != nil {
+		return nil, err
+	}
+	if request.UntilNs != 0 && request.SinceNs > request.UntilNs {
+		return nil, dockerError(http.StatusBadRequest, "`since` time (%s) cannot be after `until` time (%s)", warden.Clip(since), warden.Clip(until))
+	}
+	for _, kind := range eventKinds {
+		if f.equal("type", nounOf(kind)) {
+			request.Kinds = append(request.Kinds, kind)
+		}
+	}
+	if len(request.Kinds) == 0 { // The stream stays open and empty. No kinds would ask for all.
+		request.Kinds = []api.Kind{api.Kind_KIND_NETWORK}
+	}
+	return request, nil
+}
+
+// eventTime reads a time in Docker's form SECONDS[.FRACTION] as nanoseconds since 1970. It returns 0
+// only for an empty text, and the nearest possible time for one that is out of range.
+func eventTime(name, text string) (int64, error) {
+	if text == "" {
+		return 0, nil
+	}
+	whole, fraction, _ := strings.Cut(text, ".")
+	seconds, err := strconv.ParseInt(whole, 10, 64)
+	if err != nil || strings.Trim(fraction, "0123456789") != "" {
+		return 0, dockerError(http.StatusBadRequest, "invalid value for '%s': %q is not a number of seconds since 1970", name, warden.Clip(text))
+	}
+	nanoseconds, _ := strconv.ParseInt((fraction + "000000000")[:9], 10, 64)
+	switch {
+	case seconds < 0:
+		return 1, nil
+	case seconds >= math.MaxInt64/int64(time.Second):
+		return math.MaxInt64, nil
+	}
+	return max(1, seconds*int64(time.Second)+nanoseconds), nil
+}
+
+// eventMessage shows an event as Swarm does.
+func eventMessage(e *api.Event) events.Message {
+	attributes := map[string]string{"name": e.GetName()}
+	for _, c := range e.GetChanges() {
+		if c.GetBefore() != "" {
+			attributes[c.GetName()+".old"] = c.GetBefore()
+		}
+		if c.GetAfter() != "" {
+			attributes[c.GetName()+".new"] = c.GetAfter()
+		}
+	}
+	return events.Message{
+		Type: events.Type(nounOf(e.GetKind())), Action: events.Action(e.GetAction()), Actor: events.Actor{ID: e.GetId(), Attributes: attributes},
+		Scope: "swarm", Time: e.GetTimeNs() / int64(time.Second), TimeNano: e.GetTimeNs(),
+	}
+}
+
+// matchesEvent applies the filters as Swarm does. The filter label looks at the event's attributes,
+// and a filter such as service matches a prefix of the ID or the name of an object of any type.
+func matchesEvent(f filters, m events.Message) bool {
+	for _, key := range objectEventFilters {
+		if !f.prefix(key, m.Actor.ID) && !f.prefix(key, m.Actor.Attributes["name"]) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(engineEventFilters, func(key string) bool { return len(f[key]) > 0 }) &&
+		f.equal("type", string(m.Type)) && f.equal("event", string(m.Action)) && f.equal("scope", m.Scope) && f.labels("label", m.Actor.Attributes)
+}

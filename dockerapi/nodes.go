@@ -15,6 +15,8 @@ import (
 var nodeRoutes = []route{
 	{pattern: "GET /nodes", handle: listNodes, readOnly: true},
 	{pattern: "GET /nodes/{id}", handle: inspectNode, readOnly: true},
+	{pattern: "POST /nodes/{id}/update", handle: updateNode},
+	{pattern: "DELETE /nodes/{id}", handle: removeNode},
 }
 
 func listNodes(r *request) error {
@@ -53,7 +55,12 @@ func inspectNode(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.reply(http.StatusOK, dockerspec.FormatNode(line.GetObject().GetNode(), line.GetNode(), r.trust()))
+	n := line.GetObject().GetNode()
+	node := dockerspec.FormatNode(n, line.GetNode(), r.trust())
+	if r.Control != nil {
+		r.server.shown.note(n.GetId(), n.GetMeta(), node.Spec)
+	}
+	return r.reply(http.StatusOK, node)
 }
 
 // trust returns the cluster's CAs, or nil if the caller cannot read them. It reads the manager's

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"warden"
 	"warden/api"
 )
 
@@ -59,4 +60,22 @@ func (s *shownSpecs) check(version uint64, id string, meta *api.Meta, spec any) 
 		return errOutOfSequence
 	}
 	return nil
+}
+
+// settleAttempts bounds how often an update is repeated because its record changed in between.
+const settleAttempts = 5
+
+// untilSettled repeats an update while it fails because the record has changed since the update read
+// it. update returns the version that it read. A conflict that recurs with one version has another
+// cause, and is returned as it is.
+func untilSettled(update func() (version uint64, err error)) error {
+	var last uint64
+	for range settleAttempts {
+		version, err := update()
+		if version == last || warden.CodeOf(api.FromError(err)) != warden.CodeConflict {
+			return err
+		}
+		last = version
+	}
+	return errOutOfSequence
 }

@@ -139,7 +139,7 @@ func (k *keyFiles) withNewRoot(clusterID string, use func(root []byte, key crypt
 	switch err = use(root, key); {
 	case err == nil:
 		fmt.Fprintf(k.c.stderr, "wardenctl: note: the root key is in %s and nowhere else. Move the file off this host: you need it and its passphrase after the removal of a manager\n", clean(k.rootOut))
-	case certain(warden.CodeOf(api.FromError(err))):
+	case api.KeyRefused(err):
 		os.Remove(k.rootOut)
 	default:
 		k.c.warn("it is not known whether the cluster uses the root in %s: keep the file if `wardenctl swarm ca` prints its certificate", k.rootOut)

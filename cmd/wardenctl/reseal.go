@@ -40,13 +40,6 @@ func (d *daemon) managers(ctx context.Context) (out []managerSeal, err error) {
 	return out, nil
 }
 
-// follows reports whether a manager has completed the rotation. It must be sealed under the
-// cluster's current keys, have nothing on disk under older keys, and have a node key of the current
-// generation.
-func (m managerSeal) follows(now *api.Cluster) bool {
-	return m.GetLeafDekGeneration() == now.GetDekGeneration() && len(m.GetNextKeyHash()) == 0 && m.state.GetLockState() == "unlocked" && m.state.GetUnlockKeyId() == now.GetUnlockKeyId() && m.state.GetDekGeneration() == now.GetDekGeneration()
-}
-
 // needs describes what a manager still needs to complete the rotation.
 func (m managerSeal) needs(oldKey string) string {
 	why := "has not renewed and resealed all of its keys yet"
@@ -107,7 +100,7 @@ func awaitResealed(c *cli, ctx context.Context, d *daemon, oldKey string, quiet 
 			behind, away, managers, known = nil, nil, len(all), true
 			for _, m := range all {
 				switch {
-				case m.follows(now) && m.state.GetReachable():
+				case m.Resealed(m.state, now) && m.state.GetReachable():
 				case m.state.GetReachable():
 					behind = append(behind, m)
 				default:

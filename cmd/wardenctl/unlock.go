@@ -175,7 +175,7 @@ func withNewKey(c *cli, ctx context.Context, d *daemon, send func(recipient []by
 	defer text.Wipe()
 	to := key.Recipient()
 	err = send(to[:])
-	if err != nil && certain(warden.CodeOf(api.FromError(err))) {
+	if err != nil && api.KeyRefused(err) {
 		return err
 	}
 	if err != nil && taken != nil {
@@ -196,17 +196,6 @@ func withNewKey(c *cli, ctx context.Context, d *daemon, send func(recipient []by
 		return err
 	}
 	return nil
-}
-
-// certain reports whether an error with this code proves that the change was not made. Other errors
-// can occur after the change.
-func certain(code warden.Code) bool {
-	switch code {
-	case warden.CodeInvalid, warden.CodeDenied, warden.CodeExists, warden.CodeInitialized, warden.CodeUninitialized, warden.CodeLocked, warden.CodeNotManager,
-		warden.CodeUnsupported, warden.CodeTooLarge, warden.CodeNotFound, warden.CodeUsage:
-		return true
-	}
-	return false
 }
 
 // hasKey reports whether the cluster's unlock key is the one with this ID.

@@ -1,0 +1,94 @@
+package dockerapi
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden/api"
+	"warden/dockerspec"
+)
+
+func updateNode(r *request) error {
+	var spec swarm.NodeSpec
+	if err := r.decode(&spec); err != nil {
+		return err
+	}
+	version, err := r.objectVersion("node")
+	if err != nil {
+		return err
+	}
+	ref := r.id()
+	err = untilSettled(func() (uint64, error) {
+		line, err := r.find(api.Kind_KIND_NODE, ref)
+		if err != nil {
+			return 0, err
+		}
+		n := line.GetObject().GetNode()
+		ref = n.GetId()
+		request, findings := dockerspec.ParseNode(&spec, n)
+		if err := findings.Err("updating node " + n.GetHostname()); err != nil {
+			return 0, err
+		}
+		if err := r.server.shown.check(version, n.GetId(), n.GetMeta(), dockerspec.FormatNodeSpec(n)); err != nil {
+			return 0, err
+		}
+		reply, err := r.Control.UpdateNode(r.ctx, request)
+		r.logWarnings("a node was updated", append(silentNote(reply.GetSilentManagers()), reply.GetWarnings()...), "node_id", ref, "hostname", n.GetHostname())
+		return request.Version, err
+	})
+	if err != nil {
+		return err
+	}
+	return r.reply(http.StatusOK, nil)
+}
+
+// removeNode logs what the node knew and what remains to be done, because Docker's answer is empty.
+func removeNode(r *request) error {
+	line, err := r.find(api.Kind_KIND_NODE, r.id())
+	if err != nil {
+		return err
+	}
+	reply, err := r.Control.RemoveNode(r.ctx, &api.RemoveNodeRequest{Reference: line.GetObject().GetNode().GetId(), Force: r.flag("force")})
+	if err != nil {
+		return err
+	}
+	r.logWarnings("a node was removed", removalNotes(reply), "node_id", reply.GetId(), "hostname", reply.GetHostname())
+	return r.reply(http.StatusOK, nil)
+}
+
+// exposuresLogged bounds the number of secrets that the log names for a removed node.
+const exposuresLogged = 100
+
+// removalNotes returns what `wardenctl node rm` would print.
+func removalNotes(reply *api.RemoveNodeReply) []string {
+	notes := silentNote(reply.GetSilentManagers())
+	if all := reply.GetExposures(); len(all) > 0 {
+		var names []string
+		for _, e := range all[:min(len(all), exposuresLogged)] {
+			names = append(names, fmt.Sprintf("%s@%d", cmp.Or(e.GetSecretName(), e.GetSecretId()), e.GetVersion()))
+		}
+		if len(all) > exposuresLogged {
+			names = append(names, fmt.Sprintf("and %d more", len(all)-exposuresLogged))
+		}
+		notes = append(notes, "it could read these secrets: "+strings.Join(names, ", "))
+	}
+	for _, step := range reply.GetDone() {
+		notes = append(notes, "done: "+step)
+	}
+	for _, step := range reply.GetTodo() {
+		notes = append(notes, "to do: "+step)
+	}
+	return notes
+}
+
+// silentNote returns a warning that names the managers, or nil if there are none.
+func silentNote(managers []string) []string {
+	if len(managers) == 0 {
+		return nil
+	}
+	return []string{"these managers have not confirmed the change: " + strings.Join(managers, ", ")}
+}

@@ -1,0 +1,123 @@
+package dockerapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+// onOwnNode refuses a handler to operators, because the handler acts on the daemon that is asked.
+// what completes the sentence "only a user … may".
+func onOwnNode(what string, handle func(*request) error) func(*request) error {
+	return func(r *request) error {
+		if r.Local == nil {
+			return warden.Hint(warden.Errorf(warden.CodeDenied, "", "only a user at the node's own socket may %s", what),
+				"run the command on the node, with DOCKER_HOST set to the daemon's --docker-socket")
+		}
+		return handle(r)
+	}
+}
+
+// firstTokensPatience is how long a new cluster may take for its first changes.
+const firstTokensPatience = 10 * time.Second
+
+// initSwarm creates a cluster, and mints the join tokens that clients fetch next. A token that its
+// caller does not fetch is never known to anybody.
+func initSwarm(r *request) error {
+	var body swarm.InitRequest
+	if err := r.decode(&body); err != nil {
+		return err
+	}
+	request, findings := dockerspec.ParseInit(&body)
+	if err := findings.Err("creating a cluster"); err != nil {
+		return err
+	}
+	var reply *api.InitReply
+	send := func(recipient []byte) (err error) {
+		request.UnlockRecipient = recipient
+		reply, err = r.Local.Init(r.ctx, request)
+		return err
+	}
+	var err error
+	if request.Autolock {
+		err = r.withUnlockKey(send)
+	} else {
+		err = send(nil)
+	}
+	if err != nil {
+		return asMember(err)
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, firstTokensPatience)
+	defer cancel()
+	for _, role := range []api.Role{api.Role_ROLE_WORKER, api.Role_ROLE_MANAGER} {
+		if err := r.mintToken(ctx, &api.CreateTokenRequest{Role: role}); err != nil { // The cluster exists all the same.
+			r.server.cfg.Logger.Warn("failed to mint the first join token", "role", role.Word(), "error", api.FromError(err))
+		}
+	}
+	if request.Availability != api.Availability_AVAILABILITY_ACTIVE {
+		r.server.cfg.Logger.Info("this manager runs no tasks: services start once a worker has joined",
+			"hint", "to run tasks here too, run `docker node update --availability active "+reply.GetNodeId()+"`")
+	}
+	return r.reply(http.StatusOK, reply.GetNodeId())
+}
+
+func joinSwarm(r *request) error {
+	var body swarm.JoinRequest
+	if err := r.decode(&body); err != nil {
+		return err
+	}
+	request, findings := dockerspec.ParseJoin(&body)
+	if err := findings.Err("joining"); err != nil {
+		// A script that runs again has no token, and looks for Swarm's words.
+		if info, _ := r.Local.Info(r.ctx, &api.InfoRequest{}); info.GetNodeId() != "" && !info.GetNeedsApproval() {
+			return errMember
+		}
+		return err
+	}
+	if _, err := r.Local.Join(r.ctx, request); err != nil {
+		return asMember(err)
+	}
+	return r.reply(http.StatusOK, nil)
+}
+
+var errMember = dockerError(http.StatusServiceUnavailable, `This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.`)
+
+// asMember replaces the error for a node that belongs to a cluster with Swarm's.
+func asMember(err error) error {
+	if warden.CodeOf(api.FromError(err)) == warden.CodeInitialized {
+		return errMember
+	}
+	return err
+}
+
+func leaveSwarm(r *request) error {
+	reply, err := r.Local.Leave(r.ctx, &api.LeaveRequest{Force: r.flag("force")})
+	if err == nil {
+		r.logWarnings("this node has left the cluster", reply.GetWarnings())
+		return r.reply(http.StatusOK, nil)
+	}
+	switch warden.CodeOf(api.FromError(err)) {
+	case warden.CodeUninitialized:
+		return dockerError(http.StatusServiceUnavailable, "This node is not part of a swarm")
+	case warden.CodeLocked:
+		return dockerError(http.StatusServiceUnavailable, "Swarm is encrypted and locked, and leaving deletes this manager's copy of the state. Unlock it first, or use `--force`.")
+	case warden.CodeInUse:
+		return dockerError(http.StatusServiceUnavailable, "You are attempting to leave the swarm on a node that is participating as a manager. "+
+			"Demote it first with `docker node demote`, or the remaining managers still count it for their majority. "+
+			"If the last manager leaves, the cluster and all its secrets are lost. Use `--force` to leave all the same.")
+	}
+	return err
+}
+
+// logWarnings logs the warnings of a call, for which Docker's answer has no place.
+func (r *request) logWarnings(event string, warnings []string, args ...any) {
+	for _, warning := range warnings {
+		r.server.cfg.Logger.Warn(event, append([]any{"caller", r.ID, "note", warning}, args...)...)
+	}
+}
