@@ -38,6 +38,7 @@ import (
 	"warden/api"
 	"warden/executor"
 	"warden/internal/sensitive"
+	"warden/readapi"
 )
 
 // Timeouts and limits that only this package depends on.
@@ -53,15 +54,16 @@ const (
 	textMax      = 1 << 10 // maximum bytes of a report's message, and of its error
 )
 
-// Config holds the dependencies of an Agent. All fields except Network and Offline are required.
-// The functions must be safe for concurrent use.
+// Config holds the dependencies of an Agent. All fields except Network, Offline and ReadAPI are
+// required. The functions must be safe for concurrent use.
 type Config struct {
 	NodeID    string
 	ClusterID string
 	Zone      func() string // returns the zone in the node's current leaf certificate
 	Executor  executor.Executor
-	Network   Network // nil if this node cannot connect tasks to networks
-	Offline   Offline // if nil, tasks keep running indefinitely without a manager
+	Network   Network         // nil if this node cannot connect tasks to networks
+	Offline   Offline         // if nil, tasks keep running indefinitely without a manager
+	ReadAPI   *readapi.Server // if nil, tasks that need the read-only API are rejected
 	Describe  func() *api.NodeDescription
 	// Dial connects to the next manager and returns its node ID. The agent handles backoff. silent
 	// is the ID of the manager that has just stopped answering, or "".
@@ -92,6 +94,7 @@ type Agent struct {
 
 	// keeping is held across calls of SetManagers and SetLimit. It is locked before mu.
 	keeping sync.Mutex
+	viewing sync.Mutex // held across ruleView; locked before mu
 	// mu guards all fields below. It is never held during a call to the executor or to a function
 	// of Config.
 	mu      sync.Mutex
@@ -111,6 +114,7 @@ type Agent struct {
 	hostForbidden bool               // refuse tasks that would share the node's network
 	nodeAddress   string             // where tasks with their own network reach this node
 	taskPolicy    *api.TaskPolicy    // refuse tasks that this policy does not allow
+	viewRefusal   error              // why this node may not have the view of its zone, or nil
 	feeding       *feeding           // the current stream of network sets, or nil
 	connection    *api.NetworkReport // the latest network report; replaced, never modified
 	plane         bool               // whether the network process is running
@@ -159,6 +163,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		return warden.Errorf(warden.CodeConflict, "running the agent", "it is already running")
 	}
 	a.life, a.runEnded = life, ended
+	a.mu.Unlock()
+	stopReadAPI := a.resumeReadAPI(ctx)
+	a.mu.Lock()
 	for _, t := range a.tasks {
 		a.spawn(t)
 	}
@@ -170,6 +177,7 @@ func (a *Agent) Run(ctx context.Context) error {
 
 	cancel()
 	a.lives.Wait()
+	stopReadAPI()
 	a.mu.Lock()
 	a.life = nil
 	a.secrets.keep(nil)
@@ -290,8 +298,9 @@ func (a *Agent) Session() (managerID string, since time.Time) {
 // first, it returns CodeTimeout or CodeUnavailable with the number of remaining tasks.
 func (a *Agent) StopAll(ctx context.Context) error {
 	a.mu.Lock()
-	a.closed = true
+	a.closed, a.viewRefusal = true, errViewGone
 	a.mu.Unlock()
+	a.ruleView()
 	if err := a.adopt(ctx); err != nil {
 		return err
 	}

@@ -86,7 +86,9 @@ func (a *Agent) cutOff(cut *Cut) {
 	}
 	a.session, a.next = nil, nil
 	a.secrets.keep(nil)
+	a.viewRefusal = errViewCut
 	a.mu.Unlock()
+	a.ruleView()
 	a.cfg.Logger.Warn("reached the offline limit of the zone: this node has had no contact with a manager for too long, so it stops its tasks and wipes their secrets", "limit", cut.Limit, "tasks", ends)
 }
 

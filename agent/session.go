@@ -124,6 +124,7 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 			return api.Error(next(srv, stream))
 		}))
 	api.RegisterSessionServer(server, s)
+	api.RegisterZoneViewServer(server, viewServer{s: s})
 	a.enter(s)
 	served := make(chan struct{})
 	go func() { // ends when server.Stop closes the listener
@@ -258,6 +259,7 @@ func (a *Agent) take(s *session, set *api.AssignmentSet) error {
 	if err := a.carryOut(s, set); err != nil {
 		return err
 	}
+	a.ruleView()
 	a.keep(s, set)
 	return nil
 }
@@ -300,7 +302,7 @@ func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
 	}
 	a.ruleExecs(s, set.GetTaskPolicy())
 	a.hostForbidden, a.taskPolicy = set.GetHostNetworkForbidden(), set.GetTaskPolicy()
-	a.nodeAddress = set.GetNodeAddress()
+	a.nodeAddress, a.viewRefusal = set.GetNodeAddress(), viewRefusalOf(a.taskPolicy)
 	for _, m := range set.GetPutSecrets() {
 		a.secrets.put(versionID(m.GetSecretId(), m.GetVersion()), m.GetData())
 	}

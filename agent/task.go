@@ -86,6 +86,7 @@ func (t *task) live(ctx context.Context) {
 		t.attend(ctx)
 	}
 	if t.ended() {
+		t.closeReadAPI()
 		t.detach(ctx)
 	}
 	select {
@@ -176,6 +177,9 @@ func (t *task) start(ctx context.Context) (executor.Task, error) {
 	for i := range spec.Mounts {
 		m := &spec.Mounts[i]
 		m.Allowed, m.Cluster, m.Zone, m.Node = policy.GetBindMounts(), t.a.cfg.ClusterID, record.GetSpec().GetZone(), t.a.cfg.NodeID
+	}
+	if err := t.openReadAPI(&spec, record, policy); err != nil {
+		return nil, err
 	}
 	if record.GetSpec().OwnNetwork() {
 		spec.Connect = t.connect

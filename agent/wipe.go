@@ -15,6 +15,7 @@ func (s *session) Wipe(ctx context.Context, _ *api.WipeRequest) (*api.WipeReply,
 			return nil, err
 		}
 		if left == 0 {
+			s.a.ruleView()
 			// Images are removed because they may have been pulled with a login of the old zone. An
 			// engine that is down does not block the move, because `wardenctl image prune` can
 			// remove them later.
@@ -35,7 +36,8 @@ func (s *session) Wipe(ctx context.Context, _ *api.WipeRequest) (*api.WipeReply,
 }
 
 // remains returns how many tasks have yet to be removed, and a channel that is closed when that
-// number may have changed. If no task remains, it also wipes all secrets and configs.
+// number may have changed. If no task remains, it also wipes all secrets and configs, and
+// withdraws the view of the zone.
 func (s *session) remains() (left int, changed <-chan struct{}, err error) {
 	s.a.mu.Lock()
 	defer s.a.mu.Unlock()
@@ -44,6 +46,7 @@ func (s *session) remains() (left int, changed <-chan struct{}, err error) {
 	}
 	if len(s.a.tasks) == 0 {
 		s.a.secrets.keep(nil)
+		s.a.viewRefusal = errViewGone
 	}
 	return len(s.a.tasks), s.a.changed, nil
 }

@@ -212,6 +212,8 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	offline := d.openOffline()
 	a := agent.New(agent.Config{
 		NodeID: kf.NodeID, ClusterID: kf.ClusterID, Executor: d.cfg.Executor, Network: network, Offline: offline, Logger: d.logger.With("part", "agent"),
+		// The agent only wipes the view of the zone, so the zone does not matter.
+		ReadAPI: d.newReadAPI(kf.NodeID, kf.ClusterID), Zone: func() string { return "" },
 		// A locked manager has no key to dial with.
 		Dial: func(ctx context.Context, _ string) (net.Conn, string, error) {
 			<-ctx.Done()

@@ -48,7 +48,7 @@ func (s stateDir) wipe(runs executor.Executor) error {
 	if err := s.mark(); err != nil {
 		return err
 	}
-	for _, name := range []string{keyFile, identityDir, raftDir} {
+	for _, name := range []string{keyFile, identityDir, raftDir, readAPIDir} {
 		if err := durable.RemoveAll(s.file(name)); err != nil {
 			return warden.Wrap("wiping the state directory", err)
 		}

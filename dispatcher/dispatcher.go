@@ -11,6 +11,7 @@
 //   - A node is sent a secret version only while a task that is assigned to it in the current view
 //     needs the version, and the zones of the node, the task and the secret agree (I6). This is
 //     checked again for each message.
+//   - A node is sent the view of its zone only while it has a task with the read-only API.
 //   - Nothing but Evict is sent while Config.MayPush returns false.
 //   - A task report is accepted only from the session of the node that the task is assigned to.
 //
@@ -36,6 +37,7 @@ import (
 	"warden/internal/sensitive"
 	"warden/network/feed"
 	"warden/store"
+	viewfeed "warden/zoneview/feed"
 )
 
 // Peer describes the node that dialled in, as the handshake identified it.
@@ -59,8 +61,8 @@ type Peer struct {
 	Up func()
 }
 
-// Config holds the dependencies of a Dispatcher. All fields but Cloned are required. The functions
-// must be safe for concurrent use.
+// Config holds the dependencies of a Dispatcher. All fields but Cloned and States are required. The
+// functions must be safe for concurrent use.
 type Config struct {
 	NodeID string // this manager's node ID
 	Store  interface {
@@ -90,6 +92,8 @@ type Config struct {
 	Refused func(nodeID string, err error)
 	// Cloned is called when two daemons are connected with the same key of a node.
 	Cloned func(nodeID, ip, otherIP string)
+	// States returns the leader's knowledge of the nodes, for the views of zones.
+	States viewfeed.States
 	Logger *slog.Logger
 }
 
@@ -101,6 +105,7 @@ type Dispatcher struct {
 	counts   counts
 	vault    *vault
 	feed     *feed.Feed
+	views    *viewfeed.Feed
 
 	// managers caches the result of Config.Managers. It is nil until the first use.
 	managers atomic.Pointer[api.ManagerList]
@@ -116,7 +121,8 @@ type Dispatcher struct {
 
 // New returns a Dispatcher without sessions. Serve works only while Run is running.
 func New(cfg Config) *Dispatcher {
-	return &Dispatcher{cfg: cfg, renewals: make(chan struct{}, renewalsAtOnce), reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store), sessions: map[string]*session{}}
+	return &Dispatcher{cfg: cfg, renewals: make(chan struct{}, renewalsAtOnce), reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store),
+		views: viewfeed.New(cfg.Store, cfg.States), sessions: map[string]*session{}}
 }
 
 // Run delivers the reports of all sessions, and notifies sessions of changes in the store. It

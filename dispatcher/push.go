@@ -25,6 +25,7 @@ type pusher struct {
 	policy   *api.TaskPolicy    // task policy that was last sent
 	broken   map[version]string // versions that failed to decrypt in this run
 	refused  map[string]string  // last logged reason, by task ID
+	hideView context.CancelFunc // stops sending the view of the zone; nil while none is sent
 }
 
 func newPusher(s *session) *pusher { return &pusher{s: s, have: newAssignment("")} }
@@ -54,6 +55,7 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 	view := d.cfg.Store.View()
 	// The node was removed. The door will close the connection.
 	if view.Node(p.s.peer.NodeID) == nil {
+		p.showView(false)
 		return true, nil
 	}
 	want, refused := wanted(view, p.s.peer.NodeID, p.s.peer.Zone, p.broken)
@@ -64,6 +66,9 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 		managers = nil
 	}
 	zone := view.Zone(want.zone)
+	// The node takes the view only once it has the policy that allows it.
+	viewed := needsView(want, zone.GetTaskPolicy())
+	p.showView(viewed && p.policy.GetReadApi())
 	if next.empty() && managers == nil && p.complete && p.offline == zone.GetOfflineLimitNs() && proto.Equal(p.policy, zone.GetTaskPolicy()) {
 		p.s.checkMove(view)
 		return true, nil

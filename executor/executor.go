@@ -172,6 +172,15 @@ type Task interface {
 	Remove(ctx context.Context) error
 }
 
+// Remounter is implemented by tasks that can have a taskspec.Mount.Socket. A socket dies with the
+// daemon that listens on it, so the next daemon gives the running task a new one.
+type Remounter interface {
+	// Remount mounts the socket wherever the task has an earlier socket from the same folder. The
+	// folder must be named after the task, and must keep the earlier sockets until the task ends.
+	// Remount does nothing if the task has ended.
+	Remount(ctx context.Context, socket string) error
+}
+
 // Health is the result of a task's health checks.
 type Health struct {
 	State   HealthState

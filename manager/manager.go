@@ -189,6 +189,7 @@ func Start(cfg Config) (*Manager, error) {
 		Report:   func(ctx context.Context, tasks []*api.NodeTaskReport) error { return m.reporter.Tasks(ctx, tasks) },
 		Parting:  func(ctx context.Context) error { return m.reporter.CatchUp(ctx) },
 		Cloned:   m.alarms.Cloned,
+		States:   m.leaderStates,
 		Managers: m.Managers, Refused: func(_ string, err error) { m.counts.refusal(warden.DoorNode, err) }, Logger: cfg.Logger.With("part", "dispatcher"),
 	})
 	m.reporter = liveness.NewReporter(liveness.ReporterConfig{

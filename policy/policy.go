@@ -78,6 +78,8 @@ func Decide(s Subject, action, resource string) Decision {
 		return allow("%s may %s%s: it has access to the local socket", s, action, of(resource))
 	case s.Kind == KindSystem && action == control+"RemoveNode":
 		return allow("%s may %s%s: a root rotation expels the nodes that miss its deadline", s, action, of(resource))
+	case s == Subject{KindSystem, "views"} && action == control+"List":
+		return allow("%s may %s%s: the views of zones say which nodes are up", s, action, of(resource))
 	case s.Kind == KindNode:
 		return deny("a node may not %s%s: nodes may not use the control API", action, of(resource))
 	case s.Kind == KindOperator:

@@ -28,6 +28,9 @@ type Mount struct {
 	// Allowed lists the paths that the task's zone lets tasks mount. The node fills it in for a
 	// bind mount. No symbolic link may lead outside these paths.
 	Allowed []string
+	// Socket is the path of a socket that the node has made for this task. If the node fills it in,
+	// the task gets that socket instead of Source, and Allowed does not apply.
+	Socket string
 	// Cluster and Zone identify whose data a volume may hold. Node names the node in messages. The
 	// node fills in all three.
 	Cluster, Zone, Node string

@@ -290,6 +290,16 @@ func (t *task) Health(ctx context.Context, f func(executor.Health)) error {
 
 // Refresh replaces the values of the container's secrets and configs. The engine is not involved.
 func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFile) error {
+	return t.refresh(func(init refresh.Init) error { return refresh.Files(ctx, t.e.taskDir(t.id), init, secrets, configs) })
+}
+
+// Remount implements executor.Remounter. The engine is not involved.
+func (t *task) Remount(_ context.Context, socket string) error {
+	return t.refresh(func(init refresh.Init) error { return refresh.Socket(init.FD, socket) })
+}
+
+// refresh calls f with the container's process 1, unless the container has ended.
+func (t *task) refresh(f func(refresh.Init) error) error {
 	if t.pidfd == nil || hasEnded(t.pidfd) {
 		return nil
 	}
@@ -306,7 +316,7 @@ func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFi
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	defer unix.Close(fd)
-	return warden.Wrap(op, refresh.Files(ctx, t.e.taskDir(t.id), refresh.Init{PID: t.record.PID, FD: fd, IsProgram: t.record.First}, secrets, configs))
+	return warden.Wrap(op, f(refresh.Init{PID: t.record.PID, FD: fd, IsProgram: t.record.First}))
 }
 
 // Stop sends the stop signal to the program and kills the whole task after grace. Both signals go

@@ -82,6 +82,8 @@ func (n Node) Open(ctx context.Context, all []taskspec.Mount, taskDir string) (o
 	for i, m := range all {
 		s := &Source{Mount: m}
 		switch {
+		case m.Socket != "":
+			err = s.openSocket()
 		case m.Type == taskspec.MountBind:
 			err = n.openPath(s)
 		case m.Type != taskspec.MountVolume:
@@ -214,7 +216,7 @@ func (s *Source) setAttributes(fd int, deep uint) error {
 // others appear to belong to the user nobody. Shares keeps the task's own files readable for later
 // tasks.
 func (s *Source) mapIDs(fd int, deep uint, ids IDs) error {
-	if ids.UIDs == nil {
+	if ids.UIDs == nil || s.Socket != "" { // A socket is open to all users anyway.
 		return nil
 	}
 	userns, err := ids.userns()

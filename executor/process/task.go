@@ -149,9 +149,18 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	}
 }
 
-// Refresh replaces the values of the task's secrets and configs. It works in the mount namespace of
-// init, which is the supervisor's only child.
+// Refresh replaces the values of the task's secrets and configs.
 func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFile) error {
+	return t.refresh(func(init refresh.Init) error { return refresh.Files(ctx, t.dir, init, secrets, configs) })
+}
+
+// Remount implements executor.Remounter.
+func (t *task) Remount(_ context.Context, socket string) error {
+	return t.refresh(func(init refresh.Init) error { return refresh.Socket(init.FD, socket) })
+}
+
+// refresh calls f with init, which is the supervisor's only child, unless the task has ended.
+func (t *task) refresh(f func(refresh.Init) error) error {
 	op := "refreshing task " + t.id
 	children, err := refresh.Children(t.pid)
 	if err != nil {
@@ -166,7 +175,7 @@ func (t *task) Refresh(ctx context.Context, secrets, configs []executor.SecretFi
 		if now, err := refresh.Children(t.pid); err != nil || !slices.Contains(now, pid) || t.process.Signal(unix.Signal(0)) != nil {
 			continue // the PID may have been reused before the pidfd was opened
 		}
-		return warden.Wrap(op, refresh.Files(ctx, t.dir, refresh.Init{PID: pid, FD: fd}, secrets, configs))
+		return warden.Wrap(op, f(refresh.Init{PID: pid, FD: fd}))
 	}
 	return nil
 }

@@ -1,0 +1,83 @@
+package dispatcher
+
+import (
+	"context"
+	"time"
+
+	"warden"
+	"warden/api"
+)
+
+// needsView reports whether a task of the assignment has the read-only API and has not ended. Pure.
+func needsView(a assignment, policy *api.TaskPolicy) bool {
+	if !policy.GetReadApi() {
+		return false
+	}
+	for _, task := range a.tasks {
+		if !task.GetStatus().GetState().Ended() && policy.GivesReadAPI(task.GetSpec()) {
+			return true
+		}
+	}
+	return false
+}
+
+// showView starts or stops sending the node the view of its zone.
+func (p *pusher) showView(on bool) {
+	switch {
+	case on && p.hideView == nil:
+		var ctx context.Context
+		ctx, p.hideView = context.WithCancel(p.s.ctx)
+		p.s.mu.Lock()
+		defer p.s.mu.Unlock()
+		p.s.spawn(func(context.Context) error { p.s.sendView(ctx); return nil })
+	case !on && p.hideView != nil:
+		p.hideView()
+		p.hideView = nil
+	}
+}
+
+// sendView sends the view of the node's zone until ctx ends. It retries after an error, which does
+// not affect the session or its tasks.
+func (s *session) sendView(ctx context.Context) {
+	for backoff := networkBackoffMin; ; backoff = min(2*backoff, networkBackoffMax) {
+		start := time.Now()
+		err := s.sendViewOnce(ctx)
+		if warden.CodeOf(err) == warden.CodeUnsupported || ctx.Err() != nil {
+			return // A node of an older version rejects the tasks that need the view.
+		}
+		if time.Since(start) > networkBackoffMax {
+			backoff = networkBackoffMin
+		}
+		s.d.cfg.Logger.Info("the node takes no view of its zone at present", "node_id", s.peer.NodeID, "error", err)
+		warden.Sleep(ctx, backoff)
+	}
+}
+
+// sendViewOnce serves one stream, until it ends. Only one set is on its way at a time.
+func (s *session) sendViewOnce(ctx context.Context) error {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	stream, err := api.NewZoneViewClient(s.link.of.cc).Push(ctx)
+	if err != nil {
+		return api.FromError(err)
+	}
+	follower := s.d.views.Follow(s.peer.Zone)
+	defer follower.Close()
+	for {
+		set, err := follower.Next(ctx)
+		if err != nil {
+			return err
+		}
+		if s.hold(ctx); ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		late := time.AfterFunc(ackTimeout, func() {
+			end(warden.Errorf(warden.CodeTimeout, "", "it did not acknowledge a set in %s", ackTimeout))
+		})
+		_ = stream.Send(set) // If this fails, Recv reports the cause.
+		_, err = stream.Recv()
+		if late.Stop(); err != nil {
+			return streamEnd(ctx, err)
+		}
+	}
+}

@@ -1,0 +1,217 @@
+// Package readapi serves the read-only API of a zone to the tasks of a node. Each task has a socket
+// of its own, which the executor mounts in place of the Docker Engine's.
+//
+// Package agent decides which tasks get a socket, and passes on the sets that managers push. Package
+// zoneview holds the view, and package dockerapi speaks Docker's API.
+//
+// Invariants:
+//   - No request leads to a call of a manager or of an engine.
+//   - Each socket has a server of its own, so one task cannot use up the bounds of another.
+//   - The node has a view, in memory or on disk, only while a task has a socket or a manager pushes.
+//   - After a restart of the daemon, running tasks get the last view, even without a manager.
+package readapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"warden"
+	"warden/api"
+	"warden/dockerapi"
+	"warden/executor"
+	"warden/zoneview"
+)
+
+// Config holds the settings of a Server.
+type Config struct {
+	Dir               string // holds the sockets and the view; exists only while it is needed
+	NodeID, ClusterID string
+	Version           string // Warden's version
+	Logger            *slog.Logger
+}
+
+// Server holds the sockets of a node's tasks. Safe for concurrent use.
+type Server struct {
+	cfg  Config
+	view zoneview.Copy
+
+	// mu guards the fields below, and the files. Requests of tasks never take it.
+	mu       sync.Mutex
+	sockets  map[string]func() // by task ID; the function stops serving the socket
+	receiver *Receiver         // the newest, until it is closed
+	refusal  error
+	journal  journal
+}
+
+// New returns a server without sockets.
+func New(cfg Config) *Server {
+	if abs, err := filepath.Abs(cfg.Dir); err == nil {
+		cfg.Dir = abs // The processes of an executor have another working directory.
+	}
+	return &Server{cfg: cfg, sockets: map[string]func(){}, journal: journal{path: filepath.Join(cfg.Dir, journalFile)}}
+}
+
+// Open serves a new socket for the task until Close or Stop, and returns its path.
+func (s *Server) Open(taskID string) (path string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open(taskID)
+}
+
+func (s *Server) open(taskID string) (path string, err error) {
+	s.stopServing(taskID)
+	dir := filepath.Join(s.cfg.Dir, taskID)
+	l, name, err := listen(dir)
+	if err != nil {
+		return "", warden.Recode(warden.CodeInternal, "creating the socket of the read-only API", err)
+	}
+	caller := &dockerapi.Caller{ID: "task:" + taskID, Source: &s.view, Self: s.self}
+	logger := s.cfg.Logger.With("task_id", taskID)
+	server := dockerapi.NewServer(dockerapi.Config{Version: s.cfg.Version, Logger: logger,
+		Accept: func(ctx context.Context, _ net.Conn) (context.Context, *dockerapi.Caller, error) {
+			return ctx, caller, nil
+		}})
+	ctx, cancel := context.WithCancel(context.Background())
+	var serving sync.WaitGroup
+	serving.Go(func() { // ends with ctx
+		if err := server.Serve(ctx, l); err != nil {
+			logger.Error("failed to serve the read-only API", "error", err)
+		}
+	})
+	s.sockets[taskID] = func() { cancel(); serving.Wait() }
+	return filepath.Join(dir, name), nil
+}
+
+// listen creates a socket in dir that every user of a task may connect to. Of the node's users,
+// only root can enter dir. Earlier sockets stay in dir, because a running task has them mounted.
+func listen(dir string) (l *net.UnixListener, name string, err error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, "", err
+	}
+	d, err := os.Open(dir)
+	if err != nil {
+		return nil, "", err
+	}
+	defer d.Close()
+	name = warden.NewID() + ".sock"
+	// The path leads through /proc/self/fd, because the address of a socket is limited to 107 bytes.
+	if l, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), name)}); err != nil {
+		return nil, "", err
+	}
+	l.SetUnlinkOnClose(false)
+	if err := os.Chmod(filepath.Join(dir, name), 0o666); err != nil {
+		l.Close()
+		return nil, "", err
+	}
+	return l, name, nil
+}
+
+// self describes this node as far as the view does.
+func (s *Server) self() *api.InfoReply {
+	n := s.view.Node(s.cfg.NodeID)
+	return &api.InfoReply{NodeId: s.cfg.NodeID, ClusterId: s.cfg.ClusterID, Role: n.GetRole(), Hostname: n.GetHostname(), Description: n.GetDescription()}
+}
+
+// Close removes the sockets of a task that has ended, if it has any.
+func (s *Server) Close(taskID string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.sockets[taskID] != nil {
+		s.stopServing(taskID)
+		s.remove(taskID)
+		s.tidy()
+	}
+}
+
+func (s *Server) stopServing(taskID string) {
+	if stop := s.sockets[taskID]; stop != nil {
+		stop()
+		delete(s.sockets, taskID)
+	}
+}
+
+// remove deletes an entry of the directory, or the directory if name is empty. What a crash of the
+// host brings back is removed by Resume.
+func (s *Server) remove(name string) {
+	if err := os.RemoveAll(filepath.Join(s.cfg.Dir, name)); err != nil {
+		s.cfg.Logger.Error("failed to remove files of the read-only API", "error", err)
+	}
+}
+
+// tidy forgets the view if nothing needs it.
+func (s *Server) tidy() {
+	if len(s.sockets) == 0 && s.receiver == nil {
+		s.forget()
+		s.remove("")
+	}
+}
+
+func (s *Server) forget() {
+	s.view.Clear(s.refusal)
+	s.journal.close()
+	s.remove(journalFile)
+}
+
+// Refuse forgets the view at once, and answers all reads with refusal, until it is called with nil.
+func (s *Server) Refuse(refusal error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if refusal != s.refusal {
+		s.refusal, s.receiver = refusal, nil
+		s.forget()
+		s.tidy()
+	}
+}
+
+// Resume takes over from an earlier daemon. It gives each of the tasks that had a socket a new one,
+// loads the last view of the zone, and removes all other files.
+func (s *Server) Resume(ctx context.Context, zone string, tasks []executor.Task) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	entries, err := os.ReadDir(s.cfg.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	if s.refusal == nil {
+		if err := s.journal.load(func(set *api.ViewSet) error { return s.view.Apply(set, zone) }); err != nil {
+			s.cfg.Logger.Warn("discarded the stored view of the zone: the read-only API answers again when a manager has sent the view", "error", err)
+			s.forget()
+		}
+	}
+	byID := map[string]executor.Task{}
+	for _, t := range tasks {
+		byID[t.ID()] = t
+	}
+	for _, e := range entries {
+		if t, ok := byID[e.Name()].(executor.Remounter); ok {
+			path, err := s.open(e.Name())
+			if err == nil {
+				err = t.Remount(ctx, path)
+			}
+			if err != nil {
+				s.cfg.Logger.Error("failed to give a running task its read-only API again: `wardenctl service update --force SERVICE` replaces the task", "task_id", e.Name(), "error", err)
+			}
+		} else if e.Name() != journalFile {
+			s.remove(e.Name())
+		}
+	}
+	s.tidy()
+}
+
+// Stop stops serving all sockets. It keeps the files for Resume.
+func (s *Server) Stop() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id := range s.sockets {
+		s.stopServing(id)
+	}
+	s.receiver = nil
+	s.journal.close()
+}
