@@ -1,0 +1,138 @@
+package dockerspec
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"os"
+	"path"
+	"strconv"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden"
+	"warden/api"
+	"warden/servicespec"
+	"warden/taskspec"
+)
+
+// fileModeDefault is the mode that Docker's clients give to secrets and configs.
+const fileModeDefault = 0o444
+
+// files reads the references to secrets and configs.
+func (p *serviceParser) files(secrets []*swarm.SecretReference, configs []*swarm.ConfigReference) {
+	const secretsPath, configsPath = inContainer + "Secrets", inContainer + "Configs"
+	t, before := p.task, p.refusals
+	if p.fits(secretsPath, len(secrets), warden.SecretRefsMax) {
+		for i, s := range secrets {
+			if s == nil {
+				continue
+			}
+			at := indexed(secretsPath, i)
+			r := p.file(at, api.Kind_KIND_SECRET, s.SecretID, s.SecretName, s.File, p.current.GetSecrets())
+			if t.Secrets = append(t.Secrets, r); r.Target != "" {
+				p.check(at+".File.Name", &api.TaskSpec{Secrets: targets(r)})
+			}
+		}
+	}
+	if p.fits(configsPath, len(configs), warden.SecretRefsMax) {
+		for i, c := range configs {
+			if c == nil {
+				continue
+			}
+			at := indexed(configsPath, i)
+			if c.Runtime != nil {
+				p.refuse(at+".Runtime", WhyNoCredentialSpec, "give the config a File")
+			}
+			r := p.file(at, api.Kind_KIND_CONFIG, c.ConfigID, c.ConfigName, (*swarm.SecretReferenceFileTarget)(c.File), p.current.GetConfigs())
+			if t.Configs = append(t.Configs, r); r.Target != "" {
+				p.check(at+".File.Name", &api.TaskSpec{Configs: targets(r)})
+			}
+		}
+	}
+	if p.refusals == before && len(t.Secrets)+len(t.Configs) > 1 {
+		// The targets must not collide.
+		_ = p.check(configsPath, &api.TaskSpec{Configs: targets(t.Configs...)}) &&
+			p.check(secretsPath, &api.TaskSpec{Secrets: targets(t.Secrets...), Configs: targets(t.Configs...)})
+	}
+}
+
+// targets returns the references with only their names and targets. It leaves out a reference
+// without a target, for which a manager chooses one.
+func targets(refs ...*api.SecretReference) (all []*api.SecretReference) {
+	for _, r := range refs {
+		if r.Target != "" {
+			all = append(all, &api.SecretReference{SecretName: cmp.Or(r.SecretName, r.SecretId), Target: r.Target})
+		}
+	}
+	return all
+}
+
+// file reads one reference. If the current spec refers to the same secret or config, the result
+// takes from there what Docker has no field for.
+func (p *serviceParser) file(at string, kind api.Kind, id, name string, f *swarm.SecretReferenceFileTarget, current []*api.SecretReference) *api.SecretReference {
+	if id == "" && name == "" {
+		p.refuse(at, "the reference has neither an ID nor a name", "name the secret or config")
+	}
+	f = cmp.Or(f, &swarm.SecretReferenceFileTarget{Mode: fileModeDefault})
+	r := &api.SecretReference{SecretId: id, SecretName: name, Uid: p.owner(at+".File.UID", f.UID), Gid: p.owner(at+".File.GID", f.GID), Mode: uint32(f.Mode)}
+	switch {
+	case f.Mode > 0o777:
+		r.Mode = 0
+		p.refuse(at+".File.Mode", fmt.Sprintf("the mode %d, in octal %#[1]o, has more than the permission bits 0777", uint32(f.Mode)), "write an octal mode with a leading zero, such as 0440")
+	case f.Mode == 0: // In Warden's spec, 0 stands for a default that may let everybody read.
+		r.Mode = taskspec.SecretFileMode
+		p.warn(at+".File.Mode", "a file cannot have the mode 0, and gets 0400", "set a mode, such as 0444")
+	}
+	target := func(name string) string {
+		switch text := cmp.Or(f.Name, name); {
+		case text == "":
+			return ""
+		case kind == api.Kind_KIND_CONFIG:
+			return path.Join("/", text)
+		default:
+			return taskspec.SecretTarget(text)
+		}
+	}
+	var had *api.SecretReference
+	for _, c := range current {
+		same := name != "" && c.GetSecretName() == name || name == "" && c.GetSecretId() == id
+		if same && (had == nil || c.GetTarget() == target(c.GetSecretName())) {
+			had = c
+		}
+	}
+	if had != nil {
+		r.SecretId, r.SecretName = had.SecretId, had.SecretName
+		r.Version, r.OnChange, r.Signal, r.Templated = had.Version, had.OnChange, had.Signal, had.Templated
+	}
+	r.Target = target(r.SecretName)
+	return r
+}
+
+// owner reads the uid or gid of a file.
+func (p *serviceParser) owner(at, text string) uint32 {
+	n, err := strconv.ParseUint(cmp.Or(text, "0"), 10, 32)
+	if err != nil || n > math.MaxUint16 {
+		p.refuse(at, quote(text)+" is not a number from 0 to 65535", "give the user or group by its number")
+	}
+	return uint32(n)
+}
+
+func formatFile(kind api.Kind, r *api.SecretReference, t *api.TaskSpec) *swarm.SecretReferenceFileTarget {
+	return &swarm.SecretReferenceFileTarget{Name: r.GetTarget(), UID: strconv.FormatUint(uint64(r.GetUid()), 10), GID: strconv.FormatUint(uint64(r.GetGid()), 10),
+		Mode: os.FileMode(cmp.Or(r.GetMode(), servicespec.DefaultFileMode(kind, t)))}
+}
+
+func formatSecrets(t *api.TaskSpec) (all []*swarm.SecretReference) {
+	for _, r := range t.GetSecrets() {
+		all = append(all, &swarm.SecretReference{SecretID: r.GetSecretId(), SecretName: r.GetSecretName(), File: formatFile(api.Kind_KIND_SECRET, r, t)})
+	}
+	return all
+}
+
+func formatConfigs(t *api.TaskSpec) (all []*swarm.ConfigReference) {
+	for _, r := range t.GetConfigs() {
+		all = append(all, &swarm.ConfigReference{ConfigID: r.GetSecretId(), ConfigName: r.GetSecretName(), File: (*swarm.ConfigReferenceFileTarget)(formatFile(api.Kind_KIND_CONFIG, r, t))})
+	}
+	return all
+}

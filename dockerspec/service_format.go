@@ -1,0 +1,58 @@
+package dockerspec
+
+import (
+	"cmp"
+	"maps"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden"
+	"warden/api"
+)
+
+// FormatServiceSpec shows a spec. With defaults, it also shows the settings that have their default
+// values, as Docker does for insertDefaults. The result has its own Labels, but shares other lists
+// and maps with spec, so the caller must not change those.
+func FormatServiceSpec(spec *api.ServiceSpec, defaults bool) swarm.ServiceSpec {
+	f := serviceFormat{stored: spec.GetDockerFields(), defaults: defaults, job: spec.GetMode().Job()}
+	labels := make(map[string]string, len(spec.GetLabels())+1)
+	maps.Copy(labels, spec.GetLabels())
+	labels[ZoneLabel] = cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone)
+	return swarm.ServiceSpec{
+		Annotations:    swarm.Annotations{Name: spec.GetName(), Labels: labels},
+		TaskTemplate:   f.task(spec.GetTask(), spec.GetPlacement()),
+		Mode:           formatMode(spec),
+		UpdateConfig:   f.updateConfig(updateConfigPath, spec.GetUpdate()),
+		RollbackConfig: f.updateConfig(rollbackConfigPath, spec.GetRollback()),
+		EndpointSpec:   f.endpoint(spec),
+	}
+}
+
+// FormatTaskSpec shows the spec of a task. A task's record lacks the settings that only its service
+// has, such as placement preferences. The result shares lists and maps with spec, so the caller
+// must not change those.
+func FormatTaskSpec(spec *api.TaskSpec) swarm.TaskSpec { return serviceFormat{}.task(spec, nil) }
+
+// serviceFormat holds what decides whether a field with its default value appears.
+type serviceFormat struct {
+	stored   map[string]string // docker_fields
+	defaults bool
+	job      bool
+}
+
+func (f serviceFormat) has(path string) bool { return f.stored[path] != "" }
+
+// task always shows Resources and Placement, because the docker command always sends them and
+// templates rely on that.
+func (f serviceFormat) task(t *api.TaskSpec, placement *api.Placement) swarm.TaskSpec {
+	return swarm.TaskSpec{
+		ContainerSpec: f.container(t),
+		Resources:     f.resources(t.GetResources()),
+		RestartPolicy: f.restartPolicy(t),
+		Placement:     formatPlacement(t, placement),
+		Networks:      formatNetworks(t),
+		LogDriver:     f.logDriver(t.GetLogs()),
+		ForceUpdate:   t.GetForce(),
+		Runtime:       swarm.RuntimeContainer,
+	}
+}

@@ -1,0 +1,169 @@
+package dockerspec
+
+import (
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/mount"
+
+	"warden/api"
+	"warden/taskspec"
+)
+
+// localDriver is the name of Docker's driver for volumes that are folders of their node.
+const localDriver = "local"
+
+const useShare = "to use a network share, mount it on the nodes, and give the service a bind mount"
+
+func (p *serviceParser) mounts(mounts []mount.Mount) {
+	if !p.fits(mountsPath, len(mounts), listMax) {
+		return
+	}
+	before := p.refusals
+	var samples []*api.Mount
+	for i := range mounts {
+		at, was := indexed(mountsPath, i), p.refusals
+		m := p.mount(at, &mounts[i])
+		p.task.Mounts = append(p.task.Mounts, m)
+		sample := api.Shallow(m)
+		if m.Type == api.MountType_MOUNT_TYPE_VOLUME && strings.Contains(m.Source, "{{") {
+			sample.Source = "volume" // Managers check the name with the placeholders replaced.
+		}
+		if samples = append(samples, sample); p.refusals == was {
+			p.check(at, &api.TaskSpec{Mounts: []*api.Mount{sample}})
+		}
+	}
+	if p.refusals == before && len(samples) > 1 {
+		p.check(mountsPath, &api.TaskSpec{Mounts: samples})
+	}
+}
+
+func (p *serviceParser) mount(at string, d *mount.Mount) *api.Mount {
+	m := &api.Mount{Source: d.Source, Target: cleanPath(d.Target), ReadOnly: d.ReadOnly,
+		Type: choose(p, at+".Type", d.Type, api.MountType_MOUNT_TYPE_BIND, api.MountType_MOUNT_TYPE_VOLUME, api.MountType_MOUNT_TYPE_TMPFS)}
+	if m.Type == api.MountType_MOUNT_TYPE_BIND {
+		m.Source = cleanPath(m.Source)
+	}
+	switch c := mount.Consistency(strings.ToLower(string(d.Consistency))); c {
+	case "", mount.ConsistencyDefault, mount.ConsistencyFull, mount.ConsistencyCached, mount.ConsistencyDelegated:
+		p.store(storedMount(m.Target)+"Consistency", string(c))
+	default:
+		p.refuse(at+".Consistency", quote(c)+" is not supported", "leave it out: all values mean the same on Linux")
+	}
+	if o := d.BindOptions; o != nil {
+		p.bindOptions(at+".BindOptions", m, o)
+	}
+	if o := d.VolumeOptions; o != nil {
+		p.volumeOptions(at+".VolumeOptions", m, o)
+	}
+	if o := d.TmpfsOptions; o != nil {
+		p.tmpfsOptions(at+".TmpfsOptions", m, o)
+	}
+	if o := d.ImageOptions; o != nil && o.Subpath != "" {
+		p.refuse(at+".ImageOptions", "a task cannot mount an image", "copy the files into the service's image, or pass them as configs")
+	}
+	if d.ClusterOptions != nil {
+		p.refuse(at+".ClusterOptions", "volumes are folders of their node, and there are no cluster volumes", useShare)
+	}
+	return m
+}
+
+// cleanPath mends spellings such as a slash at the end. It leaves a missing path empty.
+func cleanPath(text string) string {
+	if text == "" {
+		return ""
+	}
+	return path.Clean(text)
+}
+
+func (p *serviceParser) bindOptions(at string, m *api.Mount, o *mount.BindOptions) {
+	m.Propagation, m.NonRecursive = strings.ToLower(string(o.Propagation)), o.NonRecursive
+	// Docker ignores the setting where it has no meaning, and Warden's spec must not have it there.
+	m.WritableBelow = o.ReadOnlyNonRecursive && m.ReadOnly && !o.NonRecursive
+	const leaveOut = "leave out the propagation: a task sees what is mounted on its node when the task starts"
+	switch mount.Propagation(m.Propagation) {
+	case "", mount.PropagationRPrivate, mount.PropagationPrivate:
+	case mount.PropagationRSlave, mount.PropagationSlave:
+		p.refuse(at+".Propagation", m.Propagation+" is not supported: "+taskspec.WhyNoSlave, leaveOut)
+	case mount.PropagationRShared, mount.PropagationShared:
+		p.refuse(at+".Propagation", m.Propagation+" is not supported: the task could create mounts on its node", leaveOut)
+	default:
+		p.refuse(at+".Propagation", quote(m.Propagation)+" is not a propagation", leaveOut)
+	}
+	if o.ReadOnlyNonRecursive && o.ReadOnlyForceRecursive {
+		p.refuse(at+".ReadOnlyForceRecursive", "it contradicts ReadOnlyNonRecursive", "set one of the two")
+	}
+	stored := storedMount(m.Target) + "BindOptions."
+	p.storeIf(o.ReadOnlyNonRecursive && !m.WritableBelow, stored+"ReadOnlyNonRecursive", "true")
+	p.storeIf(o.ReadOnlyForceRecursive, stored+"ReadOnlyForceRecursive", "true") // Nodes always insist on it.
+	if o.CreateMountpoint {
+		p.store(stored+"CreateMountpoint", "true")
+		p.warn(at+".CreateMountpoint", "nodes do not create the source of a bind mount", "create "+quote(m.Source)+" on the nodes, or use a volume")
+	}
+}
+
+func (p *serviceParser) volumeOptions(at string, m *api.Mount, o *mount.VolumeOptions) {
+	m.NoCopy, m.Labels, m.Subpath = o.NoCopy, maps.Clone(o.Labels), cleanPath(o.Subpath)
+	switch d := o.DriverConfig; {
+	case d == nil:
+	case d.Name != "" && d.Name != localDriver:
+		p.refuse(at+".DriverConfig.Name", "there is no volume driver "+quote(d.Name)+", and a folder of the node in its place would lose the data", useShare)
+	case len(d.Options) > 0: // The options may hold a password.
+		p.refuse(at+".DriverConfig.Options", "volumes are folders of their node, and have no options", useShare)
+	default:
+		p.store(storedMount(m.Target)+"VolumeOptions.DriverConfig.Name", d.Name)
+	}
+}
+
+func (p *serviceParser) tmpfsOptions(at string, m *api.Mount, o *mount.TmpfsOptions) {
+	m.TmpfsSizeBytes, m.TmpfsMode = o.SizeBytes, uint32(o.Mode)
+	for _, option := range o.Options {
+		if !slices.Equal(option, []string{"noexec"}) {
+			p.refuse(at+".Options", "every tmpfs has the option noexec, and a service cannot set others", "leave out the options; programs can run from a volume")
+			return
+		}
+		p.store(storedMount(m.Target)+"TmpfsOptions.Options", "noexec")
+	}
+}
+
+func (f serviceFormat) mounts(mounts []*api.Mount) (all []mount.Mount) {
+	for _, m := range mounts {
+		stored := func(field string) string {
+			if len(f.stored) == 0 {
+				return ""
+			}
+			return f.stored[storedMount(m.GetTarget())+field]
+		}
+		d := mount.Mount{Type: mount.Type(m.GetType().Word()), Source: m.GetSource(), Target: m.GetTarget(), ReadOnly: m.GetReadOnly(), Consistency: mount.Consistency(stored("Consistency"))}
+		switch m.GetType() {
+		case api.MountType_MOUNT_TYPE_BIND:
+			o := mount.BindOptions{Propagation: mount.Propagation(m.Propagation), NonRecursive: m.NonRecursive, CreateMountpoint: stored("BindOptions.CreateMountpoint") != "",
+				ReadOnlyNonRecursive: m.WritableBelow || (!m.ReadOnly || m.NonRecursive) && stored("BindOptions.ReadOnlyNonRecursive") != ""}
+			o.ReadOnlyForceRecursive = !o.ReadOnlyNonRecursive && stored("BindOptions.ReadOnlyForceRecursive") != ""
+			if o != (mount.BindOptions{}) {
+				d.BindOptions = new(o)
+			}
+		case api.MountType_MOUNT_TYPE_VOLUME:
+			local := stored("VolumeOptions.DriverConfig.Name") != ""
+			if m.NoCopy || len(m.Labels) > 0 || m.Subpath != "" || local {
+				d.VolumeOptions = &mount.VolumeOptions{NoCopy: m.NoCopy, Labels: m.Labels, Subpath: m.Subpath}
+			}
+			if local {
+				d.VolumeOptions.DriverConfig = &mount.Driver{Name: localDriver}
+			}
+		case api.MountType_MOUNT_TYPE_TMPFS:
+			noexec := stored("TmpfsOptions.Options") != ""
+			if m.TmpfsSizeBytes != 0 || m.TmpfsMode != 0 || noexec {
+				d.TmpfsOptions = &mount.TmpfsOptions{SizeBytes: m.TmpfsSizeBytes, Mode: os.FileMode(m.TmpfsMode)}
+			}
+			if noexec {
+				d.TmpfsOptions.Options = [][]string{{"noexec"}}
+			}
+		}
+		all = append(all, d)
+	}
+	return all
+}

@@ -1,0 +1,54 @@
+package dockerspec
+
+import (
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden/api"
+)
+
+// privileges accepts only the settings that ask for what every task has.
+func (p *serviceParser) privileges(v *swarm.Privileges) {
+	if v == nil {
+		return
+	}
+	p.store(privilegesPath, blank)
+	if c := v.CredentialSpec; c != nil && *c != (swarm.CredentialSpec{}) {
+		p.refuse(privilegesPath+".CredentialSpec", WhyNoCredentialSpec, "pass credentials as secrets")
+	}
+	if c := v.SELinuxContext; c != nil && *c != (swarm.SELinuxContext{}) {
+		p.refuse(privilegesPath+".SELinuxContext", "Warden does not confine tasks with SELinux, so a service cannot choose their labels", "leave it out")
+	}
+	if s := v.Seccomp; s != nil {
+		const hint = "leave it out; the filter allows the system calls of each capability that the service adds"
+		switch {
+		case len(s.Profile) > 0:
+			p.refuse(privilegesPath+".Seccomp.Profile", "every task has Warden's filter of system calls, and a service cannot bring its own", hint)
+		case s.Mode != "" && s.Mode != swarm.SeccompModeDefault:
+			p.refuse(privilegesPath+".Seccomp.Mode", "every task has Warden's filter of system calls, so the mode cannot be "+quote(s.Mode), hint)
+		default:
+			p.store(privilegesPath+".Seccomp.Mode", string(s.Mode))
+		}
+	}
+	if a := v.AppArmor; a != nil {
+		if a.Mode != "" && a.Mode != swarm.AppArmorModeDefault {
+			p.refuse(privilegesPath+".AppArmor.Mode", "a service cannot change how its node uses AppArmor, so the mode cannot be "+quote(a.Mode), "leave it out")
+		} else {
+			p.store(privilegesPath+".AppArmor.Mode", string(a.Mode))
+		}
+	}
+	p.storeIf(v.NoNewPrivileges, privilegesPath+".NoNewPrivileges", "true")
+}
+
+func (f serviceFormat) privileges(*api.Container) *swarm.Privileges {
+	if !f.has(privilegesPath) {
+		return nil
+	}
+	v := &swarm.Privileges{NoNewPrivileges: f.has(privilegesPath + ".NoNewPrivileges")}
+	if f.has(privilegesPath + ".Seccomp.Mode") {
+		v.Seccomp = &swarm.SeccompOpts{Mode: swarm.SeccompModeDefault}
+	}
+	if f.has(privilegesPath + ".AppArmor.Mode") {
+		v.AppArmor = &swarm.AppArmorOpts{Mode: swarm.AppArmorModeDefault}
+	}
+	return v
+}

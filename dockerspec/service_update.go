@@ -1,0 +1,158 @@
+package dockerspec
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"warden"
+	"warden/api"
+	"warden/servicespec"
+)
+
+// An update is a merge of three specs. "current" is the stored spec. "shown" is what the parser
+// makes of current as a client sees it. "asked" is what the parser makes of the client's request.
+// Where asked equals shown, the client has changed nothing, and the value of current stays. That
+// keeps the settings that Docker has no field for, without a list of them, and it keeps the
+// spelling of all other settings, so that no task is replaced.
+
+// update turns the result of the parser into the next version of current.
+func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSpec) {
+	seen := FormatServiceSpec(current, hasDefaults(posted))
+	shown := parseService(&seen, current, p.opt)
+	if p.refusals <= findingsMax {
+		// Managers decide whether the service may keep a setting that a new service cannot get.
+		p.findings = slices.DeleteFunc(p.findings, func(f Finding) bool { return f.Refusal && slices.Contains(shown.findings, f) })
+	}
+	asked, next := p.spec, api.Clone(current)
+	keepPortZones(asked.Ports, current.Ports)
+	keepPortZones(shown.spec.Ports, current.Ports)
+	if maps.Equal(withoutBlanks(asked.DockerFields), withoutBlanks(shown.spec.DockerFields)) {
+		asked.DockerFields = shown.spec.DockerFields
+	}
+	next.Update, next.Rollback = cmp.Or(next.Update, servicespec.DefaultPolicy()), cmp.Or(next.Rollback, servicespec.DefaultPolicy())
+	merge(next.ProtoReflect(), shown.spec.ProtoReflect(), asked.ProtoReflect())
+
+	// The meaning of some values that have stayed depends on values that may have changed.
+	t := next.Task
+	if next.Mode == api.ServiceMode_SERVICE_MODE_REPLICATED_JOB && atOnce(next) != atOnce(asked) {
+		next.MaxConcurrent = asked.MaxConcurrent
+	}
+	if p.opt.ApplyVersion >= warden.ProgramsVersion && hasInit(t) != hasInit(asked.Task) {
+		t.Container = cmp.Or(t.Container, &api.Container{})
+		t.Container.Init = asked.Task.Container.Init
+	}
+	switch {
+	case t.Network == nil && asked.Task.Network != nil && t.SharesHostNetwork() != asked.Task.SharesHostNetwork():
+		t.Network = asked.Task.Network
+	case t.Network == nil && current.Task.OwnNetwork():
+		// A program of the host that leaves its last network must not move to the node's network.
+		t.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}
+	}
+	p.spec, p.task = next, t
+}
+
+// hasDefaults reports whether a spec has every field that FormatServiceSpec adds for defaults. The
+// client has then probably read the service with them.
+func hasDefaults(s *swarm.ServiceSpec) bool {
+	t := s.TaskTemplate
+	return t.ContainerSpec != nil && t.ContainerSpec.StopGracePeriod != nil && t.RestartPolicy != nil && t.RestartPolicy.Delay != nil &&
+		s.UpdateConfig != nil && s.UpdateConfig.Monitor != 0 && s.RollbackConfig != nil && s.RollbackConfig.Monitor != 0
+}
+
+func withoutBlanks(stored map[string]string) map[string]string {
+	stored = maps.Clone(stored)
+	maps.DeleteFunc(stored, func(path, value string) bool { return value == blank })
+	return stored
+}
+
+// keepPortZones gives each port the further zones in which the service publishes it already.
+func keepPortZones(ports, current []*api.PortConfig) {
+	type identity struct {
+		protocol          api.Protocol
+		mode              api.PublishMode
+		published, target uint32
+	}
+	identify := func(p *api.PortConfig) identity {
+		if p.Published != 0 {
+			return identity{p.Protocol, p.Mode, p.Published, 0}
+		}
+		return identity{p.Protocol, p.Mode, 0, p.Target}
+	}
+	zones := map[identity][]string{}
+	for _, p := range current {
+		if len(p.Zones) > 0 {
+			zones[identify(p)] = p.Zones
+		}
+	}
+	for _, p := range ports {
+		p.Zones = slices.Clone(zones[identify(p)])
+	}
+}
+
+// mergedApart lists the messages whose fields change one by one. Other messages change as a whole.
+var mergedApart = []protoreflect.Name{"task", "container", "resources", "placement", "update", "rollback"}
+
+// unordered lists the lists whose order has no meaning. The docker command sorts some of them in
+// every update.
+var unordered = []protoreflect.Name{"ports", "env", "constraints", "secrets", "configs", "mounts", "networks", "names", "groups",
+	"capability_add", "capability_drop", "ulimits"}
+
+// merge copies into next each field in which asked differs from shown.
+func merge(next, shown, asked protoreflect.Message) {
+	fields := next.Descriptor().Fields()
+	for i := range fields.Len() {
+		switch f := fields.Get(i); {
+		case sameField(f, shown, asked):
+		case slices.Contains(mergedApart, f.Name()):
+			merge(next.Mutable(f).Message(), shown.Get(f).Message(), asked.Get(f).Message())
+		case asked.Has(f):
+			next.Set(f, asked.Get(f))
+		default:
+			next.Clear(f)
+		}
+	}
+}
+
+// sameField reports whether the field means the same in both messages.
+func sameField(f protoreflect.FieldDescriptor, a, b protoreflect.Message) bool {
+	switch x, y := a.Get(f), b.Get(f); {
+	case a.Has(f) != b.Has(f):
+		return false
+	case x.Equal(y):
+		return true
+	case f.IsList():
+		return slices.Contains(unordered, f.Name()) && slices.Equal(sortedEntries(x.List()), sortedEntries(y.List()))
+	case f.IsMap() || f.Message() == nil:
+		return false
+	default:
+		fields := f.Message().Fields()
+		for i := range fields.Len() {
+			if !sameField(fields.Get(i), x.Message(), y.Message()) {
+				return false
+			}
+		}
+		return true
+	}
+}
+
+// sortedEntries returns the encoded entries of a list of texts or messages.
+func sortedEntries(list protoreflect.List) []string {
+	all := make([]string, list.Len())
+	for i := range all {
+		switch entry := list.Get(i).Interface().(type) {
+		case string:
+			all[i] = entry
+		case protoreflect.Message:
+			// Only text that is not UTF-8 fails, which a manager refuses.
+			data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(entry.Interface())
+			all[i] = string(data)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
