@@ -1,10 +1,20 @@
 // Package compose reads stack files. It yields the objects of Docker's API that `docker stack
 // deploy` would send for them, and knows the line that each field came from. It needs no cluster.
+//
+// A file becomes a tree of nodes with their positions (yaml.go). Variables are replaced
+// (variables.go), and the tree is checked against a table of keys, which also turns short forms into
+// long ones (keys.go, check.go). Trees are merged (include.go, merge.go), and the result is converted
+// (service.go, objects.go, extension.go). Whether Warden can run a spec is left to dockerspec.
+//
+// The docker command and the Compose specification give some files different meanings. Files that
+// use only the docker command's keys have its meaning, and all others that of the specification.
+//
+// No message contains the value of a variable or the content of a secret.
 package compose
 
 import (
-	"context"
 	"io"
+	"strings"
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
@@ -14,13 +24,13 @@ import (
 
 // Options says what to load.
 type Options struct {
-	Name     string   // of the stack
+	Name     string   // of the stack; if empty, the key `name` of the files
 	Files    []string // merged in this order; "-" is Stdin
 	Stdin    io.Reader
 	Environ  []string // the variables for interpolation, as os.Environ returns them
 	EnvFiles []string // files with further variables; Environ takes precedence
 	Profiles []string
-	// SkipInterpolation leaves variables as they are written.
+	// SkipInterpolation leaves variables as they are written. The stack is then good only for YAML.
 	SkipInterpolation bool
 }
 
@@ -42,12 +52,34 @@ type Problem struct {
 // Origin says where an object was declared.
 type Origin struct {
 	Key string // the object's key in the file, without the stack's name
+
+	fields map[string]*node // by field of Docker's spec; "" is the object itself
 }
 
 // Locate returns the position and the key in the file that gave a field of Docker's spec its value.
 // The field is written as in dockerspec.Finding. For an empty or unknown field, Locate returns the
 // nearest enclosing key, or the object's own.
-func (o Origin) Locate(field string) (Position, string) { return Position{}, o.Key }
+func (o Origin) Locate(field string) (Position, string) {
+	for {
+		if n := o.fields[field]; n != nil {
+			return n.at, n.path()
+		}
+		if field == "" {
+			return Position{}, o.Key
+		}
+		field = field[:max(0, strings.LastIndexAny(field, ".["))]
+	}
+}
+
+// from records that a field has its value from n, and returns n, which may be nil.
+func (o Origin) from(field string, n *node) *node {
+	if n != nil {
+		o.fields[field] = n
+	}
+	return n
+}
+
+func originOf(key string, n *node) Origin { return Origin{Key: key, fields: map[string]*node{"": n}} }
 
 // Stack is the content of the files. Each list is sorted by key. Names include the stack's prefix,
 // and a zone from x-warden has become a label.
@@ -57,16 +89,29 @@ type Stack struct {
 	Networks []*Network // only those that a service uses
 	Secrets  []*Secret
 	Configs  []*Config
+
+	tree     *node // the merged files
+	verbatim bool  // the tree still has its variables
 }
 
 // Service is a service of a stack. Its spec names networks, secrets and configs without their IDs.
 type Service struct {
 	Origin
 	Spec swarm.ServiceSpec
+
+	extensions []func(*api.ServiceSpec)
 }
 
 // Extend applies the service's x-warden keys to spec, which dockerspec.ParseService has returned.
-func (s *Service) Extend(spec *api.ServiceSpec) {}
+// A setting without a key stays as it is.
+func (s *Service) Extend(spec *api.ServiceSpec) {
+	if spec.GetTask() == nil {
+		return
+	}
+	for _, extend := range s.extensions {
+		extend(spec)
+	}
+}
 
 // Network is a network of a stack. Of an external network, only the name is set.
 type Network struct {
@@ -88,10 +133,3 @@ type Config struct {
 	External bool
 	Spec     swarm.ConfigSpec
 }
-
-// YAML returns the merged files with their variables replaced. It contains no value of a secret.
-func (s *Stack) YAML() ([]byte, error) { return nil, nil }
-
-// Load reads the files and reports all their problems at once. If some problems are errors, the
-// stack has the objects that could be read, so that the caller can check them too, or it is nil.
-func Load(ctx context.Context, opt Options) (*Stack, []Problem) { return nil, nil }

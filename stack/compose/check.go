@@ -1,0 +1,429 @@
+package compose
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"math/big"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/go-units"
+)
+
+// needsCompose reports whether a file has a version, a key or a tag that only the Compose
+// specification defines.
+func needsCompose(root *node) bool {
+	if v := root.get("version"); v != nil && !strings.Contains(v.written, "$") {
+		if _, ok := dockerMinor(v.written); !ok {
+			return true
+		}
+	}
+	for _, service := range root.get("services").entries() {
+		if n := service.get("depends_on"); n != nil && n.kind == mapNode {
+			return true
+		}
+	}
+	return hasComposeKey(fileShape(), root)
+}
+
+// dockerMinor returns the N of a version 3.N that the docker command knows.
+func dockerMinor(version string) (int, bool) {
+	const newest = 13
+	if version == "3" || version == "" {
+		return newest, true
+	}
+	rest, ok := strings.CutPrefix(version, "3.")
+	minor, err := strconv.Atoi(rest)
+	return minor, ok && err == nil && minor >= 0 && minor <= newest
+}
+
+func hasComposeKey(s *shape, n *node) bool {
+	if s == nil {
+		return false
+	}
+	if s.composeOnly || n.reset || n.override {
+		return true
+	}
+	for key, v := range n.keys {
+		if hasComposeKey(s.child(key), v) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(n.items, func(item *node) bool { return hasComposeKey(s.each, item) })
+}
+
+// child returns the shape of a key of a mapping, or nil if the key is unknown.
+func (s *shape) child(key string) *shape {
+	if s.each != nil {
+		return s.each
+	}
+	return s.keys[key]
+}
+
+// checker checks the tree of one file.
+type checker struct {
+	*loader
+	scope *scope
+}
+
+// check returns n in its long form and without the parts that have errors, or nil if nothing is
+// left. It may change n.
+func (c *checker) check(s *shape, n *node) *node {
+	if n = c.lengthen(s, n); n == nil {
+		return nil
+	}
+	return c.checkLong(s, n)
+}
+
+func (c *checker) lengthen(s *shape, n *node) *node {
+	if s.long == nil || n.reset || n.opaque || c.stopped {
+		return n
+	}
+	return s.long(c, n)
+}
+
+func (c *checker) checkLong(s *shape, n *node) *node {
+	switch {
+	case c.stopped, n.opaque && !c.opt.SkipInterpolation:
+		return nil
+	case n.reset, n.opaque, s.form == anyForm:
+		return n
+	case s.form == listForm:
+		n = c.checkList(s, n)
+	case s.form == mapForm:
+		n = c.checkMap(s, n)
+	case !c.checkScalar(s, n):
+		return nil
+	}
+	if n != nil && s.after != nil {
+		return s.after(c, n)
+	}
+	return n
+}
+
+func (c *checker) checkList(s *shape, n *node) *node {
+	if n.kind != listNode && n.kind != nullNode {
+		c.fail(n, "must be a list, but is "+describe(n), "start each item with \"- \" on a line of its own")
+		return nil
+	}
+	var items []*node
+	for _, item := range n.items {
+		if item.kind == nullNode {
+			c.fail(item, "the item is empty", "remove the item, or quote a value that starts with #")
+			continue
+		}
+		long := []*node{c.lengthen(s.each, item)}
+		if long[0] != nil && long[0].kind == listNode && item.kind != listNode {
+			long = long[0].items
+		}
+		for _, v := range long {
+			if v != nil && !v.reset {
+				if v = c.checkLong(s.each, v); v != nil {
+					items = append(items, v)
+				}
+			}
+		}
+	}
+	return n.asList(items...)
+}
+
+func (c *checker) checkMap(s *shape, n *node) *node {
+	if n.kind != mapNode && n.kind != nullNode {
+		c.fail(n, "must be a mapping, but is "+describe(n), "write each entry as \"KEY: VALUE\" on a line of its own, without a dash")
+		return nil
+	}
+	checked := n.asMap(make(map[string]*node, len(n.keys)))
+	for key, v := range n.entries() {
+		child := s.child(key)
+		switch {
+		case s.named && !isName(key):
+			c.fail(v, "is not a valid name", "use letters, digits, and the signs . _ -")
+		case key == "":
+			c.fail(v, "the key is empty", "write a name before the = or the :")
+		case child != nil:
+			if valid := c.check(child, v); valid != nil {
+				checked.keys[key] = valid
+			} else if !c.stopped {
+				c.dropped[v.path()] = true
+			}
+		default:
+			c.unknown(s, key, v)
+		}
+	}
+	if s.needs != "" && checked.keys[s.needs] == nil {
+		if n.keys[s.needs] == nil {
+			c.fail(n, "lacks the key "+s.needs, "add it")
+		}
+		return nil
+	}
+	return checked
+}
+
+func isName(s string) bool {
+	return s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
+}
+
+// unknown reports a key that the mapping does not have, unless it is another tool's extension.
+func (c *checker) unknown(s *shape, key string, n *node) {
+	inExtension := false
+	for above := n.parent; above != nil; above = above.parent {
+		inExtension = inExtension || above.name == "x-warden"
+	}
+	hint := "remove it, or check its indentation"
+	switch {
+	case inExtension:
+		hint = "the keys here are " + strings.Join(slices.Sorted(maps.Keys(s.keys)), ", ")
+	case key == "x-warden":
+		c.fail(n, "is not allowed here", "put it at the top level, or on a service, network, secret, config, port, or a service's secret or config")
+		return
+	case distance(strings.ToLower(key), "x-warden") <= 1 || key == "x-wadren":
+		c.fail(n, "is not a known key", "did you mean x-warden?")
+		return
+	case strings.HasPrefix(key, "x-"):
+		return
+	case strings.ContainsAny(key, "\u00a0\ufeff\u200b"):
+		c.fail(n, "the key contains a no-break space or an invisible character", "type the line again with ordinary spaces")
+		return
+	case n.parent.parent == nil && n.get("image") != nil:
+		hint = "put the service under the key services"
+	case s.keys["deploy"] != nil && s.keys["deploy"].keys[key] != nil:
+		hint = "move it under deploy"
+	case s.keys["placement"] != nil && s.keys["placement"].keys[key] != nil:
+		hint = "move it under placement"
+	}
+	c.fail(n, "is not a known key", suggestion(key, s.keys, hint))
+}
+
+// suggestion returns a hint with the known word that is nearest to word, or otherwise if none is.
+func suggestion[V any](word string, known map[string]V, otherwise string) string {
+	if len(known) > 1000 { // Each of many errors would search them all.
+		return otherwise
+	}
+	best, least := "", min(len(word)/3+1, 3)+1
+	for candidate := range known {
+		if d := distance(strings.ToLower(word), strings.ToLower(candidate)); d < least || d == least && best != "" && candidate < best {
+			best, least = candidate, d
+		}
+	}
+	if best == "" {
+		return otherwise
+	}
+	return "did you mean " + printable(best) + "?"
+}
+
+// distance returns the number of edits that turn a into b, or a large number for long texts.
+func distance(a, b string) int {
+	if len(a) > 64 || len(b) > 64 {
+		return math.MaxInt
+	}
+	var row [65]int
+	for j := range len(b) + 1 {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0]++
+		for j := range len(b) {
+			if a[i] != b[j] {
+				diagonal++
+			}
+			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
+		}
+	}
+	return row[len(b)]
+}
+
+// checkScalar checks n and gives it the canonical text of its form.
+func (c *checker) checkScalar(s *shape, n *node) bool {
+	switch {
+	case n.kind == nullNode && s.form == settingForm:
+		return true
+	case n.kind == nullNode:
+		c.fail(n, "has no value", "give it one, or remove the key")
+		return false
+	case n.kind == mapNode:
+		c.fail(n, "must be a single value, but is a mapping", "quote a value that contains \": \" or starts with {")
+		return false
+	case n.kind == listNode:
+		c.fail(n, "must be a single value, but is a list", "give one value, and quote it if it starts with [")
+		return false
+	}
+	wrong := func(what, hint string) bool {
+		c.fail(n, n.shown()+" is not "+what, hint)
+		return false
+	}
+	switch s.form {
+	case settingForm:
+		if n.text != n.written && !strings.Contains(n.written, "$") && !n.variable {
+			c.warn(n, "YAML takes the value for a number, a date or a boolean, so it arrives in another spelling", "put the value into quotes")
+		}
+		n.kind = textNode
+	case textForm, pathForm:
+		n.asWritten()
+		if s.words != nil && !slices.Contains(s.words, n.text) {
+			return wrong("allowed here", "use one of: "+strings.TrimPrefix(strings.Join(s.words, ", "), ", "))
+		}
+		if s.form == pathForm {
+			if n.text == "" {
+				return wrong("a path", "name a file")
+			}
+			n.text = c.absolute(n.text)
+			c.scopes[n] = c.scope
+		}
+	case boolForm:
+		value, ok := parseBool(n.text)
+		if !ok {
+			return wrong("a boolean", "write true or false")
+		}
+		n.kind, n.text = boolNode, strconv.FormatBool(value)
+	case intForm:
+		value, ok := parseInt(n)
+		if !ok && s.min == math.MinInt64 {
+			return wrong("a whole number", "write digits only")
+		} else if !ok || value < s.min || value > s.max {
+			return wrong(fmt.Sprintf("a whole number from %d to %d", s.min, s.max), "write one such number")
+		}
+		if n.kind == intNode && len(n.written) > 2 && n.written[0] == '0' && n.written[1] <= '7' && value > 7 {
+			c.warn(n, fmt.Sprintf("YAML takes %s for an octal number, which is %d", n.written, value), "remove the leading zero")
+		}
+		n.kind, n.text = intNode, strconv.FormatInt(value, 10)
+	case ratioForm:
+		if value, err := strconv.ParseFloat(n.text, 64); err != nil || !(value >= 0 && value <= 1) {
+			return wrong("a number from 0 to 1", "write a fraction such as 0.25")
+		}
+		n.kind = floatNode
+	case cpusForm:
+		if _, ok := parseCPUs(n.text); !ok {
+			return wrong("a number of CPUs", "write a number with at most nine decimals, such as 0.5")
+		}
+		n.kind = textNode
+	case durationForm:
+		if _, err := time.ParseDuration(n.text); err != nil {
+			return wrong("a duration", "write a number with the unit ms, s, m or h, such as 30s or 1m30s")
+		}
+		n.kind = textNode
+	case bytesForm:
+		if n.text == "-1" { // Compose files write this for no limit.
+			n.text = "0"
+		}
+		if size, err := units.RAMInBytes(n.text); err != nil || size < 0 || size == math.MaxInt64 {
+			return wrong("a size", "write bytes, or a number with the unit k, m or g, such as 512m")
+		}
+	case modeForm:
+		return c.checkMode(n)
+	}
+	return true
+}
+
+// asWritten makes a text of a scalar that YAML has read as a number or a boolean.
+func (n *node) asWritten() {
+	if n.kind != textNode || !n.variable && !strings.Contains(n.written, "$") {
+		n.kind, n.text = textNode, n.written
+	}
+}
+
+// checkMode reads permission bits. A number with a leading zero is octal, and one without is
+// decimal. A text is octal in the specification, and decimal for the docker command.
+func (c *checker) checkMode(n *node) bool {
+	const hint = "write an octal number with a leading zero and without quotes, such as 0440"
+	mode, ok := parseInt(n)
+	decimal := n.kind == textNode || !strings.HasPrefix(n.written, "0")
+	if n.kind == textNode && (c.compose || !ok) {
+		var err error
+		mode, err = strconv.ParseInt(strings.TrimPrefix(n.text, "0o"), 8, 64)
+		ok, decimal = err == nil, false
+	}
+	if !ok || mode < 0 || mode > 0o7777 {
+		c.fail(n, n.shown()+" is not a file mode", hint)
+		return false
+	}
+	owner, group, others := mode>>6&7, mode>>3&7, mode&7
+	odd := mode > 0o777 && mode != 0o1777 || group&^owner != 0 || others&^group != 0 || group&6 == 2 || others&6 == 2
+	if decimal && odd && n.variable {
+		c.warn(n, "as in docker stack deploy, "+n.shown()+" is read as a decimal number, which gives unusual permissions", hint)
+	} else if decimal && odd {
+		c.warn(n, fmt.Sprintf("as in docker stack deploy, %s is read as a decimal number, which is the mode %#o", n.shown(), mode), hint)
+	}
+	n.kind, n.text = intNode, fmt.Sprintf("%#o", mode)
+	return true
+}
+
+func parseBool(s string) (value, ok bool) {
+	switch strings.ToLower(s) {
+	case "true", "yes", "y", "on":
+		return true, true
+	case "false", "no", "n", "off":
+		return false, true
+	}
+	return false, false
+}
+
+// parseInt also takes a whole number that is written like 1e3 or 2.0.
+func parseInt(n *node) (int64, bool) {
+	if n.kind == floatNode {
+		f, err := strconv.ParseFloat(n.text, 64)
+		return int64(f), err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53
+	}
+	i, err := strconv.ParseInt(n.text, 10, 64)
+	return i, err == nil
+}
+
+// parseCPUs returns billionths of a CPU. An empty text is 0.
+func parseCPUs(s string) (int64, bool) {
+	if s == "" {
+		return 0, true
+	}
+	// A long exponent would take the exact arithmetic a long time.
+	if i := strings.IndexAny(s, "eEpP"); len(s) > 32 || i >= 0 && len(s)-i > 4 {
+		return 0, false
+	}
+	r, ok := new(big.Rat).SetString(s)
+	if !ok || r.Sign() < 0 || !r.Mul(r, big.NewRat(1e9, 1)).IsInt() || !r.Num().IsInt64() {
+		return 0, false
+	}
+	return r.Num().Int64(), true
+}
+
+// absolute resolves the path of a file that Load reads.
+func (c *checker) absolute(path string) string {
+	if home, ok := c.scope.vars.lookup("HOME"); ok && c.compose && strings.HasPrefix(path, "~/") {
+		return filepath.Join(home, path[2:])
+	}
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(c.scope.dir, path)
+}
+
+// judge reports the keys of the merged tree that have no effect or are refused. A key that a later
+// file resets, or whose service is in no chosen profile, is thus not reported.
+func (l *loader) judge(s *shape, n *node) {
+	if s == nil || n.opaque || l.stopped {
+		return
+	}
+	if v := s.verdict; v != nil && !(v.dockerOnly && l.compose) {
+		harmless := func(n *node) bool {
+			return n.opaque || n.kind != mapNode && n.empty() || slices.Contains(v.harmless, strings.ToLower(n.text))
+		}
+		culprits := []*node{n}
+		if n.kind == listNode && v.harmless != nil {
+			culprits = n.items
+		}
+		for _, culprit := range culprits {
+			if !harmless(culprit) {
+				l.report(Problem{Position: culprit.at, Key: culprit.path(), Text: v.text, Hint: v.hint, Warning: !v.refused})
+			}
+		}
+		return
+	}
+	for key, v := range n.entries() {
+		l.judge(s.child(key), v)
+	}
+	for _, item := range n.items {
+		l.judge(s.each, item)
+	}
+}

@@ -1,0 +1,257 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// merge returns base with over applied, and changes neither. Mappings merge key by key, lists are
+// appended, and scalars are replaced. For the docker command, a zero value replaces nothing.
+func (l *loader) merge(s *shape, base, over *node) *node {
+	switch {
+	case base == nil || over == nil || l.stopped:
+		return cmp.Or(over, base)
+	case over.reset, over.override, base.reset, base.opaque, over.opaque, base.kind != over.kind && !base.scalar():
+		return over
+	case s.merge != nil:
+		return s.merge(l, s, base, over)
+	case s.form == mapForm:
+		return l.mergeKeys(s, base, over)
+	case over.kind == listNode && base.kind == listNode:
+		return l.appendItems(base, over)
+	case !l.compose && isZero(s, over) && !isZero(s, base):
+		l.keptWarning(base, over)
+		return base
+	}
+	return over
+}
+
+func (l *loader) keptWarning(base, over *node) {
+	l.warn(over, fmt.Sprintf("has no effect: as in docker stack deploy, an empty, zero or false value does not replace that of %s:%d", base.at.File, base.at.Line),
+		"write !override before the value")
+}
+
+func isZero(s *shape, n *node) bool {
+	switch s.form {
+	case textForm, cpusForm:
+		return n.text == ""
+	case boolForm:
+		return !n.bool()
+	case intForm:
+		return n.int() == 0 && !s.zeroCounts
+	case ratioForm:
+		return strings.Trim(n.text, "0.") == ""
+	case durationForm:
+		return n.duration() == 0
+	case bytesForm:
+		return n.bytes() == 0
+	}
+	return false
+}
+
+func (l *loader) mergeKeys(s *shape, base, over *node) *node {
+	l.spend(over, len(base.keys)/8, 0) // Only references are copied.
+	merged := base.clone()
+	for key, v := range over.entries() {
+		merged.keys[key] = l.merge(s.child(key), base.keys[key], v)
+	}
+	return merged
+}
+
+func mergeService(l *loader, s *shape, base, over *node) *node {
+	merged := l.mergeKeys(s, base, over)
+	if !l.compose {
+		// The docker command applies the rules of these lists even if only the base has them.
+		for _, key := range []string{"ports", "volumes", "secrets", "configs"} {
+			if list := base.keys[key]; list != nil && over.keys[key] == nil {
+				merged.keys[key] = l.merge(s.keys[key], list, list.asList())
+			}
+		}
+	}
+	return merged
+}
+
+// appendItems joins two lists. The specification drops the scalars that the base has already.
+func (l *loader) appendItems(base, over *node) *node {
+	if !l.spend(over, len(base.items), 0) {
+		return base
+	}
+	known := map[string]bool{}
+	for _, item := range base.items {
+		known[item.text] = item.scalar() && l.compose
+	}
+	return over.asList(slices.Concat(base.items, slices.DeleteFunc(slices.Clone(over.items), func(item *node) bool { return known[item.text] }))...)
+}
+
+// mergeReplacing replaces the whole value.
+func mergeReplacing(l *loader, _ *shape, base, over *node) *node {
+	if !l.compose && over.empty() && !base.empty() {
+		l.keptWarning(base, over)
+		return base
+	}
+	return over
+}
+
+// mergeAlways replaces the whole value, even with an empty one.
+func mergeAlways(_ *loader, _ *shape, _, over *node) *node { return over }
+
+// mergeDeclared merges top-level objects, which the docker command replaces as a whole.
+func mergeDeclared(l *loader, s *shape, base, over *node) *node {
+	if !l.compose {
+		for _, key := range []string{"internal", "x-warden"} { // Losing these weakens the isolation.
+			if lost := base.get(key); lost != nil && lost.text != "false" && over.get(key) == nil {
+				l.warn(lost, fmt.Sprintf("has no effect: as in docker stack deploy, %s:%d replaces the whole declaration", over.at.File, over.at.Line), "repeat the key there")
+			}
+		}
+		return over
+	}
+	merged := l.mergeKeys(s, base, over)
+	if sources := []string{"file", "environment", "content"}; slices.ContainsFunc(sources, func(key string) bool { return over.get(key) != nil }) {
+		maps.DeleteFunc(merged.keys, func(key string, _ *node) bool { return slices.Contains(sources, key) && over.get(key) == nil })
+	}
+	return merged
+}
+
+func mergeEnvironment(l *loader, s *shape, base, over *node) *node {
+	merged := l.mergeKeys(s, base, over)
+	for name, v := range over.entries() {
+		if old := base.get(name); !l.compose && v.kind == textNode && v.text == "" && !old.empty() {
+			l.keptWarning(old, v)
+			merged.keys[name] = old
+		}
+	}
+	return merged
+}
+
+func mergeHealthTest(l *loader, _ *shape, base, over *node) *node {
+	if l.compose {
+		return over
+	}
+	if !base.empty() && !over.empty() {
+		l.warn(over, fmt.Sprintf("as in docker stack deploy, the test is appended to that of %s:%d, and does not replace it", base.at.File, base.at.Line), "write !override before the value")
+	}
+	return l.appendItems(base, over)
+}
+
+// mergeLogging drops the options of another driver.
+func mergeLogging(l *loader, s *shape, base, over *node) *node {
+	if a, b := base.get("driver").str(), over.get("driver").str(); a != b && a != "" && b != "" {
+		return over
+	}
+	merged := l.mergeKeys(s, base, over)
+	if options := over.get("options"); !l.compose && base.get("options") == nil && options != nil {
+		l.warn(options, fmt.Sprintf("has no effect, as in docker stack deploy, because logging at %s:%d has no options", base.at.File, base.at.Line), "write logging: !override")
+		delete(merged.keys, "options")
+	}
+	return merged
+}
+
+// mergeAttachment merges a service's settings for a network. The docker command takes the aliases
+// from the later file, and the other keys from the earlier one.
+func mergeAttachment(l *loader, s *shape, base, over *node) *node {
+	if l.compose {
+		return l.mergeKeys(s, base, over)
+	}
+	if base.empty() || over.empty() {
+		return over
+	}
+	merged := base.clone()
+	if merged.keys["aliases"] = over.get("aliases"); over.get("aliases") == nil {
+		delete(merged.keys, "aliases")
+	}
+	return merged
+}
+
+// mergeByKey joins two lists, in which a later item replaces an earlier one with the same key. The
+// docker command also sorts the result, unless the base is empty. lost is called for each item that
+// is replaced.
+func (l *loader) mergeByKey(base, over *node, key func(*node) string, lost func(old, by *node)) *node {
+	if base.empty() || !l.spend(over, len(base.items), 0) {
+		return over
+	}
+	var items []*node
+	index := map[string]int{}
+	for _, item := range slices.Concat(base.items, over.items) {
+		if i, ok := index[key(item)]; ok && !item.opaque {
+			lost(items[i], item)
+			items[i] = item
+			continue
+		}
+		if !item.opaque {
+			index[key(item)] = len(items)
+		}
+		items = append(items, item)
+	}
+	if !l.compose {
+		slices.SortStableFunc(items, func(a, b *node) int { return strings.Compare(key(a), key(b)) })
+	}
+	return base.asList(items...)
+}
+
+func mergeMounts(l *loader, _ *shape, base, over *node) *node {
+	return l.mergeByKey(base, over, func(n *node) string { return n.get("target").str() }, func(_, _ *node) {})
+}
+
+func mergeReferences(l *loader, _ *shape, base, over *node) *node {
+	key := func(n *node) string {
+		if l.compose {
+			return strings.TrimPrefix(cmp.Or(n.get("target").str(), n.get("source").str()), "/run/secrets/")
+		}
+		return n.get("source").str()
+	}
+	return l.mergeByKey(base, over, key, func(old, by *node) {
+		if !l.compose && old.at.File == by.at.File {
+			l.warn(old, "has no effect: as in docker stack deploy, merging files keeps one item for each source", composeHint)
+		}
+	})
+}
+
+func mergePorts(l *loader, _ *shape, base, over *node) *node {
+	protocol := func(n *node) string { return cmp.Or(n.get("protocol").str(), "tcp") }
+	key := func(n *node) string {
+		published := strconv.FormatInt(100_000+n.get("published").int(), 10) // It sorts as a number.
+		if l.compose {
+			return published + ":" + n.get("target").str() + "/" + protocol(n) + "@" + n.get("host_ip").str()
+		}
+		return published + n.get("published").opaqueText()
+	}
+	return l.mergeByKey(base, over, key, func(old, by *node) {
+		if protocol(old) != protocol(by) || old.get("published").int() == 0 && old.get("target").str() != by.get("target").str() {
+			l.warn(old, fmt.Sprintf("has no effect: as in docker stack deploy, merging files keeps one port for each published number, here that of %s:%d", by.at.File, by.at.Line), composeHint)
+		}
+	})
+}
+
+// opaqueText returns the text of a node that still has its variables, and otherwise "".
+func (n *node) opaqueText() string {
+	if n == nil || !n.opaque {
+		return ""
+	}
+	return n.text
+}
+
+// withoutResets returns the tree without the keys that are tagged !reset.
+func (l *loader) withoutResets(n *node) *node {
+	if !l.compose || n.kind != mapNode && n.kind != listNode {
+		return n
+	}
+	c := n.clone()
+	for key, v := range n.keys {
+		if v.reset {
+			delete(c.keys, key)
+		} else {
+			c.keys[key] = l.withoutResets(v)
+		}
+	}
+	if n.kind == listNode {
+		c = n.asList(slices.Clone(n.items)...)
+		for i, item := range c.items {
+			c.items[i] = l.withoutResets(item)
+		}
+	}
+	return c
+}
