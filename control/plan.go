@@ -128,7 +128,7 @@ func (p *rehearsal) effect(o outcome) api.StepEffect {
 	if o.state == p.state {
 		return api.StepEffect_STEP_EFFECT_NONE
 	}
-	before, after := p.real.narrow(p.state.View()), p.real.narrow(o.state.View())
+	before, after := p.in(p.state).view(), p.in(o.state).view()
 	resolved := func(v *store.View) *api.TaskSpec {
 		return api.Resolve(v.Service(o.id).Spec.Task, func(id string) uint64 { return v.File(id).GetCurrentVersion() })
 	}
@@ -138,10 +138,16 @@ func (p *rehearsal) effect(o outcome) api.StepEffect {
 	return api.StepEffect_STEP_EFFECT_CHANGES
 }
 
+// in returns a new call by the same caller that works on the trial.
+func (p *rehearsal) in(trial *store.Trial) *call {
+	s := *p.real
+	s.trial, s.request = trial, request(warden.NewID())
+	return &s
+}
+
 // try makes the call of a step, and leaves the rehearsal's state as it is.
 func (p *rehearsal) try(ctx context.Context, step *api.PlanStep) outcome {
-	s := *p.real
-	s.trial, s.request = p.state, request(warden.NewID())
+	s := p.in(p.state)
 	// value returns the value to use for a secret or config.
 	value := func(given []byte) []byte {
 		if len(given) > 0 {

@@ -70,7 +70,8 @@ func (p *rehearsal) search(ctx context.Context, step *api.PlanStep, o outcome, r
 				return err == nil || err.Error() != text
 			})
 			if i < len(parts) {
-				at, parts = parts[i], slices.Delete(parts, i, i+1)
+				at = parts[i]
+				parts = slices.Delete(parts, i, i+1)
 			}
 		}
 		if !reported[text] {

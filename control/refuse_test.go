@@ -180,6 +180,8 @@ func TestRefusals(t *testing.T) {
 		{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: "back"}, code: warden.CodeExists, text: "another name"},
 		{method: "CreateNetwork", req: &api.CreateNetworkRequest{Name: "new", Subnet: "10.0.0.1/33"}, code: warden.CodeInvalid, text: "10.0.0.1/33"},
 		{method: "RemoveNetwork", req: ref("nobody"), code: warden.CodeNotFound},
+		{method: "CheckPlan", req: &api.CheckPlanRequest{Steps: make([]*api.PlanStep, 4097)}, code: warden.CodeTooLarge, text: "the limit is 4096"},
+		{method: "CheckPlan", req: &api.CheckPlanRequest{Steps: []*api.PlanStep{{SizeBytes: 64<<20 + 1}}}, code: warden.CodeTooLarge, text: "its secrets and configs"},
 		{method: "ExplainPlacement", req: &api.ExplainPlacementRequest{}, code: warden.CodeInvalid, text: "want a service"},
 		{method: "DiagnoseNetwork", req: &api.DiagnoseNetworkRequest{Services: []string{"nobody"}}, code: warden.CodeNotFound},
 		{method: "DiagnoseNetwork", req: &api.DiagnoseNetworkRequest{Services: []string{"web", "web", "web"}}, code: warden.CodeInvalid},

@@ -153,6 +153,9 @@ func drawRequest(t *rapid.T, method string) proto.Message {
 	if method == "Exec" {
 		return &api.ExecInput{Of: &api.ExecInput_Start{Start: &api.ExecStart{Reference: drawReference(t, api.Kind_KIND_TASK), Command: []string{"env"}}}}
 	}
+	if method == "CheckPlan" {
+		return drawPlan(t)
+	}
 	typ, err := protoregistry.GlobalTypes.FindMessageByName(input.FullName())
 	if err != nil {
 		t.Fatal(err)

@@ -83,6 +83,13 @@ func init() {
 			}
 			return &api.ExplainPlacementRequest{Reference: c.ref(api.Kind_KIND_SERVICE)}
 		}, nil, never},
+		{1, "CheckPlan", func(c *controlled) proto.Message {
+			return &api.CheckPlanRequest{Steps: []*api.PlanStep{
+				{Of: &api.PlanStep_CreateNetwork{CreateNetwork: createNetwork(c).(*api.CreateNetworkRequest)}},
+				{Of: &api.PlanStep_RemoveService{RemoveService: &api.ReferenceRequest{Reference: c.ref(api.Kind_KIND_SERVICE)}}},
+				{Of: &api.PlanStep_CreateService{CreateService: createService(c).(*api.CreateServiceRequest)}},
+			}}
+		}, nil, never},
 		{2, "LogIn", logIn, nil, never},
 		{1, "Images", func(c *controlled) proto.Message {
 			return &api.NodeImagesRequest{Reference: c.ref(api.Kind_KIND_NODE), Prune: c.in.pick(2) == 1}

@@ -45,7 +45,7 @@ func TestWhoMayCallWhat(t *testing.T) {
 	want := map[string]string{
 		"none viewer deployer maintainer auditor admin": "RenewKey WhoAmI",
 		"viewer deployer maintainer auditor admin":      "Browse Events ExplainPlacement Images List Status",
-		"deployer maintainer admin": "CreateConfig CreateNetwork CreateSecret CreateService CreateVolume DiagnoseNetwork Exec LogIn Logs RebalanceService " +
+		"deployer maintainer admin": "CheckPlan CreateConfig CreateNetwork CreateSecret CreateService CreateVolume DiagnoseNetwork Exec LogIn Logs RebalanceService " +
 			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveVolume ResolveImage RollBackService RotateConfig RotateSecret ScaleService UpdateConfig UpdateSecret UpdateService",
 		"maintainer admin": "ApproveNode CreateToken RemoveNode RevokeToken UpdateNode",
 		"auditor admin":    "CheckAudit ExportAudit RevocationList SearchAudit",
