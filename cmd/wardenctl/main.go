@@ -54,7 +54,7 @@ type cli struct {
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	c := &cli{console: console{stdin: stdin, stdout: &checkedWriter{w: stdout}, stderr: stderr}}
 	root := newRoot(c)
-	root.SetArgs(args)
+	root.SetArgs(contextBeforeStack(args))
 	root.SetIn(stdin)
 	root.SetOut(c.stdout)
 	root.SetErr(stderr)
@@ -111,7 +111,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 	root.RegisterFlagCompletionFunc("context", contextNames(-1, remote.Default))
 	root.PersistentFlags().DurationVar(&c.timeout, "timeout", time.Minute, "stop waiting after this time, 0 for never; events and logs --follow end only if it is given")
 	root.PersistentFlags().StringVar(&c.requestID, "request-id", "", "repeat a command safely: with the same `ID`, a change is made only once (default: a random ID for each run)")
-	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), secretCommand(c), configCommand(c), volumeCommand(c), registryCommand(c), imageCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
+	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), stackCommand(c), secretCommand(c), configCommand(c), volumeCommand(c), registryCommand(c), imageCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
 		loginCommand(c), whoamiCommand(c), contextCommand(c), operatorCommand(c), auditCommand(c), eventsCommand(c), statusCommand(c), versionCommand(c), dialStdioCommand(c), manpage.Command("wardenctl", version))
 	addDockerFlags(root)
 	keepToHosts(c, root)

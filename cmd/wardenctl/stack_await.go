@@ -1,0 +1,186 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/convergence"
+	"warden/stack"
+)
+
+// stack waits until all services of a deploy have converged, or will not. It returns an error for
+// each service that has not. Its time limits are those of awaiting.service.
+func (a *awaiting) stack(ctx context.Context, d *daemon, name string, watch *stack.Watch) error {
+	w := a.begin(ctx, d)
+	if w == nil || len(watch.Services) == 0 {
+		return nil
+	}
+	ctx = w.ctx
+	op, goesOn := "waiting for stack "+name, "the stack was deployed, and Warden keeps trying to start its tasks: see `wardenctl stack ps "+name+"`"
+	shown := display{out: w.screen}
+	var over error // why the wait ended early
+	for started := time.Now(); over == nil; {
+		began := time.Now()
+		services, tasks, err := d.stackState(ctx, name, watch.Open())
+		if err != nil && ctx.Err() == nil && !api.Transient(err) {
+			return err
+		}
+		if err == nil {
+			watch.Look(services, tasks, time.Now())
+			shown.show(stackProgress(watch, shown.rows()))
+			if len(watch.Open()) == 0 || w.attended && watch.Stuck(time.Now()) {
+				break
+			}
+		}
+		gained := watch.LastProgress()
+		if gained.IsZero() {
+			gained = started
+		}
+		over = w.pause(max(pollPeriod, 4*time.Since(began)), gained, op, "", goesOn)
+	}
+	if _, interrupted := errors.AsType[ongoing](over); interrupted {
+		return over
+	}
+	var failed []error
+	for _, s := range watch.Services {
+		if s.Verdict != convergence.Converged {
+			why, hint := d.whyNotUp(ctx, s)
+			code := warden.CodeUnavailable
+			if over != nil && !s.Settled {
+				code = warden.CodeTimeout
+			}
+			failed = append(failed, warden.Hint(warden.Errorf(code, "waiting for service "+s.Name, "%s", why), hint))
+			continue
+		}
+		if s.Total == 0 && s.Service.GetSpec().GetMode().Global() {
+			a.c.warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %[1]s`", s.Name)
+		}
+		if len(s.Silent) > 0 {
+			a.c.warn("service %s runs, but %s", s.Name, api.SilenceText(s.Silent))
+		}
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+	sum := warden.Errorf(warden.CodeOf(failed[0]), op, "%d of %s did not come up", len(failed), plural(len(watch.Services), "service", "services"))
+	return join(append(failed, warden.Hint(sum, "the stack remains in the cluster: see `wardenctl stack ps "+name+"`"))...)
+}
+
+// stackState returns the services of a stack, and the tasks of those with the IDs.
+func (d *daemon) stackState(ctx context.Context, name string, ids []string) ([]*api.Service, []*api.Line, error) {
+	listing, cancel := ctx, func() {}
+	if d.patience > 0 {
+		listing, cancel = context.WithTimeout(ctx, d.patience)
+	}
+	defer cancel()
+	services, err := stack.Services(listing, d.control, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	tasks, err := d.allLines(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: ids})
+	return services, tasks, err
+}
+
+// whyNotUp says why a service has not converged, and what to do.
+func (d *daemon) whyNotUp(ctx context.Context, s *stack.Watched) (why, hint string) {
+	ps, logs, message := "`wardenctl service ps "+s.Name+"`", "`wardenctl service logs "+s.Name+"`", s.Service.GetUpdateStatus().GetMessage()
+	switch verdict := cmp.Or(s.Verdict, s.Obstacle); {
+	case s.Service == nil && s.Settled:
+		return "somebody has removed it from the stack", "deploy the stack again"
+	case s.Service == nil:
+		return "no manager has answered", "see `wardenctl status`"
+	case verdict == convergence.Paused, verdict == convergence.RebalancePaused:
+		return "the update is paused: " + message, "the other tasks keep running: see " + ps + "; the next deploy continues the update"
+	case verdict == convergence.RolledBack:
+		return "the update failed and was rolled back: " + message, "the service runs the version that worked before: see " + ps
+	case verdict == convergence.Ended:
+		return s.Progress.String(), "its tasks have ended and are not restarted: see " + logs
+	case verdict == convergence.NotListening:
+		return s.Progress.String(), "see " + logs + "; if the program listens on another port, make that one the target in the file"
+	case verdict == convergence.Unplaced && ctx.Err() == nil:
+		return s.Progress.String(), d.remedy(ctx, s.Service.GetSpec())
+	}
+	return s.Progress.String(), "see " + ps + " and " + logs
+}
+
+// stackProgress returns at most rows lines for a terminal. If not all services fit, it leaves out
+// those that are up. Pure.
+func stackProgress(w *stack.Watch, rows int) []string {
+	open := slices.DeleteFunc(slices.Clone(w.Services), func(s *stack.Watched) bool { return s.Verdict == convergence.Converged })
+	out := []string{fmt.Sprintf("overall progress: %d out of %s", len(w.Services)-len(open), plural(len(w.Services), "service", "services"))}
+	shown, width := w.Services, 0
+	if len(shown) >= rows {
+		shown = open[:min(len(open), rows-1)]
+	}
+	for _, s := range shown {
+		width = max(width, len(s.Name))
+	}
+	for _, s := range shown {
+		state := "starting"
+		trouble := slices.IndexFunc(s.Slots, func(slot convergence.Slot) bool { return !slot.Up && slot.Reason != "" })
+		switch {
+		case s.Settled:
+			state = string(s.Verdict)
+		case trouble >= 0:
+			state = s.Slots[trouble].State.Word() + ": " + s.Slots[trouble].Reason
+		case s.Verifying > 0:
+			state = fmt.Sprintf("waiting %d s to check that the tasks keep running", (s.Verifying+time.Second-1)/time.Second)
+		case s.ReplacesTasks:
+			state = "replacing tasks"
+		case s.Running >= s.Total:
+			state = "running"
+		}
+		out = append(out, clean(fmt.Sprintf("%-*s %d/%d %s", width+1, s.Name+":", s.Running, s.Total, state)))
+	}
+	return out
+}
+
+// stackGone waits until the tasks of removed services have ended. It also waits for the tasks that
+// an earlier removal of the stacks has left stopping.
+func (a *awaiting) stackGone(ctx context.Context, d *daemon, stacks, services []string) error {
+	w := a.begin(ctx, d)
+	if w == nil {
+		return nil
+	}
+	for _, name := range stacks {
+		tasks, err := d.stackLines(w.ctx, api.Kind_KIND_TASK, name, false)
+		if err != nil {
+			return err
+		}
+		// Only a task of a removed service has no verdict on whether it is current.
+		services = append(services, serviceIDs(slices.DeleteFunc(tasks, func(l *api.Line) bool { return l.Current != nil }))...)
+	}
+	shown := display{out: w.screen}
+	left, gained, state := -1, time.Now(), "no manager has answered"
+	for len(services) > 0 {
+		began := time.Now()
+		tasks, err := d.allLines(w.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: services})
+		if err != nil && w.ctx.Err() == nil && !api.Transient(err) {
+			return err
+		}
+		if err == nil {
+			tasks = slices.DeleteFunc(tasks, func(l *api.Line) bool { return l.GetObject().GetTask().GetStatus().GetState().Ended() })
+			if len(tasks) == 0 {
+				shown.show([]string{"all tasks have stopped"})
+				break
+			}
+			if len(tasks) != left {
+				left, gained = len(tasks), time.Now()
+			}
+			state = fmt.Sprintf("%s still stopping, such as %s on node %s", plural(left, "task is", "tasks are"), tasks[0].GetObject().GetTask().Name(), cmp.Or(tasks[0].GetHostname(), "none"))
+			shown.show([]string{clean(state)})
+		}
+		if err := w.pause(max(pollPeriod, 4*time.Since(began)), gained, "waiting for stack "+strings.Join(stacks, ", "), state,
+			"the stack was removed; a task stops within its grace period, unless its node is down: see `wardenctl node ls`"); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,240 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/policy"
+	"warden/stack"
+	"warden/stack/compose"
+	"warden/taskspec"
+)
+
+// stackDeploy holds the flags of "stack deploy".
+type stackDeploy struct {
+	c         *cli
+	cmd       *cobra.Command
+	files     stackFiles
+	opt       stack.Options
+	wait      awaiting
+	dry       bool
+	withLogin bool
+}
+
+func stackDeployCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "deploy -c FILE [flags] STACK",
+		Aliases: []string{"up"},
+		Short:   "Create or update a stack",
+		Long: `Create or update the networks, secrets, configs and services of stack files. The files are those of "docker stack deploy", and either command can
+update a stack that the other has deployed.
+
+The whole stack is checked before anything changes, and all problems are reported with their file and line. Only what differs is changed. A secret or config
+whose file has changed gets a new version. If a deploy is interrupted, run it again.
+
+A service is in the zone that its file names, or else in that of --zone. New networks, secrets and configs get the zones of the services that use them.
+
+At a terminal the command waits for all services and shows their progress. The exit code is 0 only if all of them came up. Ctrl-C stops only the waiting. In a
+script the command returns at once; with --detach=false it waits, too, until a minute passes without progress. --timeout limits the whole command.`,
+		Example: `  wardenctl stack deploy -c stack.yml shop
+  wardenctl stack deploy -c stack.yml -c production.yml --env-file production.env --prune --detach=false shop
+  wardenctl stack deploy -c stack.yml --zone pci --dry-run shop`,
+		Args:              takesStacks(1),
+		ValidArgsFunction: stackNames(c, 1),
+	}
+	u := &stackDeploy{c: c, cmd: cmd}
+	u.files.add(c, cmd)
+	u.wait.addForService(c, cmd)
+	flags := cmd.Flags()
+	flags.BoolVar(&u.opt.Prune, "prune", false, "remove the stack's services that the files do not name")
+	flags.StringVar(&u.opt.Zone, "zone", "", "`ZONE` of new services whose file names none (default: your only zone, or else default)")
+	flags.BoolVar(&u.dry, "dry-run", false, "check the stack and show what would change, but change nothing")
+	flags.BoolVar(&u.withLogin, "with-registry-auth", false, "warn if the cluster has no login for the registry of an image; nodes always use the logins of \"registry login\"")
+	flagOf(flags, &u.opt.Resolve, "resolve-image", "always|changed|never", "when to ask the registry for the digest of an image (default always)", func(s string) (stack.Resolve, error) {
+		if r := stack.Resolve(s); slices.Contains([]stack.Resolve{stack.ResolveAlways, stack.ResolveChanged, stack.ResolveNever}, r) {
+			return r, nil
+		}
+		return "", errors.New("want always, changed or never")
+	})
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		s, problems, err := u.files.load(c, cmd, args[0])
+		if err != nil {
+			return err
+		}
+		planned := false
+		if s != nil {
+			err = c.with(func(ctx context.Context, d *daemon, _ []string) error {
+				plan, err := u.plan(ctx, d, s, problems)
+				if planned = err == nil; !planned {
+					return err
+				}
+				return u.deploy(ctx, d, s, plan)
+			})(cmd, args)
+		}
+		if !planned { // The problems of the files are worth knowing without a cluster.
+			err = join(err, c.problems(cmd, stack.Problems(problems), "deploying stack "+args[0], nothingChanged))
+		}
+		return err
+	}
+	return cmd
+}
+
+const nothingChanged = "; nothing was changed"
+
+func (u *stackDeploy) plan(ctx context.Context, d *daemon, s *compose.Stack, problems []compose.Problem) (*stack.Plan, error) {
+	// A deploy is safe to repeat because it is planned anew. The second plan has other steps than the
+	// first, so it must not meet the results that are stored under the same --request-id.
+	d.run = warden.NewID()
+	opt := u.opt
+	opt.Nodes, opt.OwnZone = d, func(ctx context.Context) (string, error) { return d.ownZone(ctx, policy.Deploy) }
+	if opt.Resolve != stack.ResolveNever && !u.wait.quiet {
+		defer u.c.noteAfter(2*resolveSoon, "waiting for the managers, who ask registries for the digests of images; with --resolve-image=never, they do not")()
+	}
+	return stack.NewPlan(ctx, d.control, s, problems, opt)
+}
+
+func (u *stackDeploy) deploy(ctx context.Context, d *daemon, s *compose.Stack, plan *stack.Plan) error {
+	c, op := u.c, "deploying stack "+s.Name
+	if err := c.problems(u.cmd, plan.Problems, op, nothingChanged); err != nil {
+		return err
+	}
+	if err := u.checkLogins(ctx, d, s); err != nil {
+		return err
+	}
+	changes := slices.DeleteFunc(plan.Changes(), func(ch *stack.Change) bool { return ch.Action == stack.Keep })
+	if len(changes) == 0 {
+		fmt.Fprintf(c.stdout, "%s: nothing changed\n", clean(s.Name))
+	}
+	if u.dry {
+		for _, ch := range changes {
+			fmt.Fprintln(c.stdout, clean(changeLine(ch, true)))
+			for _, f := range ch.Fields {
+				fmt.Fprintln(c.stdout, clean("  "+f.Name+": "+f.Text))
+			}
+		}
+		return nil
+	}
+	made := 0
+	if failed := plan.Apply(ctx, func(ch *stack.Change) { made++; c.printChange(ch) }); len(failed) > 0 {
+		return d.stopped(u.cmd, failed, op, fmt.Sprintf("%d of %d changes were made", made, len(changes)))
+	}
+	return u.wait.stack(ctx, d, s.Name, stack.NewWatch(plan.Changes(), plan.Index))
+}
+
+// checkLogins warns of registries without a login. Unlike in "service create", this is no error,
+// because most stacks have public images beside their private ones.
+func (u *stackDeploy) checkLogins(ctx context.Context, d *daemon, s *compose.Stack) error {
+	if !u.withLogin {
+		return nil
+	}
+	logins, err := d.logins(ctx, false)
+	if err != nil {
+		return err
+	}
+	warned := map[string]bool{"": true}
+	for _, v := range s.Services {
+		if registry := taskspec.Registry(v.Spec.TaskTemplate.ContainerSpec.Image); logins[registry] == nil && !warned[registry] {
+			warned[registry] = true
+			u.c.warn("--with-registry-auth: there is no login for registry %s; if its images are private, log in with `wardenctl registry login --username USER %[1]s`", registry)
+		}
+	}
+	return nil
+}
+
+// stopped returns the error of a command that has made only some of its changes. Calls that failed
+// for the same reason are reported once.
+func (d *daemon) stopped(cmd *cobra.Command, failed []error, op, progress string) error {
+	const again = "run the command again to make the other changes"
+	if cmd.Context().Err() != nil {
+		return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "interrupted; %s, and some more may have been", progress), again)}
+	}
+	var all []error
+	seen := map[string]bool{}
+	for _, err := range failed {
+		if err = d.explain(cmd.Context(), err); !seen[err.Error()] {
+			if api.Transient(err) {
+				err = warden.Errorf(warden.CodeOf(err), "", "%s", err.Error()) // The last hint says how to repeat.
+			}
+			seen[err.Error()], all = true, append(all, err)
+		}
+	}
+	return join(append(all, warden.Hint(warden.Errorf(warden.CodeOf(all[0]), op, "%s", progress), again))...)
+}
+
+func (c *cli) printChange(ch *stack.Change) {
+	fmt.Fprintln(c.stdout, clean(changeLine(ch, false)))
+	for _, w := range ch.Warnings {
+		c.warn("%s %s: %s", ch.Noun(), ch.Name, w)
+	}
+}
+
+// changeLine says what was done to an object, or with dry, what would be done. Pure.
+func changeLine(ch *stack.Change, dry bool) string {
+	verb, are := string(ch.Action)+"d", "are"
+	if dry {
+		verb, are = "would "+string(ch.Action), "would be"
+	}
+	line := verb + " " + ch.Noun() + " " + ch.Name
+	switch {
+	case ch.Action == stack.Create && len(ch.Zones) == 1:
+		line += " in zone " + ch.Zones[0]
+	case ch.Action == stack.Create:
+		line += " in zones " + strings.Join(ch.Zones, ", ")
+	case ch.ReplacesTasks:
+		line += "; its tasks " + are + " replaced"
+	}
+	return line
+}
+
+func stackRemoveCommand(c *cli) *cobra.Command {
+	var wait awaiting
+	cmd := &cobra.Command{
+		Use:     "rm STACK...",
+		Aliases: []string{"remove", "down"},
+		Short:   "Remove stacks",
+		Long: `Remove the services of stacks, and then their secrets, configs and networks. Volumes and external objects stay.
+
+At a terminal, or with --detach=false, the command waits until the tasks have stopped. A stack that does not exist causes only a warning.`,
+		Example:           "  wardenctl stack rm shop\n  wardenctl stack rm --detach=false shop blog",
+		Args:              takesStacks(-1),
+		ValidArgsFunction: stackNames(c, -1),
+	}
+	cmd.RunE = c.with(func(ctx context.Context, d *daemon, args []string) error {
+		var services []string
+		err := c.each(args, func(name string) (string, error) {
+			removed := 0
+			failed := stack.Delete(ctx, d.control, name, func(ch *stack.Change) {
+				if removed++; ch.Kind == api.Kind_KIND_SERVICE {
+					services = append(services, ch.ID)
+				}
+				c.printChange(ch)
+			})
+			switch {
+			case len(failed) > 0 && removed == 0:
+				return "", join(failed...)
+			case len(failed) > 0:
+				return "", d.stopped(cmd, failed, "removing stack "+name, plural(removed, "object was", "objects were")+" removed")
+			case removed == 0:
+				c.warn("there is no stack %s", name)
+			}
+			return "", nil
+		})
+		if many, ok := err.(several); ok {
+			err = join(many...)
+		}
+		if err != nil {
+			return err
+		}
+		return wait.stackGone(ctx, d, args, services)
+	})
+	wait.addForService(c, cmd)
+	cmd.Flags().Lookup("detach").Usage = "return at once; this is the default without a terminal. --detach=false waits until all tasks have stopped"
+	return cmd
+}

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/remote"
+	"warden/stack"
+	"warden/stack/compose"
+)
+
+// stackFiles holds the flags that say which stack files to read, and how.
+type stackFiles struct{ compose.Options }
+
+func (f *stackFiles) add(c *cli, cmd *cobra.Command) {
+	flags := cmd.Flags()
+	// This flag hides the global one, whose short form Docker also gives to --compose-file.
+	flags.StringVar(&c.context, "context", "", "`NAME` of the context to use, or the path of an exported one; -c means --context only before the word stack")
+	flags.StringSliceVarP(&f.Files, "compose-file", "c", nil, "stack `FILE`, or - for standard input (repeatable; later files override earlier ones)")
+	flags.StringArrayVar(&f.EnvFiles, "env-file", nil, "`FILE` with variables for ${NAME} (repeatable); the environment overrides it")
+	flags.StringArrayVar(&f.Profiles, "profile", nil, "also take the services of the profile `NAME` (repeatable)")
+	flags.BoolVar(&f.SkipInterpolation, "skip-interpolation", false, "leave ${NAME} as it is written")
+	cmd.RegisterFlagCompletionFunc("context", contextNames(-1, remote.Default))
+	cmd.RegisterFlagCompletionFunc("compose-file", fileNames)
+	cmd.RegisterFlagCompletionFunc("env-file", fileNames)
+}
+
+// contextBeforeStack spells out a -c that comes before the command "stack". The parser would
+// otherwise take it for --compose-file. Pure.
+func contextBeforeStack(args []string) []string {
+	spelled := slices.Clone(args)
+	for i := 0; i < len(args); i++ {
+		word := args[i]
+		if word == "stack" {
+			return spelled
+		}
+		if !strings.HasPrefix(word, "-") {
+			break
+		}
+		if value, ok := strings.CutPrefix(word, "-c"); ok {
+			if spelled[i] = "--context"; value != "" {
+				spelled[i] += "=" + strings.TrimPrefix(value, "=")
+			}
+		}
+		// All global flags take a value.
+		if len(word) == 2 || strings.HasPrefix(word, "--") && !strings.Contains(word, "=") {
+			i++
+		}
+	}
+	return args
+}
+
+// load reads the files. The stack is nil or incomplete if a problem is an error.
+func (f *stackFiles) load(c *cli, cmd *cobra.Command, name string) (*compose.Stack, []compose.Problem, error) {
+	if len(f.Files) == 0 {
+		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "no stack file is given"), "name it with -c, as in `"+cmd.CommandPath()+" -c stack.yml`")
+	}
+	opt := f.Options
+	opt.Name, opt.Stdin, opt.Environ = name, c.stdin, os.Environ()
+	s, problems := compose.Load(cmd.Context(), opt)
+	return s, problems, nil
+}
+
+// problems prints the problems of a stack. If some are errors, it returns an error with op and the
+// highest of their exit codes. outcome ends the text of that error.
+func (c *cli) problems(cmd *cobra.Command, all []stack.Problem, op, outcome string) error {
+	exit := exitDone
+	for _, p := range all {
+		place := p.File
+		if p.Line > 0 {
+			place += fmt.Sprint(":", p.Line)
+		}
+		text := strings.Join(slices.DeleteFunc([]string{place, p.Key, p.Text}, func(s string) bool { return s == "" }), ": ")
+		switch {
+		case !p.Warning:
+			exit = max(exit, report(c.stderr, cmd, warden.Hint(warden.Errorf(p.Code, "", "%s", text), p.Hint)))
+		case p.Hint != "":
+			c.warn("%s; %s", text, p.Hint)
+		default:
+			c.warn("%s", text)
+		}
+	}
+	if exit == exitDone {
+		return nil
+	}
+	return exitError{warden.Errorf(warden.CodeInvalid, op, "found %s%s", plural(stack.Errors(all), "error", "errors"), outcome), exit}
+}
+
+func stackConfigCommand(c *cli) *cobra.Command {
+	var files stackFiles
+	cmd := &cobra.Command{
+		Use:   "config -c FILE [flags] [STACK]",
+		Short: "Print stack files as one, with their variables replaced",
+		Long: `Print stack files as one, with their variables replaced. The command needs no cluster. It reports the problems of the files themselves;
+"stack deploy --dry-run" also reports what the cluster would refuse.
+
+The output has the values of environment variables, but no value of a secret.`,
+		Example:           "  wardenctl stack config -c stack.yml -c production.yml\n  wardenctl stack config -c stack.yml --skip-interpolation",
+		Args:              takes(0, 1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s, problems, err := files.load(c, cmd, append(args, "stack")[0])
+			if err != nil {
+				return err
+			}
+			if err := c.problems(cmd, stack.Problems(problems), "reading the stack files", ""); err != nil {
+				return err
+			}
+			text, err := s.YAML()
+			if err != nil {
+				return warden.Wrap("printing the stack", err)
+			}
+			_, err = c.stdout.Write(text)
+			return writeFailed(err)
+		},
+	}
+	files.add(c, cmd)
+	return cmd
+}

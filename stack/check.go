@@ -1,0 +1,282 @@
+package stack
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+	"warden/taskspec"
+)
+
+// Bounds of one call of CheckPlan. A larger stack is checked in several calls, each of which has all
+// networks, secrets and configs, and some of the services.
+const (
+	checkBytes     = warden.MessageMax * 3 / 4
+	checkSteps     = 4096
+	checkTemplates = warden.MessageMax / 4 // bytes of the templates that are sent along
+	checkValues    = 32 << 20              // bytes of the values whose sizes are checked
+)
+
+// step is a step of the managers' check, and what to do with its verdict.
+type step struct {
+	*api.PlanStep
+	judged func(*api.StepVerdict)
+}
+
+// check has the managers try the whole plan, and reports what they find.
+func (p *planner) check(ctx context.Context) error {
+	shared, services := p.sharedSteps(), p.serviceSteps()
+	sharedBytes := 0
+	for _, s := range shared {
+		sharedBytes += proto.Size(s.PlanStep)
+	}
+	for calls := 0; calls == 0 || len(services) > 0; calls++ {
+		steps, bytes := slices.Clone(shared), sharedBytes
+		for len(services) > 0 {
+			bytes += proto.Size(services[0].PlanStep)
+			if len(steps) > len(shared) && (bytes > checkBytes || len(steps) >= checkSteps) {
+				break
+			}
+			steps, services = append(steps, services[0]), services[1:]
+		}
+		r := &api.CheckPlanRequest{}
+		for _, s := range steps {
+			r.Steps = append(r.Steps, s.PlanStep)
+		}
+		reply, err := p.client.CheckPlan(ctx, r)
+		if codeOf(err) == warden.CodeUnsupported {
+			p.checkHere()
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if len(reply.Verdicts) != len(steps) {
+			return warden.Errorf(warden.CodeInternal, "checking the stack", "the manager has judged %d of %d steps", len(reply.Verdicts), len(steps))
+		}
+		for i, s := range steps {
+			if calls == 0 || i >= len(shared) {
+				s.judged(reply.Verdicts[i])
+			}
+		}
+		if calls == 0 && len(services) > 0 { // No call sees all the ports.
+			p.checkPorts()
+		}
+	}
+	return nil
+}
+
+// sharedSteps returns the steps that the services depend on. The only values in them are templates.
+func (p *planner) sharedSteps() (steps []step) {
+	for _, c := range p.removals {
+		steps = append(steps, step{&api.PlanStep{Of: &api.PlanStep_RemoveService{RemoveService: &api.ReferenceRequest{Reference: c.ID}}}, func(v *api.StepVerdict) {
+			for _, f := range findings(v) {
+				p.report(nil, "", warden.Code(f.Code), "pruning service "+c.Name+": "+reason(f), f.Hint)
+			}
+		}})
+	}
+	for _, n := range p.networks {
+		if n.Action == Create {
+			steps = append(steps, step{&api.PlanStep{Of: &api.PlanStep_CreateNetwork{CreateNetwork: n.request}}, func(v *api.StepVerdict) {
+				p.usable[key{n.Kind, n.Name}] = v.Effect != api.StepEffect_STEP_EFFECT_REFUSED
+				for _, f := range findings(v) {
+					p.report(n.origin, "", warden.Code(f.Code), reason(f), f.Hint)
+				}
+			}})
+		}
+	}
+	templates, values := checkTemplates, checkValues
+	for _, c := range p.files {
+		if c.Action != Create && !c.rotates {
+			continue
+		}
+		r, s := api.Shallow(c.request), &api.PlanStep{SizeBytes: 1}
+		switch size := len(r.Data); {
+		case r.TemplateDriver != "" && size <= templates:
+			templates -= size
+		case size <= values:
+			r.Data, s.SizeBytes, values = nil, uint32(size), values-size
+		default:
+			r.Data = nil
+		}
+		rotation := &api.RotateSecretRequest{Reference: c.ID, Data: r.Data}
+		switch secret := c.Kind == api.Kind_KIND_SECRET; {
+		case c.rotates && secret:
+			s.Of = &api.PlanStep_RotateSecret{RotateSecret: rotation}
+		case c.rotates:
+			s.Of = &api.PlanStep_RotateConfig{RotateConfig: rotation}
+		case secret:
+			s.Of = &api.PlanStep_CreateSecret{CreateSecret: r}
+		default:
+			s.Of = &api.PlanStep_CreateConfig{CreateConfig: r}
+		}
+		steps = append(steps, step{s, func(v *api.StepVerdict) {
+			p.usable[key{c.Kind, c.Name}] = c.rotates || v.Effect != api.StepEffect_STEP_EFFECT_REFUSED
+			for _, f := range findings(v) {
+				p.report(c.origin, "", warden.Code(f.Code), reason(f), f.Hint)
+			}
+		}})
+	}
+	return steps
+}
+
+// serviceSteps returns a step for each service, even for an unchanged one: its warnings still hold.
+func (p *planner) serviceSteps() (steps []step) {
+	for _, s := range p.services {
+		if n := proto.Size(s.spec); n > warden.CommandBytes {
+			p.report(&s.declared.Origin, "", warden.CodeTooLarge, fmt.Sprintf("the service's spec has %d bytes, which is more than the managers store", n),
+				"put large values into the image, or into secrets or configs")
+			continue
+		}
+		call := &api.PlanStep{Of: &api.PlanStep_CreateService{CreateService: &api.CreateServiceRequest{Spec: s.spec}}}
+		if s.stored != nil {
+			if s.stored.Spec.Mode.Word() != s.spec.Mode.Word() { // This has been reported.
+				continue
+			}
+			call.Of = &api.PlanStep_UpdateService{UpdateService: &api.UpdateServiceRequest{Reference: s.ID, Version: s.stored.Meta.GetVersion(), Spec: s.spec}}
+		}
+		steps = append(steps, step{call, func(v *api.StepVerdict) { p.judgeService(s, v) }})
+	}
+	return steps
+}
+
+func (p *planner) judgeService(s *serviceChange, v *api.StepVerdict) {
+	for _, f := range findings(v) {
+		field, uses := s.dockerField(f)
+		if uses != (key{}) && !p.usable[uses] && p.failed() {
+			continue
+		}
+		if f.Code == "" {
+			s.warned = append(s.warned, f.Text)
+		} else if s.refusedBefore(field) && (field != "" || f.Code == string(warden.CodeInvalid) || f.Code == string(warden.CodeTooLarge)) {
+			continue
+		}
+		p.report(&s.declared.Origin, field, warden.Code(f.Code), reason(f), f.Hint)
+	}
+	if s.stored == nil || v.Effect == api.StepEffect_STEP_EFFECT_REFUSED {
+		return
+	}
+	s.Action, s.writes, s.ReplacesTasks = Update, true, v.Effect == api.StepEffect_STEP_EFFECT_REPLACES_TASKS
+	if v.Effect == api.StepEffect_STEP_EFFECT_NONE {
+		s.Action, s.writes, s.Fields = Keep, false, nil
+	}
+}
+
+// refusedBefore reports whether package dockerspec has refused the field or a part of it. The
+// managers would only repeat that refusal in other words.
+func (s *serviceChange) refusedBefore(field string) bool {
+	return slices.ContainsFunc(s.found, func(f dockerspec.Finding) bool { return f.Refusal && strings.HasPrefix(f.Field, field) })
+}
+
+// findings returns the findings of a verdict. A refused step always has a refusal among them.
+func findings(v *api.StepVerdict) []*api.StepFinding {
+	if v.Effect != api.StepEffect_STEP_EFFECT_REFUSED || slices.ContainsFunc(v.Findings, func(f *api.StepFinding) bool { return f.Code != "" }) {
+		return v.Findings
+	}
+	return []*api.StepFinding{{Code: string(warden.CodeInvalid), Text: "the managers refuse it, and their answer had no room for the reason", Hint: "mend the other problems first"}}
+}
+
+// attempt matches the beginning of a manager's error, which only repeats the object's name.
+var attempt = regexp.MustCompile(`^(creating|updating|changing|rotating|removing) (service|network|secret|config) \S+: `)
+
+func reason(f *api.StepFinding) string { return attempt.ReplaceAllString(f.Text, "") }
+
+const containerFields = "TaskTemplate.ContainerSpec."
+
+// dockerFields maps the fields that the managers name to those of Docker's spec.
+var dockerFields = map[string]string{
+	"labels": "Labels", "update": "UpdateConfig", "rollback": "RollbackConfig", "placement": "TaskTemplate.Placement", "endpoint_mode": "EndpointSpec.Mode",
+	"replicas": "Mode.Replicated.Replicas", "task.resources": "TaskTemplate.Resources", "task.logs": "TaskTemplate.LogDriver", "task.network": "TaskTemplate.Networks",
+	"task.restart_delay_ns": "TaskTemplate.RestartPolicy.Delay", "task.image": imageField, "task.command": containerFields + "Args",
+	"task.env": containerFields + "Env", "task.labels": containerFields + "Labels", "task.health": containerFields + "Healthcheck",
+	"task.stop_grace_ns": containerFields + "StopGracePeriod", "task.container.user": containerFields + "User", "task.container.groups": containerFields + "Groups",
+	"task.container.capability_add": containerFields + "CapabilityAdd", "task.container.hostname": containerFields + "Hostname",
+	"task.container.workdir": containerFields + "Dir", "task.container.entrypoint": containerFields + "Command",
+	"task.container.stop_signal": containerFields + "StopSignal", "task.container.sysctls": containerFields + "Sysctls",
+	"task.container.ulimits": containerFields + "Ulimits", "task.container.hosts": containerFields + "Hosts",
+	"task.container.dns_servers": containerFields + "DNSConfig.Nameservers", "task.container.dns_searches": containerFields + "DNSConfig.Search",
+	"task.container.dns_options": containerFields + "DNSConfig.Options",
+}
+
+// dockerField returns the field of the declared spec that a finding is about, and the object that
+// this field refers to, if any. The two specs may order their lists differently.
+func (s *serviceChange) dockerField(f *api.StepFinding) (field string, uses key) {
+	t, declared, i := s.spec.Task, &s.declared.Spec, int(f.Index)
+	container := declared.TaskTemplate.ContainerSpec
+	entry := func(list string, i int) string {
+		if i < 0 {
+			return list
+		}
+		return fmt.Sprintf("%s[%d]", list, i)
+	}
+	switch networks := t.GetNetwork().GetNetworks(); {
+	case container == nil:
+	case f.Field == "task.constraints":
+		return entry("TaskTemplate.Placement.Constraints", i), key{}
+	case f.Field == "ports" && i < len(s.spec.Ports) && declared.EndpointSpec != nil:
+		want := s.spec.Ports[i]
+		return entry("EndpointSpec.Ports", slices.IndexFunc(declared.EndpointSpec.Ports, func(p swarm.PortConfig) bool {
+			return p.TargetPort == want.Target && p.PublishedPort == want.Published && (p.Protocol == "udp") == (want.Protocol == api.Protocol_PROTOCOL_UDP)
+		})), key{}
+	case f.Field == "task.mounts" && i < len(t.Mounts):
+		return entry(containerFields+"Mounts", slices.IndexFunc(container.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == t.Mounts[i].Target })), key{}
+	case f.Field == "task.secrets" && i < len(t.Secrets):
+		uses = key{api.Kind_KIND_SECRET, t.Secrets[i].SecretName}
+		return entry(containerFields+"Secrets", slices.IndexFunc(container.Secrets, func(r *swarm.SecretReference) bool { return r.SecretName == uses.name })), uses
+	case f.Field == "task.configs" && i < len(t.Configs):
+		uses = key{api.Kind_KIND_CONFIG, t.Configs[i].SecretName}
+		return entry(containerFields+"Configs", slices.IndexFunc(container.Configs, func(r *swarm.ConfigReference) bool { return r.ConfigName == uses.name })), uses
+	case f.Field == "task.network.networks" && i < len(networks):
+		uses = networkKey(networks[i])
+		return entry("TaskTemplate.Networks", slices.IndexFunc(declared.TaskTemplate.Networks, func(n swarm.NetworkAttachmentConfig) bool { return n.Target == uses.name })), uses
+	}
+	return dockerFields[f.Field], key{}
+}
+
+// checkHere makes the checks that need no manager, for managers that cannot check a plan.
+func (p *planner) checkHere() {
+	p.report(nil, "", "", "the managers are too old to check a whole stack, so they may still refuse a part of it during the deploy",
+		"upgrade the managers: `wardenctl status` names them")
+	for _, s := range p.services {
+		err := cmp.Or(taskspec.CheckService(s.spec.Orders(), warden.ApplyVersion), taskspec.Check(s.spec.Task.Values(max(1, p.now.version))))
+		if err != nil && !s.refusedBefore("") {
+			p.refuse(&s.declared.Origin, "", err)
+		}
+	}
+	p.checkPorts()
+}
+
+// checkPorts refuses a port that two of the stack's services publish in the same zone.
+func (p *planner) checkPorts() {
+	type publisher struct {
+		name string
+		mode api.PublishMode
+	}
+	taken := map[[2]string]publisher{}
+	for _, s := range p.services {
+		for i, port := range s.spec.Ports {
+			for _, zone := range append([]string{s.spec.Task.Zone}, port.Zones...) {
+				at := [2]string{portName(port), zone}
+				other, exists := taken[at]
+				if !exists {
+					taken[at] = publisher{s.Name, port.Mode}
+				} else if port.Published != 0 && other.name != s.Name && (port.Mode != api.PublishMode_PUBLISH_HOST || other.mode != port.Mode) {
+					field, _ := s.dockerField(&api.StepFinding{Field: "ports", Index: uint32(i)})
+					p.report(&s.declared.Origin, field, warden.CodeInUse, fmt.Sprintf("port %s is taken in zone %s: service %s publishes it", at[0], zone, other.name),
+						"choose another port, or publish only the target port: then the cluster chooses a free one")
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,184 @@
+package stack
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+	"warden/stack/compose"
+)
+
+// fileChange is the change of a secret or config.
+type fileChange struct {
+	Change
+	origin     *compose.Origin
+	external   bool
+	namesZones bool
+	found      dockerspec.Findings
+	request    *api.CreateSecretRequest
+	stored     *api.Secret // nil if the file is new
+	rotates    bool        // The value differs from the current version.
+	// update is nil if the managers are too old for the call. Only the value can change then.
+	update *api.UpdateSecretRequest
+}
+
+// declaredFiles returns the secrets and configs of the stack.
+func declaredFiles(s *compose.Stack) (all []*fileChange) {
+	for _, v := range s.Secrets {
+		f := &fileChange{Change: Change{Kind: api.Kind_KIND_SECRET, Name: v.Spec.Name}, origin: &v.Origin, external: v.External, namesZones: v.Spec.Labels[dockerspec.ZonesLabel] != ""}
+		f.request, f.found = dockerspec.ParseSecret(&v.Spec, dockerspec.Options{})
+		all = append(all, f)
+	}
+	for _, v := range s.Configs {
+		f := &fileChange{Change: Change{Kind: api.Kind_KIND_CONFIG, Name: v.Spec.Name}, origin: &v.Origin, external: v.External, namesZones: v.Spec.Labels[dockerspec.ZonesLabel] != ""}
+		f.request, f.found = dockerspec.ParseConfig(&v.Spec, dockerspec.Options{})
+		all = append(all, f)
+	}
+	return all
+}
+
+func (p *planner) planFiles(ctx context.Context, declared []*fileChange) error {
+	var comparisons []func() error
+	unread := p.failed() // An empty value may then be that of a file that could not be read.
+	first := map[key]*fileChange{}
+	for _, f := range declared {
+		k := key{f.Kind, f.Name}
+		if f.external {
+			if first[k] == nil {
+				p.external(f.origin, k)
+			}
+			continue
+		}
+		p.found(f.origin, f.found)
+		if other := first[k]; other != nil {
+			if !bytes.Equal(other.request.Data, f.request.Data) {
+				p.report(f.origin, "Name", warden.CodeInvalid, fmt.Sprintf("%s %s is declared twice, with different values", f.Noun(), f.Name), "give each its own name")
+			}
+			continue
+		}
+		first[k] = f
+		stored, ours := p.claim(f.origin, k)
+		if len(f.request.Data) == 0 && !unread {
+			p.report(f.origin, "Data", warden.CodeInvalid, "the value is empty", "put a value into the file, or leave the "+f.Noun()+" out")
+		}
+		if !ours || len(f.request.Data) == 0 {
+			continue
+		}
+		if len(f.request.Data) > bytesMax(f.Kind) {
+			p.report(f.origin, "Data", warden.CodeTooLarge, fmt.Sprintf("the value has %d bytes; the limit is %d", len(f.request.Data), bytesMax(f.Kind)), "put large files into the image or a volume")
+			continue
+		}
+		p.usable[k], p.files = true, append(p.files, f)
+		if f.stored = stored.file(); f.stored == nil {
+			if !f.namesZones {
+				f.request.Zones = p.zonesFor(f.origin, k)
+			}
+			f.Action, f.Zones = Create, f.request.Zones
+			continue
+		}
+		f.Action, f.ID, f.Zones = Keep, f.stored.Id, f.stored.Zones
+		comparisons = append(comparisons, func() error { return p.compareFile(ctx, f) })
+	}
+	return cmp.Or(together(comparisons)...)
+}
+
+func bytesMax(kind api.Kind) int {
+	if kind == api.Kind_KIND_CONFIG {
+		return warden.ConfigBytesMax
+	}
+	return warden.SecretBytesMax
+}
+
+// compareFile asks the managers what an update of an existing secret or config would change.
+func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
+	update, found := dockerspec.UpdateFile(f.stored, f.request, f.namesZones)
+	p.found(f.origin, found)
+	dry := api.Shallow(update)
+	dry.DryRun = true
+	reply, err := ofKind(f.Kind, p.client.UpdateSecret, p.client.UpdateConfig)(ctx, dry)
+	switch {
+	case err == nil:
+		f.update, f.rotates = update, reply.Rotation != nil
+		if reply.LabelsChanged {
+			f.Fields = mapFields("labels", f.stored.Labels, update.Labels)
+		}
+		if !f.rotates {
+			update.Data = nil // The value need not travel and be compared again.
+		}
+	case codeOf(err) == warden.CodeUnsupported && f.Kind == api.Kind_KIND_CONFIG:
+		versions, err := p.client.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_CONFIG_VERSION, References: []string{f.ID}})
+		if err != nil {
+			return err
+		}
+		for _, o := range versions.Objects {
+			f.rotates = !bytes.Equal(o.GetConfigVersion().GetData(), f.request.Data)
+		}
+	case codeOf(err) == warden.CodeUnsupported:
+		p.report(f.origin, "", "", "the managers are too old to compare the value of a secret, so secret "+f.Name+" keeps its value",
+			"if the value has changed, run `wardenctl secret rotate "+f.Name+" FILE`")
+	case api.Transient(err):
+		return err
+	default:
+		p.refuse(f.origin, "", err)
+	}
+	if f.rotates {
+		f.Fields = append([]Field{{"value", fmt.Sprintf("changes, and becomes version %d", f.stored.CurrentVersion+1)}}, f.Fields...)
+	}
+	if len(f.Fields) > 0 {
+		f.Action = Update
+	}
+	return nil
+}
+
+// ofKind chooses between the call for secrets and that for configs.
+func ofKind[Q, R any](kind api.Kind, secret, config func(context.Context, Q, ...grpc.CallOption) (R, error)) func(context.Context, Q, ...grpc.CallOption) (R, error) {
+	if kind == api.Kind_KIND_CONFIG {
+		return config
+	}
+	return secret
+}
+
+// followFiles notes which services get new versions of secrets and configs.
+//
+// Each rotation and each update begins to replace tasks at once, so a service with several of them
+// would replace its first tasks twice. Such a service gets a hold: its present spec, pinned to the
+// versions that its tasks have. The hold replaces no task, the rotations pass the service by, and
+// its update brings everything at once.
+func (p *planner) followFiles() {
+	rotated := map[string]*fileChange{}
+	for _, f := range p.files {
+		if f.rotates {
+			rotated[f.ID] = f
+		}
+	}
+	for _, s := range p.services {
+		if s.stored == nil || len(rotated) == 0 {
+			continue
+		}
+		hold, causes := api.Clone(s.stored.Spec), map[string]bool{}
+		if s.ReplacesTasks {
+			causes["its spec"] = true
+		}
+		for _, r := range hold.Task.Files() {
+			if f := rotated[r.SecretId]; f != nil && r.Version == 0 && !r.InPlace() {
+				r.Version, causes[f.ID] = f.stored.CurrentVersion, true
+			}
+		}
+		if len(causes) > 1 {
+			s.hold, s.writes = hold, true
+		}
+		seen := map[string]bool{}
+		for _, r := range s.spec.Task.Files() {
+			if f := rotated[r.SecretId]; f != nil && r.Version == 0 && !seen[f.ID] {
+				seen[f.ID], s.Action, s.ReplacesTasks = true, Update, s.ReplacesTasks || !r.InPlace()
+				s.Fields = append(s.Fields, Field{f.Noun() + " " + f.Name, fmt.Sprintf("gets version %d", f.stored.CurrentVersion+1)})
+			}
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// Resolve says when a deploy asks a registry for the digest of an image.
+type Resolve string
+
+// The values of Docker's --resolve-image. The zero value means ResolveAlways.
+const (
+	ResolveAlways  Resolve = "always"
+	ResolveChanged Resolve = "changed" // only for a new service, or one that names another image
+	ResolveNever   Resolve = "never"
+)
+
+const imageField = "TaskTemplate.ContainerSpec.Image"
+
+// resolver asks for each image once, so that all its services get the same digest.
+type resolver struct {
+	client  api.ControlClient
+	replies sync.Map // from an image and a zone to a func() (*api.ResolveImageReply, error)
+}
+
+// choose sets the image of t. A service that names the same image as before keeps its digest, unless
+// the registry is asked and gives another. current is nil for a new service.
+func (r *resolver) choose(ctx context.Context, t, current *api.TaskSpec, mode Resolve) (warning string, err error) {
+	image := familiar(t.Image)
+	had, _, _ := strings.Cut(current.GetImage(), "@")
+	same := current != nil && (familiar(had) == image || familiar(current.Image) == image)
+	if t.Image = image; same {
+		t.Image = current.Image
+	}
+	if mode == ResolveNever || mode == ResolveChanged && same || taskspec.IsPinned(image) {
+		return "", nil
+	}
+	ask, _ := r.replies.LoadOrStore([2]string{image, t.Zone}, sync.OnceValues(func() (*api.ResolveImageReply, error) {
+		return r.client.ResolveImage(ctx, &api.ResolveImageRequest{Image: image, Zone: t.Zone})
+	}))
+	reply, err := ask.(func() (*api.ResolveImageReply, error))()
+	_, digest, _ := strings.Cut(reply.GetImage(), "@")
+	switch why := reply.GetWarning(); {
+	case codeOf(err) == warden.CodeUnsupported: // An older manager does not have this call.
+	case err != nil:
+		return "", err
+	case why != "" && taskspec.IsPinned(t.Image):
+		return fmt.Sprintf("could not look up image %s: %s. The service keeps the digest that it has", image, why), nil
+	case why != "":
+		return fmt.Sprintf("could not record the digest of image %s: %s. Each node gets the image by its name, so nodes may run different versions of it", image, why), nil
+	case digest != "" && !strings.HasSuffix(t.Image, "@"+digest):
+		t.Image, t.Platforms = reply.Image, nil
+		if len(reply.Platforms) > 0 {
+			t.Platforms = api.Clone(&api.ImagePlatforms{Image: t.Image, Names: reply.Platforms})
+		}
+	}
+	return "", nil
+}
+
+// familiar spells an image as the docker command does before it sends a spec: without the parts
+// that Docker Hub implies, and with the tag latest if the image has neither a tag nor a digest.
+func familiar(image string) string {
+	if image == warden.HostImage || taskspec.Registry(image) == "" {
+		return image
+	}
+	rest := image
+	for _, hub := range []string{"docker.io/", "index.docker.io/"} {
+		rest = strings.TrimPrefix(rest, hub)
+	}
+	if name, ok := strings.CutPrefix(rest, "library/"); ok && !strings.Contains(name, "/") {
+		rest = name
+	}
+	if taskspec.Registry(rest) == taskspec.Registry(image) { // "docker.io/a.b/c" is not "a.b/c".
+		image = rest
+	}
+	if !strings.ContainsAny(image[strings.LastIndexByte(image, '/')+1:], ":@") {
+		image += ":latest"
+	}
+	return image
+}

@@ -1,0 +1,240 @@
+package stack
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+	"warden/servicespec"
+	"warden/stack/compose"
+)
+
+// Options says how to deploy.
+type Options struct {
+	// Zone is the zone of new objects that name none.
+	Zone string
+	// OwnZone returns the zone to use if Zone is empty. It is called only if an object needs the
+	// zone. If it is nil or returns "", objects get the default zone.
+	OwnZone func(context.Context) (string, error)
+	// Prune removes the stack's services that the files do not have.
+	Prune   bool
+	Resolve Resolve
+	// Nodes is passed to servicespec.Complete, and may be nil.
+	Nodes servicespec.NodeLister
+}
+
+// Plan holds the changes that make a stack what its files say.
+type Plan struct {
+	// Problems is sorted by file and line. A plan with errors cannot be applied.
+	Problems []Problem
+	// Index is the raft index of the state that the plan is based on.
+	Index uint64
+
+	client   api.ControlClient
+	removals []*Change
+	networks []*networkChange
+	files    []*fileChange
+	services []*serviceChange // sorted by wave
+}
+
+// Changes returns an entry for each object of the stack, in the order in which Apply reports them.
+func (p *Plan) Changes() []*Change {
+	all := slices.Clone(p.removals)
+	for _, n := range p.networks {
+		all = append(all, &n.Change)
+	}
+	for _, f := range p.files {
+		all = append(all, &f.Change)
+	}
+	for _, s := range p.services {
+		all = append(all, &s.Change)
+	}
+	return all
+}
+
+// planner holds what NewPlan knows while it works.
+type planner struct {
+	*Plan
+	stack   *compose.Stack
+	opt     Options
+	now     *cluster
+	ownZone func() (string, error)
+	// users holds the zones of the services that use a network, secret or config.
+	users map[key][]string
+	// usable holds the networks, secrets and configs that will exist. A problem has been reported
+	// for each of the others, so the services that use them need no further message.
+	usable map[key]bool
+
+	mu sync.Mutex // guards Problems
+}
+
+// NewPlan plans the deploy of a stack, and changes nothing. ofFiles holds the problems that
+// compose.Load has reported, and the plan's problems include them. The error is that of a call that
+// says nothing about the stack, such as one that found no manager.
+//
+// To find out whether a secret has changed, NewPlan sends its value to the managers, who record the
+// comparison in the audit log.
+func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles []compose.Problem, opt Options) (*Plan, error) {
+	p := &planner{Plan: &Plan{client: c, Problems: Problems(ofFiles)}, stack: s, opt: opt, users: map[key][]string{}, usable: map[key]bool{}}
+	p.ownZone = sync.OnceValues(func() (string, error) {
+		if opt.Zone != "" || opt.OwnZone == nil {
+			return opt.Zone, nil
+		}
+		return opt.OwnZone(ctx)
+	})
+	names := map[api.Kind][]string{}
+	for _, v := range s.Services {
+		names[api.Kind_KIND_SERVICE] = append(names[api.Kind_KIND_SERVICE], v.Spec.Name)
+	}
+	files := declaredFiles(s)
+	for _, f := range files {
+		names[f.Kind] = append(names[f.Kind], f.Name)
+	}
+	var err error
+	if p.now, err = read(ctx, c, s.Name, names); err != nil {
+		return nil, err
+	}
+	p.Index = p.now.index
+	p.planRemovals(names[api.Kind_KIND_SERVICE])
+	p.parseServices(files)
+	p.planNetworks()
+	if err := p.planFiles(ctx, files); err != nil {
+		return nil, err
+	}
+	if err := p.completeServices(ctx); err != nil {
+		return nil, err
+	}
+	orderServices(p.services)
+	if err := p.check(ctx); err != nil {
+		return nil, err
+	}
+	p.followFiles()
+	p.Problems = sorted(p.Problems)
+	return p.Plan, nil
+}
+
+// planRemovals deals with the stack's services that the files do not name.
+func (p *planner) planRemovals(wanted []string) {
+	if p.failed() { // The files may have more services than could be read.
+		return
+	}
+	slices.Sort(wanted)
+	var left []string
+	for _, name := range p.now.owned(p.stack.Name, api.Kind_KIND_SERVICE) {
+		if _, found := slices.BinarySearch(wanted, name); found {
+			continue
+		}
+		if p.opt.Prune {
+			p.removals = append(p.removals, &Change{Action: Remove, Kind: api.Kind_KIND_SERVICE, Name: name, ID: p.now.records[key{api.Kind_KIND_SERVICE, name}].id})
+		} else {
+			left = append(left, name)
+		}
+	}
+	if len(left) > 0 {
+		p.report(nil, "", "", "the stack has services that the files do not name, and they keep running: "+some(left), "--prune removes them")
+	}
+}
+
+// some lists the first few names.
+func some(names []string) string {
+	const most = 5
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+}
+
+// report adds a problem with a field of Docker's spec of an object. It is a warning if code is
+// empty, and concerns the whole stack if at is nil.
+func (p *planner) report(at *compose.Origin, field string, code warden.Code, text, hint string) {
+	problem := Problem{compose.Problem{Text: text, Hint: hint, Warning: code == ""}, code}
+	if at != nil {
+		problem.Position, problem.Key = at.Locate(field)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.Problems = append(p.Problems, problem)
+}
+
+// refuse reports an error as a problem of an object.
+func (p *planner) refuse(at *compose.Origin, field string, err error) {
+	err = api.FromError(err)
+	p.report(at, field, warden.CodeOf(err), err.Error(), warden.HintOf(err))
+}
+
+// found reports the findings of package dockerspec.
+func (p *planner) found(at *compose.Origin, all dockerspec.Findings) {
+	for _, f := range all {
+		var code warden.Code
+		if f.Refusal {
+			code = warden.CodeInvalid
+		}
+		p.report(at, f.Field, code, f.Text, f.Hint)
+	}
+}
+
+// failed reports whether there is an error so far.
+func (p *planner) failed() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return Errors(p.Problems) > 0
+}
+
+// claim returns the stack's existing object with a name, or a zero record if the name is free. If
+// the object is not the stack's, claim reports that and returns false.
+func (p *planner) claim(at *compose.Origin, k key) (record, bool) {
+	r, exists := p.now.records[k]
+	if !exists || r.stack() == p.stack.Name {
+		return r, true
+	}
+	owner, kind := "no stack", noun(k.kind)
+	if r.stack() != "" {
+		owner = "stack " + r.stack()
+	}
+	hint := "to use it as it is, write `external: true` and `name: " + k.name + "`; otherwise choose another name"
+	if k.kind == api.Kind_KIND_SERVICE {
+		hint = fmt.Sprintf("choose another name, or move the service into this stack with `wardenctl service update --label-add %s=%s %s`", dockerspec.StackLabel, p.stack.Name, k.name)
+	}
+	p.report(at, "Name", warden.CodeExists, fmt.Sprintf("%s %s exists, and belongs to %s", kind, k.name, owner), hint)
+	return r, false
+}
+
+// external checks that an object which the stack uses but does not own exists.
+func (p *planner) external(at *compose.Origin, k key) {
+	_, exists := p.now.records[k]
+	zones := p.users[k]
+	if p.usable[k] = exists; exists || len(zones) == 0 {
+		return
+	}
+	command := "wardenctl " + noun(k.kind) + " create --zone " + strings.Join(zones, " --zone ") + " " + k.name
+	if k.kind != api.Kind_KIND_NETWORK {
+		command += " FILE"
+	}
+	p.report(at, "", warden.CodeNotFound, fmt.Sprintf("the external %s %s does not exist", noun(k.kind), k.name), "create it first: `"+command+"`")
+}
+
+// zonesFor returns the zones of a new network, secret or config that names none: those of the
+// services that use it. An unused object joins the stack's services if they share a zone.
+func (p *planner) zonesFor(at *compose.Origin, k key) []string {
+	if zones := p.users[k]; len(zones) > 0 {
+		return zones
+	}
+	var zones []string
+	for _, s := range p.services {
+		zones = withZone(zones, s.spec.Task.Zone)
+	}
+	if len(zones) == 1 {
+		return zones
+	}
+	zone, err := p.ownZone()
+	if err != nil && !p.failed() { // Otherwise the object's service may have been left out.
+		p.refuse(at, "", err)
+	}
+	return []string{cmp.Or(zone, warden.DefaultZone)}
+}

@@ -1,0 +1,245 @@
+package stack
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+	"warden/servicespec"
+	"warden/stack/compose"
+)
+
+type serviceChange struct {
+	Change
+	declared *compose.Service
+	spec     *api.ServiceSpec
+	stored   *api.Service     // nil if the service is new
+	writes   bool             // The spec must be sent. A new version of a secret alone needs no call.
+	hold     *api.ServiceSpec // see followFiles
+	wave     int              // see orderServices
+	found    dockerspec.Findings
+	warned   []string // the managers' warnings that the plan has reported
+}
+
+// parseServices translates the services, and notes which objects they use.
+func (p *planner) parseServices(files []*fileChange) {
+	own := map[key]bool{}
+	for _, f := range files {
+		own[key{f.Kind, f.Name}] = !f.external
+	}
+	var zones []string // of the stack's existing services
+	for _, name := range p.now.owned(p.stack.Name, api.Kind_KIND_SERVICE) {
+		zones = withZone(zones, p.now.records[key{api.Kind_KIND_SERVICE, name}].object.GetService().GetSpec().GetTask().GetZone())
+	}
+	for _, v := range p.stack.Services {
+		stored, ours := p.claim(&v.Origin, key{api.Kind_KIND_SERVICE, v.Spec.Name})
+		s := &serviceChange{Change: Change{Kind: api.Kind_KIND_SERVICE, Name: v.Spec.Name}, declared: v}
+		if ours {
+			s.ID, s.stored = stored.id, stored.object.GetService()
+		}
+		zone, placed := p.zoneOf(s, zones)
+		spec, found := dockerspec.ParseService(&v.Spec, s.stored.GetSpec(), dockerspec.Options{Zone: zone, ApplyVersion: p.now.version})
+		s.found = found
+		p.found(&v.Origin, found)
+		if !ours || !placed || spec.GetTask() == nil {
+			continue
+		}
+		t, current := spec.Task, s.stored.GetSpec().GetTask()
+		t.Zone, t.Force = cmp.Or(t.Zone, current.GetZone(), zone, warden.DefaultZone), current.GetForce()
+		// A rollback or a hold leaves a version pinned, but the tasks must get what the files say.
+		for k, r := range references(t) {
+			if own[k] {
+				r.Version = 0
+			}
+		}
+		v.Extend(spec)
+		for k := range references(t) {
+			p.users[k] = withZone(p.users[k], t.Zone)
+		}
+		for _, n := range t.GetNetwork().GetNetworks() {
+			k := networkKey(n)
+			p.users[k] = withZone(p.users[k], t.Zone)
+		}
+		s.spec, s.Zones, p.services = spec, []string{t.Zone}, append(p.services, s)
+	}
+}
+
+// zoneOf returns the zone that the service gets if it is new and names none. others holds the zones
+// of the stack's existing services. It returns false if the caller must choose a zone.
+func (p *planner) zoneOf(s *serviceChange, others []string) (string, bool) {
+	at := &s.declared.Origin
+	if s.declared.Spec.Labels[dockerspec.ZoneLabel] != "" {
+		return "", true
+	}
+	if s.stored != nil {
+		if has := s.stored.Spec.GetTask().GetZone(); p.opt.Zone != "" && p.opt.Zone != has {
+			p.report(at, "", "", fmt.Sprintf("the service stays in zone %s, because --zone places only new objects", has), "to move it, name its zone in the file")
+		}
+		return "", true
+	}
+	zone, err := p.ownZone()
+	if err != nil {
+		p.refuse(nil, "", err)
+		return "", false
+	}
+	if gets := cmp.Or(zone, warden.DefaultZone); p.opt.Zone == "" && len(others) == 1 && others[0] != gets {
+		p.report(at, "", "", fmt.Sprintf("the new service gets zone %s, but the stack's other services are in zone %s", gets, others[0]), "to put it there, add --zone "+others[0])
+	}
+	return zone, true
+}
+
+// references yields the secrets and configs of a spec.
+func references(t *api.TaskSpec) func(func(key, *api.SecretReference) bool) {
+	return func(yield func(key, *api.SecretReference) bool) {
+		for i, r := range t.Files() {
+			kind := api.Kind_KIND_SECRET
+			if i >= len(t.Secrets) {
+				kind = api.Kind_KIND_CONFIG
+			}
+			if !yield(key{kind, r.SecretName}, r) {
+				return
+			}
+		}
+	}
+}
+
+func networkKey(n *api.NetworkAttachment) key {
+	return key{api.Kind_KIND_NETWORK, cmp.Or(n.NetworkName, n.NetworkId)}
+}
+
+// completeServices gives the specs their images and defaults, and compares them with the stored
+// ones.
+func (p *planner) completeServices(ctx context.Context) error {
+	images := &resolver{client: p.client}
+	// Registries can be slow, and a plan with errors needs no digests.
+	mode := p.opt.Resolve
+	if p.failed() {
+		mode = ResolveNever
+	}
+	templates := map[key]bool{}
+	for _, f := range p.files {
+		templates[key{f.Kind, f.Name}] = f.request.TemplateDriver != ""
+	}
+	var nodes servicespec.NodeLister
+	if p.opt.Nodes != nil {
+		nodes = &nodeCache{from: p.opt.Nodes}
+	}
+	var jobs []func() error
+	for _, s := range p.services {
+		jobs = append(jobs, func() error {
+			at := &s.declared.Origin
+			switch warning, err := images.choose(ctx, s.spec.Task, s.stored.GetSpec().GetTask(), mode); {
+			case api.Transient(err):
+				return err
+			case err != nil:
+				p.refuse(at, imageField, err)
+			case warning != "":
+				p.report(at, imageField, "", warning, "")
+			}
+			spec, warnings, err := servicespec.Complete(ctx, s.spec, servicespec.Options{ApplyVersion: p.now.version, Current: s.stored.GetSpec(), Nodes: nodes})
+			if err != nil {
+				p.refuse(at, "", err)
+				spec = s.spec
+			}
+			for _, w := range warnings {
+				p.report(at, "", "", w.Text, "")
+			}
+			// These are the fields that a manager fills in.
+			for k, r := range references(spec.Task) {
+				f := p.now.records[k].file()
+				r.SecretId, r.Templated = f.GetId(), f.GetTemplateDriver() != "" || templates[k]
+			}
+			for _, n := range spec.Task.GetNetwork().GetNetworks() {
+				k := networkKey(n)
+				n.NetworkId, n.NetworkName = p.now.records[k].id, k.name
+			}
+			servicespec.Normalize(spec, p.now.version)
+			s.spec = spec
+			p.compareService(s)
+			return nil
+		})
+	}
+	return cmp.Or(together(jobs)...)
+}
+
+// compareService decides what happens to a service, apart from new versions of its files.
+func (p *planner) compareService(s *serviceChange) {
+	if s.stored == nil {
+		s.Action, s.writes = Create, true
+		return
+	}
+	now := s.stored.Spec
+	if now.Mode.Word() != s.spec.Mode.Word() {
+		p.report(&s.declared.Origin, "Mode", warden.CodeInvalid, fmt.Sprintf("the service has the mode %s, and the mode of a service never changes", now.Mode.Word()),
+			"remove the service first: `wardenctl service rm "+s.Name+"`")
+	}
+	s.Fields = specFields(now, s.spec)
+	paused := s.stored.UpdateStatus.GetState().Paused()
+	if paused {
+		s.Fields = append(s.Fields, Field{"the paused update", "continues"})
+	}
+	s.Action = Keep
+	if s.writes = paused || !proto.Equal(now, s.spec); s.writes {
+		s.Action = Update
+	}
+	versions := map[string]uint64{}
+	for k, r := range references(s.spec.Task) {
+		versions[r.SecretId] = p.now.records[k].file().GetCurrentVersion()
+	}
+	current := func(id string) uint64 { return versions[id] }
+	s.ReplacesTasks = api.Changed(api.Resolve(s.spec.Task, current), api.Resolve(now.Task, current))
+}
+
+// orderServices sorts the services into waves, which are applied one after the other. A service
+// that takes a port over from another comes in a later wave than that one. Services that
+// wait for each other share the last wave, and the managers refuse one of them.
+func orderServices(all []*serviceChange) {
+	frees := map[string][]*serviceChange{}
+	wants := map[*serviceChange][]string{}
+	for _, s := range all {
+		wants[s] = published(s.spec.Ports)
+		for _, c := range published(s.stored.GetPorts()) {
+			if !slices.Contains(wants[s], c) {
+				frees[c] = append(frees[c], s)
+			}
+		}
+	}
+	waiting := slices.Clone(all)
+	for wave := 1; len(waiting) > 0; wave++ {
+		n := len(waiting)
+		waiting = slices.DeleteFunc(waiting, func(s *serviceChange) bool {
+			for _, c := range wants[s] {
+				if slices.ContainsFunc(frees[c], func(o *serviceChange) bool { return o.wave == 0 || o.wave == wave }) {
+					return false
+				}
+			}
+			s.wave = wave
+			return true
+		})
+		if len(waiting) == n {
+			for _, s := range waiting {
+				s.wave = wave
+			}
+			break
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *serviceChange) int { return a.wave - b.wave })
+}
+
+// published returns the names of the ports that have a number.
+func published(ports []*api.PortConfig) (all []string) {
+	for _, p := range ports {
+		if p.Published != 0 {
+			all = append(all, portName(p))
+		}
+	}
+	return all
+}
+
+func portName(p *api.PortConfig) string { return fmt.Sprintf("%d/%s", p.Published, p.Protocol.Word()) }
