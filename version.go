@@ -101,6 +101,8 @@ const (
 	// DockerFieldsVersion stores the fields of Docker's API that have no effect in Warden, so that
 	// Docker's clients get them back.
 	DockerFieldsVersion = 8
+	// NoNewPrivilegesVersion lets a service opt out of the set-uid programs that its zone allows.
+	NoNewPrivilegesVersion = 8
 	// DockerTLSVersion adds the API CA, and binds the subjects of other CAs to operators.
 	DockerTLSVersion = 8
 	// ReadAPIVersion lets a zone give its tasks a read-only API in place of the engine's socket.

@@ -4826,9 +4826,12 @@ type Container struct {
 	// Additional entries for the task's /etc/hosts.
 	Hosts []*HostEntry `protobuf:"bytes,17,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// Requires apply version 6.
-	Init          Init `protobuf:"varint,18,opt,name=init,proto3,enum=warden.v1.Init" json:"init,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Init Init `protobuf:"varint,18,opt,name=init,proto3,enum=warden.v1.Init" json:"init,omitempty"`
+	// Keeps set-uid programs from gaining privileges even if the task's zone allows them. Requires
+	// apply version 8.
+	NoNewPrivileges bool `protobuf:"varint,19,opt,name=no_new_privileges,json=noNewPrivileges,proto3" json:"no_new_privileges,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Container) Reset() {
@@ -4985,6 +4988,13 @@ func (x *Container) GetInit() Init {
 		return x.Init
 	}
 	return Init_INIT_UNSPECIFIED
+}
+
+func (x *Container) GetNoNewPrivileges() bool {
+	if x != nil {
+		return x.NoNewPrivileges
+	}
+	return false
 }
 
 type Ulimit struct {
@@ -7662,7 +7672,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x0ewritable_below\x18\f \x01(\bR\rwritableBelow\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xef\x05\n" +
 	"\tContainer\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12\x1b\n" +
 	"\tread_only\x18\x02 \x01(\bR\breadOnly\x12\x12\n" +
@@ -7687,7 +7697,8 @@ const file_objects_proto_rawDesc = "" +
 	"\vdns_options\x18\x10 \x03(\tR\n" +
 	"dnsOptions\x12*\n" +
 	"\x05hosts\x18\x11 \x03(\v2\x14.warden.v1.HostEntryR\x05hosts\x12#\n" +
-	"\x04init\x18\x12 \x01(\x0e2\x0f.warden.v1.InitR\x04init\x1a:\n" +
+	"\x04init\x18\x12 \x01(\x0e2\x0f.warden.v1.InitR\x04init\x12*\n" +
+	"\x11no_new_privileges\x18\x13 \x01(\bR\x0fnoNewPrivileges\x1a:\n" +
 	"\fSysctlsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"D\n" +

@@ -64,7 +64,7 @@ func (i Init) Word() string {
 func (s *TaskSpec) container() taskspec.Container {
 	c := s.GetContainer()
 	v := taskspec.Container{
-		Init: c.GetInit().Word(), Edition: s.GetEdition(),
+		Init: c.GetInit().Word(), Edition: s.GetEdition(), NoNewPrivileges: c.GetNoNewPrivileges(),
 		Confinement: c.GetConfinement().Word(), ReadOnly: c.GetReadOnly(), User: c.GetUser(), Groups: c.GetGroups(),
 		CapabilityAdd: c.GetCapabilityAdd(), CapabilityDrop: c.GetCapabilityDrop(), Hostname: c.GetHostname(), Workdir: c.GetWorkdir(), Entrypoint: c.GetEntrypoint(),
 		TTY: c.GetTty(), StopSignal: c.GetStopSignal(), Sysctls: c.GetSysctls(),

@@ -231,6 +231,15 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if err := checkPolicies(v, op, spec); err != nil {
 		return err
 	}
+	if v.ApplyVersion() < warden.DockerFieldsVersion {
+		spec.DockerFields = nil // The service runs the same without them.
+	}
+	if err := taskspec.CheckDockerFields(spec.DockerFields); err != nil {
+		return warden.Wrap(op, err)
+	}
+	if t.Container.GetNoNewPrivileges() && v.ApplyVersion() < warden.NoNewPrivilegesVersion {
+		return upgradeFirst(op, "older managers would ignore no-new-privileges")
+	}
 	for _, labels := range []map[string]string{spec.Labels, t.Labels} {
 		if err := checkLabels(op, labels); err != nil {
 			return err

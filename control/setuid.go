@@ -23,7 +23,7 @@ func setuidWarnings(v *store.View, now, next *api.Zone) (warnings []string) {
 	}
 	var services, nodes []string
 	for _, sv := range v.Services() {
-		if t := sv.GetSpec().GetTask(); t.GetZone() == next.GetName() && t.GetContainer().GetConfinement() == api.Confinement_CONFINEMENT_ORDINARY {
+		if t := sv.GetSpec().GetTask(); t.GetZone() == next.GetName() && t.GetContainer().GetConfinement() == api.Confinement_CONFINEMENT_ORDINARY && !t.GetContainer().GetNoNewPrivileges() {
 			services = append(services, sv.GetSpec().GetName())
 		}
 	}

@@ -3,10 +3,12 @@ package dockerspec
 import (
 	"github.com/moby/moby/api/types/swarm"
 
+	"warden"
 	"warden/api"
 )
 
-// privileges accepts only the settings that ask for what every task has.
+// privileges accepts NoNewPrivileges, and otherwise only the settings that ask for what every task
+// has.
 func (p *serviceParser) privileges(v *swarm.Privileges) {
 	if v == nil {
 		return
@@ -36,14 +38,17 @@ func (p *serviceParser) privileges(v *swarm.Privileges) {
 			p.store(privilegesPath+".AppArmor.Mode", string(a.Mode))
 		}
 	}
-	p.storeIf(v.NoNewPrivileges, privilegesPath+".NoNewPrivileges", "true")
+	if p.task.Container.NoNewPrivileges = v.NoNewPrivileges; v.NoNewPrivileges && p.opt.ApplyVersion < warden.NoNewPrivilegesVersion {
+		p.refuse(privilegesPath+".NoNewPrivileges", "older managers would ignore it in a zone that allows set-uid programs",
+			"upgrade all managers first, or leave it out: in other zones, no task can gain privileges")
+	}
 }
 
-func (f serviceFormat) privileges(*api.Container) *swarm.Privileges {
-	if !f.has(privilegesPath) {
+func (f serviceFormat) privileges(k *api.Container) *swarm.Privileges {
+	if !f.has(privilegesPath) && !k.GetNoNewPrivileges() {
 		return nil
 	}
-	v := &swarm.Privileges{NoNewPrivileges: f.has(privilegesPath + ".NoNewPrivileges")}
+	v := &swarm.Privileges{NoNewPrivileges: k.GetNoNewPrivileges()}
 	if f.has(privilegesPath + ".Seccomp.Mode") {
 		v.Seccomp = &swarm.SeccompOpts{Mode: swarm.SeccompModeDefault}
 	}

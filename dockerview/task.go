@@ -196,6 +196,9 @@ func container(c *api.Container) Object {
 		{"CapabilityDrop", capabilities(c.GetCapabilityDrop())},
 		{"Ulimits", ulimits},
 	}
+	if c.GetNoNewPrivileges() {
+		view = append(view, Member{"Privileges", Object{{"NoNewPrivileges", true}}})
+	}
 	if c.GetInit() != api.Init_INIT_UNSPECIFIED { // as in Docker, the member is absent by default
 		view = append(view, Member{"Init", c.GetInit() == api.Init_INIT_ALWAYS})
 	}

@@ -1,16 +1,12 @@
-// Package dockerview shows Warden's objects in the shape of Docker's API, which "inspect" prints
-// and Docker's clients expect. It is pure: it turns values into ordered JSON.
+// Package dockerview shows Warden's objects in the shape of Docker's API, as "inspect" prints them.
+// It is pure: it turns values into ordered JSON.
 //
 // A view shows only the fields that it names, so a new field of a record stays hidden until someone
 // adds it. No view contains keys, sealed values or certificates.
 //
-// Names and nesting follow Docker wherever Docker has the field. An API for Docker's clients would
-// need these values in another form:
-//   - Durations must be nanoseconds instead of texts such as "10s" (StopGracePeriod, Healthcheck,
-//     RestartPolicy.Delay, UpdateConfig.Delay and Monitor).
-//   - The uid and gid of a secret's file must be strings.
-//   - A task's exit code belongs in Status.ContainerStatus.
-//   - The state of an update must not include its counts.
+// Names and nesting follow Docker wherever Docker has the field, but a view is for people: it shows
+// durations as texts such as "10s", and it adds the settings that only Warden has. Package
+// dockerspec makes the objects that Docker's clients read.
 package dockerview
 
 import (

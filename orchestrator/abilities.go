@@ -46,6 +46,9 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if container.NamesNode() {
 		all |= scheduler.NameNode
 	}
+	if container.NoNewPrivileges {
+		all |= scheduler.ForbidSetuid
+	}
 	if container.HighestID() > lowIDsMax {
 		all |= scheduler.HighIDs
 	}
@@ -87,6 +90,9 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 	}
 	if d.GetApplyVersion() >= warden.ProgramsVersion {
 		can |= scheduler.NewSettings
+	}
+	if d.GetApplyVersion() >= warden.NoNewPrivilegesVersion {
+		can |= scheduler.ForbidSetuid
 	}
 	if d.GetApplyVersion() >= warden.ReadAPIVersion {
 		can |= scheduler.ReadAPI

@@ -54,6 +54,8 @@ const (
 	// GrantConfined is the ability to grant SYS_CHROOT, and NET_RAW in the task's own network.
 	GrantConfined Needs = 1 << (iota - 1)
 	ReadAPI       Needs = 1 << (iota - 1) // serve the read-only API in place of the engine's socket
+	// ForbidSetuid is the ability to honour api.Container.NoNewPrivileges.
+	ForbidSetuid Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -75,6 +77,7 @@ var needs = []struct {
 	{NameNode, "resolve host-gateway: its warden is older", ClassAbility},
 	{Capitals, "accept capitals in the name or the aliases of a service: its warden is older", ClassAbility},
 	{ReadAPI, "serve the read-only API in place of the Docker socket: its warden is older", ClassAbility},
+	{ForbidSetuid, "honour no-new-privileges: its warden is older", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }
 

@@ -36,6 +36,8 @@ type Container struct {
 	Init string // InitAlways or InitNever; "" leaves the choice to the edition
 	// Edition selects the defaults of the service; see api.TaskSpec.Edition.
 	Edition uint32
+	// NoNewPrivileges keeps Setuid false, whatever the zone allows.
+	NoNewPrivileges bool
 	// Setuid lets set-uid programs gain privileges. It is not part of a stored spec: the node sets
 	// it if the task's zone allows such programs.
 	Setuid bool

@@ -51,7 +51,7 @@ func (p Program) RunsSetuid() bool {
 // drops the default capability SYS_CHROOT if the zone does not allow it. A node calls Grant after
 // Check, each time it starts a task.
 func (p Policy) Grant(c Container) Container {
-	c.Setuid = p.Setuid && !c.IsStrict()
+	c.Setuid = p.Setuid && !c.IsStrict() && !c.NoNewPrivileges
 	if slices.Contains(c.Capabilities(), sysChroot) && !slices.Contains(p.Capabilities(), sysChroot) {
 		c.CapabilityDrop = append(slices.Clone(c.CapabilityDrop), sysChroot)
 	}

@@ -64,6 +64,13 @@ func TestRunsSetuid(t *testing.T) {
 	}
 }
 
+func TestNoNewPrivilegesOverrulesTheZone(t *testing.T) {
+	granted := taskspec.Policy{Setuid: true}.Grant(taskspec.Container{Confinement: taskspec.ConfinementOrdinary, NoNewPrivileges: true})
+	if (taskspec.Program{Image: "nginx", Container: granted}).RunsSetuid() {
+		t.Error("RunsSetuid() with NoNewPrivileges = true, want false")
+	}
+}
+
 func TestEngineCapability(t *testing.T) {
 	for _, c := range []struct{ add, network, want string }{
 		{"SYS_CHROOT", taskspec.NetworkHost, ""},

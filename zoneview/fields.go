@@ -29,7 +29,7 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 	"TaskSpec": {"image labels zone constraints resources restart stop_grace_ns restart_delay_ns restart_attempts_max restart_window_ns force network container platforms edition",
 		"command env secrets configs mounts health templates logs service_labels"},
 	"Container": {"confinement read_only hostname init",
-		"user groups capability_add capability_drop workdir entrypoint tty stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts"},
+		"user groups capability_add capability_drop workdir entrypoint tty stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts no_new_privileges"},
 	"Resources":         {shown: "reserve_nano_cpus reserve_memory_bytes limit_nano_cpus limit_memory_bytes limit_pids generic"},
 	"TaskNetwork":       {shown: "mode networks"},
 	"NetworkAttachment": {shown: "network_id network_name aliases"},

@@ -95,7 +95,7 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 		f.add("variables", changedVariables(as[*api.Service](old), as[*api.Service](next))...)
 		f.add("labels", changedKeys(as[*api.Node](old).GetLabels(), as[*api.Node](next).GetLabels())...)
 		if old != nil {
-			f.add("changed", changedParts(old, next)...)
+			f.add("changed", knownParts(changedParts(old, next), x.version())...)
 		}
 	}
 	o.Fields = f.list

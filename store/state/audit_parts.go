@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"warden"
 	"warden/api"
 )
 
@@ -23,7 +24,7 @@ var (
 	nodeParts = partsOf(&api.Node{}, `hostname role desired_role zone next_zone availability labels description address ip added_ips key_hash
 		next_key_hash leaf issued network was_manager approved_ns`)
 	containerParts = partsOf(&api.Container{}, `confinement read_only user groups capability_add capability_drop hostname workdir entrypoint tty
-		stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts init`)
+		stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts init no_new_privileges`)
 	secretParts  = partsOf(&api.Secret{}, `labels zones current_version login template_driver`)
 	versionParts = partsOf(&api.SecretVersion{}, `ciphertext wrapped_key keyset_generation`)
 	networkParts = partsOf(&api.Network{}, `labels zones`)
@@ -56,6 +57,15 @@ func (list parts) changed(names []string, old, next proto.Message) []string {
 		}
 	}
 	return names
+}
+
+// partVersions holds the first apply version in which audit records name a part, for the parts that
+// the first version of the audit log lacks.
+var partVersions = map[string]uint32{"docker_fields": warden.DockerFieldsVersion, "no_new_privileges": warden.NoNewPrivilegesVersion}
+
+// knownParts removes the names that a manager of the apply version would not write.
+func knownParts(names []string, version uint32) []string {
+	return slices.DeleteFunc(names, func(name string) bool { return version < partVersions[name] })
 }
 
 // changedParts returns the names of the parts in which two versions of an object differ.
@@ -100,6 +110,7 @@ func changedSpec(old, next *api.ServiceSpec) (names []string) {
 		{"mode", old.GetMode() == next.GetMode()},
 		{"max_concurrent", old.GetMaxConcurrent() == next.GetMaxConcurrent()},
 		{"placement", same(old.GetPlacement(), next.GetPlacement())},
+		{"docker_fields", maps.Equal(old.GetDockerFields(), next.GetDockerFields())},
 		{"image", a.GetImage() == b.GetImage()},
 		{"command", slices.Equal(a.GetCommand(), b.GetCommand())},
 		{"env", slices.Equal(a.GetEnv(), b.GetEnv())},

@@ -42,6 +42,11 @@ func ruleService(x *tx, old, next *api.Service) error {
 			return err
 		}
 	}
+	if x.version() >= warden.DockerFieldsVersion {
+		if err := taskspec.CheckDockerFields(spec.GetDockerFields()); err != nil {
+			return err
+		}
+	}
 	if old == nil {
 		next.SpecVersion = 1
 		ruleUpdate(x, nil, next)
