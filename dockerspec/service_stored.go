@@ -1,6 +1,14 @@
 package dockerspec
 
-import "strconv"
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"warden"
+	"warden/api"
+)
 
 // ServiceSpec.docker_fields maps the path of a field to its value. It holds two kinds of entries:
 //   - Fields without effect, such as the name of a port.
@@ -58,4 +66,18 @@ func storedMount(target string) string { return mountsPath + "[" + strconv.Quote
 // storedPortName returns the path of the entry that holds the name of a port.
 func storedPortName(published, target uint32, protocol string) string {
 	return portsPath + "[" + strconv.Itoa(int(published)) + ":" + strconv.Itoa(int(target)) + "/" + protocol + "].Name"
+}
+
+// PruneFields removes the entries of spec.DockerFields that a change outside Docker's API has
+// outdated, such as those of a removed mount. It also removes the entries whose paths begin with one
+// of the prefixes.
+func PruneFields(spec *api.ServiceSpec, prefixes ...string) {
+	if len(spec.DockerFields) == 0 {
+		return
+	}
+	seen := FormatServiceSpec(spec, false)
+	valid := parseService(&seen, spec, Options{ApplyVersion: warden.ApplyVersion}).spec.DockerFields
+	maps.DeleteFunc(spec.DockerFields, func(path, value string) bool {
+		return value != blank && valid[path] != value || slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
+	})
 }

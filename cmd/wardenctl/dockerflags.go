@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden"
+	"warden/dockerspec"
 	"warden/dockerview"
 )
 
@@ -35,11 +36,11 @@ const leaveOut = "leave out the flag"
 
 var (
 	dockerServiceFlags = []dockerFlag{
-		{"credential-spec", "", nil, "credential specs are for Windows containers, and tasks run only on Linux", "pass credentials with --secret"},
-		{"isolation", "", []string{"", "default"}, "process and hyperv are for Windows containers, and tasks run only on Linux", "choose how tasks are isolated with --confinement"},
-		{"memory-swap", "", []string{"0"}, "a task with a memory limit gets no swap beyond that limit", "set --limit-memory to all the memory that a task needs"},
-		{"memory-swappiness", "", []string{"-1"}, "the node's own swappiness applies to all tasks", "set vm.swappiness on the nodes, or leave out the flag"},
-		{"oom-score-adj", "", []string{"0"}, "a service cannot choose which processes of a node the kernel kills first", "protect tasks from each other with --limit-memory and --reserve-memory"},
+		{"credential-spec", "", nil, dockerspec.WhyNoCredentialSpec, "pass credentials with --secret"},
+		{"isolation", "", []string{"", "default"}, dockerspec.WhyNoIsolation, "choose how tasks are isolated with --confinement"},
+		{"memory-swap", "", []string{"0"}, dockerspec.WhyNoSwap, "set --limit-memory to all the memory that a task needs"},
+		{"memory-swappiness", "", []string{"-1"}, dockerspec.WhyNoSwappiness, "set vm.swappiness on the nodes, or leave out the flag"},
+		{"oom-score-adj", "", []string{"0"}, dockerspec.WhyNoOOMScore, "protect tasks from each other with --limit-memory and --reserve-memory"},
 	}
 	dockerClusterFlags = []dockerFlag{
 		{"dispatcher-heartbeat", "", []string{warden.HeartbeatPeriod.String()},

@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/dockerspec"
 	"warden/policy"
 	"warden/servicespec"
 )
@@ -53,12 +54,25 @@ func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *a
 		u.resolver.c, u.resolver.d = c, d
 		opt.Images = &u.resolver
 	}
+	u.pruneDockerFields(spec)
 	opt.NamesMayBeIDs = true
 	spec, warnings, err := servicespec.Complete(ctx, spec, opt)
 	for _, w := range warnings {
 		c.warn("%s", w.Text)
 	}
 	return spec, err
+}
+
+// pruneDockerFields removes the stored fields of Docker's API that the flags have outdated.
+func (u *serviceChange) pruneDockerFields(spec *api.ServiceSpec) {
+	var replaced []string
+	if u.logs.driver != "" {
+		replaced = append(replaced, "TaskTemplate.LogDriver.")
+	}
+	if u.given("rollback-failure-action") {
+		replaced = append(replaced, "RollbackConfig.FailureAction")
+	}
+	dockerspec.PruneFields(spec, replaced...)
 }
 
 // ownZone returns the only zone in which the caller has the right, or "" if the caller is not

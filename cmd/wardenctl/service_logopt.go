@@ -1,23 +1,19 @@
 package main
 
 import (
-	"errors"
-	"strconv"
 	"strings"
 
-	"github.com/docker/go-units"
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
 	"warden/api"
+	"warden/dockerspec"
 )
 
-// logChange holds the flags that change how much of a task's output is kept. A limit is nil if it
-// was not given.
+// logChange holds the flags that change how much of a task's output is kept.
 type logChange struct {
-	driver    string
-	fileBytes *int64
-	files     *uint32
+	driver  string
+	options [][2]string // keys and values
 }
 
 func (u *serviceChange) addLogs(flags *pflag.FlagSet) {
@@ -27,8 +23,8 @@ func (u *serviceChange) addLogs(flags *pflag.FlagSet) {
 
 // takeDriver accepts the drivers that keep logs in files on the node, as Warden does.
 func (l *logChange) takeDriver(name string) error {
-	if name != "" && name != "local" && name != "json-file" {
-		return refusal{"log-driver", "nodes keep the output of tasks in files, like the drivers local and json-file, and have no other drivers",
+	if !dockerspec.IsLogDriver(name) {
+		return refusal{"log-driver", dockerspec.WhyNoLogDriver,
 			"forward the output of `wardenctl service logs --follow`, or keep less of it with --log-opt max-size=SIZE"}
 	}
 	l.driver = name
@@ -36,26 +32,13 @@ func (l *logChange) takeDriver(name string) error {
 }
 
 func (l *logChange) takeOption(text string) error {
-	switch key, value, _ := strings.Cut(text, "="); {
-	case key == "max-size":
-		// Docker's log drivers count in powers of 1000, unlike its memory limits.
-		size, err := units.FromHumanSize(value)
-		if err != nil {
-			return errors.New(`want a size such as "200k" or "10m", or 0 for the default`)
-		}
-		l.fileBytes = &size
-	case key == "max-file":
-		n, err := strconv.ParseUint(value, 10, 32)
-		if err != nil {
-			return errors.New("want a number of files, or 0 for the default")
-		}
-		l.files = new(uint32(n))
-	case text == "compress=false", text == "mode=blocking": // Warden does so anyway.
-	default:
-		return refusal{"log-opt", "the only options are max-size and max-file, because nodes keep the output of tasks uncompressed and unchanged",
-			"leave out the other options; `wardenctl service logs --details` shows the labels of tasks"}
+	key, value, _ := strings.Cut(text, "=")
+	known, err := dockerspec.SetLogOption(&api.LogLimits{}, key, value)
+	if !known {
+		return refusal{"log-opt", dockerspec.WhyNoLogOption, "leave out the other options; `wardenctl service logs --details` shows the labels of tasks"}
 	}
-	return nil
+	l.options = append(l.options, [2]string{key, value})
+	return err
 }
 
 // limitLogs applies the log flags to t. As in Docker, naming a driver drops the earlier options.
@@ -65,11 +48,8 @@ func (u *serviceChange) limitLogs(t *api.TaskSpec) {
 	if limits == nil || u.logs.driver != "" {
 		limits = &api.LogLimits{}
 	}
-	if u.logs.fileBytes != nil {
-		limits.FileBytes = *u.logs.fileBytes
-	}
-	if u.logs.files != nil {
-		limits.Files = *u.logs.files
+	for _, option := range u.logs.options {
+		_, _ = dockerspec.SetLogOption(limits, option[0], option[1]) // checked before
 	}
 	if t.Logs = limits; proto.Size(limits) == 0 {
 		t.Logs = nil
